@@ -57,8 +57,8 @@ class Mutant:
     rows: str
     # The schedule that shows it.
     seed: int
-    # True if that is one of the schedules with groups.
-    needs_groups: bool
+    # Its kind, as SCHEDULES of ``make sim`` names it; empty for the usual mix.
+    schedules: str
 
     @classmethod
     def read(cls, path: Path) -> "Mutant":
@@ -66,16 +66,16 @@ class Mutant:
         head, mark, _ = path.read_text().partition("\n--- a/")
         parts = re.split(r"^(Bug|Rules|Rows|Schedules|Seed): ", head, flags=re.MULTILINE)[1:]
         fields = {key: " ".join(value.split()) for key, value in _pairs(parts)}
-        if not mark or not fields.get("Bug") or not fields.get("Rules"):
-            raise ValueError(f"{path.name}: no header that says which bug and which rules")
+        if not mark or not all(fields.get(key) for key in ("Bug", "Rules", "Seed")):
+            raise ValueError(f"{path.name}: no header that names the bug, its rules and its seed")
         return cls(
             path.stem,
             path,
             fields["Bug"],
             fields["Rules"],
             fields.get("Rows", ""),
-            int(fields.get("Seed", 1)),
-            fields.get("Schedules") == "groups",
+            int(fields["Seed"]),
+            fields.get("Schedules", ""),
         )
 
     @property
@@ -97,9 +97,8 @@ def all_mutants() -> list[Mutant]:
 def copy_packages(target: Path) -> None:
     """Copy production code to where PYTHONPATH may point; ``a/`` paths of diffs hold there."""
     for package in PACKAGES:
-        shutil.copytree(
-            ROOT / package, target / package, ignore=shutil.ignore_patterns("__pycache__")
-        )
+        # With the bytecode, so that only the changed file is compiled again.
+        shutil.copytree(ROOT / package, target / package)
 
 
 def apply(mutant: Mutant, target: Path) -> None:
@@ -139,17 +138,17 @@ class Trial:
 
 
 def simulate(
-    target: Path, seeds: int, first_seed: int, *, faults: bool, groups: bool = False
+    target: Path, seeds: int, first_seed: int, *, faults: bool, schedules: str = ""
 ) -> dict[str, Any]:
     """Run the simulator on a copy until something breaks; its last line."""
     environment = {
         **os.environ,
         "PYTHONPATH": python_path(target),
-        "PYTHONDONTWRITEBYTECODE": "1",
         "SEEDS": str(seeds),
         "FIRST_SEED": str(first_seed),
         "FAULTS": str(int(faults)),
-        "GROUPS": str(int(groups)),
+        "SCHEDULES": schedules,
+        "JOBS": "1",
         "SHRINK": "0",
         "STOP": "1",
         "MINUTES": "0",
@@ -182,12 +181,12 @@ def attempt(mutant: Mutant, seeds: int, first_seed: int, quiet_seeds: int) -> Tr
         apply(mutant, target)
         trial = Trial(mutant.name, mutant.digest, [], None, [])
         for first, count in ((mutant.seed, 1), (first_seed, seeds)):
-            found = simulate(target, count, first, faults=True, groups=mutant.needs_groups)
+            found = simulate(target, count, first, faults=True, schedules=mutant.schedules)
             trial.violations = sorted(found["violations"])
             if found["failing_seeds"] and not set(trial.violations) <= _NO_CATCH:
                 trial.seed = found["failing_seeds"][0]
                 quiet = simulate(
-                    target, quiet_seeds, first_seed, faults=False, groups=mutant.needs_groups
+                    target, quiet_seeds, first_seed, faults=False, schedules=mutant.schedules
                 )
                 trial.quiet = sorted(quiet["violations"])
                 break
@@ -234,10 +233,10 @@ def main() -> int:
     began = time.monotonic()
     trials = _try_all(mutants, integer("JOBS", 2), resume, (seeds, first_seed, quiet_seeds))
     caught = [trial for trial in trials if trial.caught]
-    of_groups = {mutant.name: mutant.needs_groups for mutant in mutants}
-    shown = sorted({(of_groups[trial.name], trial.seed or 0) for trial in caught})
+    kinds = {mutant.name: mutant.schedules for mutant in mutants}
+    shown = sorted({(kinds[trial.name], trial.seed or 0) for trial in caught})
     sound = not any(
-        simulate(ROOT, 1, seed, faults=True, groups=groups)["violations"] for groups, seed in shown
+        simulate(ROOT, 1, seed, faults=True, schedules=kind)["violations"] for kind, seed in shown
     )
     print_result(
         {

@@ -1,11 +1,13 @@
 """``make sim``: seeded schedules of faults on a whole simulated cluster; no rule may break.
 
 Variables: SEEDS, REPLICAS (of the topics; unset: each seed draws 1 or 3), FAULTS=0 (quiet
-schedules), GROUPS=1 (all of them with coordinators and members), and those of ``simulated.py``.
-FIRST_SEED=<a failing one> SEEDS=1 plays it again.
+schedules), SCHEDULES (only those with ``groups``, or one of ``world/scenes.py``), and those of
+``simulated.py``. FIRST_SEED=<a failing one> SEEDS=1 plays it again.
 """
 
+import os
 import sys
+from collections.abc import Callable
 from dataclasses import asdict, dataclass, field
 from functools import partial
 
@@ -17,12 +19,14 @@ from tests.simulation.world.group_plan import draw_group_plan
 from tests.simulation.world.leader_plan import draw_leader_plan
 from tests.simulation.world.plan import CLASSES, Plan, draw_plan, with_compaction
 from tests.simulation.world.power_plan import draw_power_plan
+from tests.simulation.world.scenes import SCENES, draw_scene
 from tests.simulation.world.schedule import Report
 
 # Fewer schedules than this need not have seen every branch and every fault.
 _SEEDS_FOR_ALL = 200
 _COMPACTING = (0, 7, 8)
 _WITH_GROUPS = (11, 19)
+_WITH_SCENES = (2, 17)
 
 
 @dataclass
@@ -54,33 +58,45 @@ class Totals(simulated.Totals):
 def main() -> int:
     """Exit code 0 if nothing broke and everything was exercised."""
     seeds, faults = integer("SEEDS", 100), bool(integer("FAULTS", 1))
-    replicas = integer("REPLICAS", 0)
-    plain = partial(draw_plan, faults=faults, replication_factor=replicas)
-    if integer("GROUPS", 0):
-        plain = partial(draw_group_plan, faults=faults)
+    kind = os.environ.get("SCHEDULES", "")
+    if kind not in ("", "groups", *SCENES):
+        sys.exit(f"SCHEDULES={kind} is unknown; there are groups, {', '.join(SCENES)}")
     totals = Totals.resumed()
     play_on(
         totals,
-        plain if replicas or not faults or integer("GROUPS", 0) else _draw,
+        _schedules(kind, faults, integer("REPLICAS", 0)),
         lambda: totals.schedules >= seeds,
         lambda: f"{totals.schedules} schedules",
     )
-    return _result(totals, faults)
+    return _result(totals, complete=faults and not kind)
+
+
+def _schedules(kind: str, faults: bool, replicas: int) -> Callable[[int], Plan]:
+    if kind == "groups":
+        return partial(draw_group_plan, faults=faults)
+    if kind:
+        scene = partial(draw_scene, kind)
+        return scene if faults else lambda seed: scene(seed).with_faults(())
+    if replicas or not faults:
+        return partial(draw_plan, faults=faults, replication_factor=replicas)
+    return _draw
 
 
 def _draw(seed: int) -> Plan:
     """Of five schedules two move leaders and one cuts the power, again and again: what logs then
-    hold, and which disks, shows in few others. One of each kind in ten compacts logs, and one
-    schedule in ten has groups."""
+    hold, and which disks, shows in few others. One of each kind in ten compacts logs, one schedule
+    in ten has groups, and one in ten is a scene."""
     if seed % 20 in _WITH_GROUPS:
         return draw_group_plan(seed)
+    if seed % 20 in _WITH_SCENES:
+        return draw_scene(list(SCENES)[seed // 10 % len(SCENES)], seed)
     draws = (draw_power_plan, draw_plan, draw_plan, draw_leader_plan, draw_leader_plan)
     plan = draws[seed % len(draws)](seed)
     return with_compaction(plan) if seed % 10 in _COMPACTING else plan
 
 
-def _result(totals: Totals, faults: bool) -> int:
-    missing = totals.missing() if faults and totals.schedules >= _SEEDS_FOR_ALL else []
+def _result(totals: Totals, *, complete: bool) -> int:
+    missing = totals.missing() if complete and totals.schedules >= _SEEDS_FOR_ALL else []
     print_result(
         {
             **{key: value for key, value in asdict(totals).items() if key != "simulated_s"},

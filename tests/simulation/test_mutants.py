@@ -10,21 +10,21 @@ from tests.campaigns.mutants import Mutant, all_mutants, apply, copy_packages, s
 MUTANTS = all_mutants()
 # Of the design's §1: what the data plane, the metadata plane and the storage must keep.
 RULES = {*(str(number) for number in range(1, 23)), "34"}
-# Mutants that one schedule shows, with its seed. Where a change of the simulator draws other
+# Mutants that every run of the tests plays. Where a change of the simulator draws other
 # schedules, ``make mutants ONLY=<name>`` tells another seed.
-QUICK = {
-    "request-executed-twice": 9,
-    "leader-epoch-not-stepped": 1,
-    "fenced-follower-stays-in-sync": 1,
-    "joiner-of-another-registration": 6,
-    "eligible-leader-forgotten": 1,
-    "unclean-restart-keeps-its-place": 5,
-    "mark-moves-below-minimum": 32,
-    "joins-below-high-watermark": 5,
-    "truncates-to-high-watermark": 3,
-    "no-repeat-detected": 1,
-    "drained-leader-put-out": 22,
-}
+QUICK = (
+    "request-executed-twice",
+    "leader-epoch-not-stepped",
+    "fenced-follower-stays-in-sync",
+    "joiner-of-another-registration",
+    "eligible-leader-forgotten",
+    "unclean-restart-keeps-its-place",
+    "mark-moves-below-minimum",
+    "joins-below-high-watermark",
+    "truncates-to-high-watermark",
+    "no-repeat-detected",
+    "drained-leader-put-out",
+)
 
 
 @pytest.fixture(scope="module")
@@ -62,10 +62,10 @@ def test_a_diff_without_a_header_is_refused(tmp_path: Path) -> None:
         Mutant.read(path)
 
 
-@pytest.mark.parametrize(("name", "seed"), QUICK.items())
-def test_the_simulator_finds_it(name: str, seed: int, tmp_path: Path) -> None:
+@pytest.mark.parametrize("name", QUICK)
+def test_the_simulator_finds_it(name: str, tmp_path: Path) -> None:
     (mutant,) = [one for one in MUTANTS if one.name.partition("-")[2] == name]
     copy_packages(tmp_path)
     apply(mutant, tmp_path)
-    found = simulate(tmp_path, 1, seed, faults=True)
-    assert found["violations"], f"seed {seed} shows {name} no more"
+    found = simulate(tmp_path, 1, mutant.seed, faults=True, schedules=mutant.schedules)
+    assert found["violations"], f"seed {mutant.seed} no longer shows {name}"

@@ -4,6 +4,7 @@ from collections.abc import Callable
 
 from tests.simulation.world.coordinators import CoordinatorMachine
 from tests.simulation.world.groups import Groups
+from tests.simulation.world.network_faults import NetworkFaults
 from tests.simulation.world.nodes import Machine
 from tests.simulation.world.plan import Fault
 from tests.simulation.world.process import Process
@@ -15,6 +16,7 @@ class GroupFaults:
 
     def __init__(self, world: World, groups: Groups, boot: Callable[[Machine], None]) -> None:
         self._world = world
+        self._network = NetworkFaults(world)
         self._groups = groups
         self._boot = boot
 
@@ -85,16 +87,15 @@ class GroupFaults:
         member = self._groups.members[fault.first % len(self._groups.members)]
         hosts = [machine.host for machine in self._world.coordinators]
         links = [link for host in hosts for link in ((member.name, host), (host, member.name))]
-        network = self._world.network
-        for source, target in links:
-            network.cut(source, target)
-
-        def heal() -> None:
-            for source, target in links:
-                network.heal(source, target)
-
-        self._world.loop.call_in(fault.lasts_s, heal)
+        self._network.cut_links(links, fault)
         return f"{member.name} is cut off from the coordinators for {fault.lasts_s:.2f} s"
+
+    def deafen_member(self, fault: Fault) -> str | None:
+        """Coordinators hear a member, but it does not hear them."""
+        member = self._groups.members[fault.first % len(self._groups.members)]
+        links = [(machine.host, member.name) for machine in self._world.coordinators]
+        self._network.cut_links(links, fault)
+        return f"{member.name} hears no coordinator for {fault.lasts_s:.2f} s"
 
     def member_leaves(self, fault: Fault) -> str | None:
         """A member closes its consumer, and comes back."""

@@ -42,7 +42,7 @@ class Member:
 
     def start(self) -> None:
         """Begin to read."""
-        self.process.spawn(self._main(self.process, leaves_after_s=None))
+        self.process.spawn(self._main(self.process))
 
     def start_again(self) -> None:
         """Start the program again after its end."""
@@ -70,7 +70,7 @@ class Member:
         """Close the consumer, then end."""
         self._leaving = True
 
-    async def _main(self, process: Process, *, leaves_after_s: float | None) -> None:
+    async def _main(self, process: Process) -> None:
         self._leaving = False
         plan, history = self.plan, self.history
         who = self.program

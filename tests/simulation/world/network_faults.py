@@ -26,13 +26,13 @@ class NetworkFaults:
     def cut(self, fault: Fault) -> str:
         """Nothing goes between two hosts."""
         first, second = self._hosts(fault)
-        self._cut_links([(first, second), (second, first)], fault)
+        self.cut_links([(first, second), (second, first)], fault)
         return f"{first} and {second} are cut off from each other for {fault.lasts_s:.2f} s"
 
     def cut_one_way(self, fault: Fault) -> str:
         """Nothing goes from one host to another."""
         first, second = self._hosts(fault)
-        self._cut_links([(first, second)], fault)
+        self.cut_links([(first, second)], fault)
         return f"nothing goes from {first} to {second} for {fault.lasts_s:.2f} s"
 
     def isolate(self, fault: Fault) -> str:
@@ -48,9 +48,10 @@ class NetworkFaults:
         """Nothing goes between a node and others, for the time of the fault."""
         hosts = [other.host for other in others if other is not machine]
         links = [link for host in hosts for link in ((machine.host, host), (host, machine.host))]
-        self._cut_links(links, fault)
+        self.cut_links(links, fault)
 
-    def _cut_links(self, links: list[tuple[str, str]], fault: Fault) -> None:
+    def cut_links(self, links: list[tuple[str, str]], fault: Fault) -> None:
+        """Nothing goes from the first host of each pair to the second, while the fault lasts."""
         network = self._world.network
         for source, target in links:
             network.cut(source, target)

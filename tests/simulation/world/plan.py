@@ -52,11 +52,11 @@ class Fault:
     at: float
     kind: str
     # Numbers of what it strikes, modulo how many there are.
-    first: int
-    second: int
+    first: int = 0
+    second: int = 0
     # 0 to 1: how hard.
-    amount: float
-    lasts_s: float
+    amount: float = 0.0
+    lasts_s: float = 0.0
 
     def __str__(self) -> str:
         return (

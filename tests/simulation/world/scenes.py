@@ -1,0 +1,257 @@
+"""Short schedules that each set up one rare situation on purpose.
+
+Random faults meet these once in hundreds of schedules. A scene fixes which faults follow one
+another; the seed still draws the times between them, and all that happens on links and disks.
+"""
+
+from collections.abc import Callable, Iterable
+from dataclasses import replace
+from random import Random
+
+from tests.simulation.world.plan import Fault, MemberPlan, Plan, TopicPlan, WriterPlan
+
+# Machines by their numbers in ``World.machines``: three brokers, any coordinators,
+# then the metadata node.
+_BROKERS = _A, _B, _C = range(3)
+_COORDINATORS = range(3, 6)
+_METADATA = 3
+# Longer than the session of a node.
+_FENCED_S = 4.5
+
+_STEADY = WriterPlan(0, "all", idempotent=True, pause_s=0.05, bytes_max=40)
+_HASTY = WriterPlan(0, "1", idempotent=False, pause_s=0.02, bytes_max=40)
+_SLOW = replace(_STEADY, pause_s=0.3)
+_BULKY = replace(_STEADY, pause_s=0.02, bytes_max=6_000)
+_PATIENT = MemberPlan(15_000, 1_500, 0.0, auto_commit=False, is_static=False, by_pattern=False)
+
+
+def _plan(
+    faults: Iterable[Fault],
+    *writers: WriterPlan,
+    flush_mode: str = "fsync",
+    partitions: int = 1,
+    replicas: int = 3,
+    **others: object,
+) -> Plan:
+    """One topic on three brokers. A leads its first partition when the faults begin."""
+    configs = {"segment.bytes": "65536", "flush.mode": flush_mode}
+    configs["min.insync.replicas"] = str(min(2, replicas))
+    ordered = sorted((*_leads(0.3, _A), *faults), key=lambda fault: fault.at)
+    plan = Plan(
+        seed=0,
+        brokers=len(_BROKERS),
+        voters=1,
+        lasts_s=max(fault.at + fault.lasts_s for fault in ordered) + 1.0,
+        topics=(TopicPlan("topic0", partitions, replicas, tuple(configs.items())),),
+        writers=writers or (_STEADY,),
+        faults=tuple(ordered),
+        delay_s=(0.0005, 0.003),
+        sync_s=((0.001, 0.01),) * 3,
+        drift_ppm=(0, 0, 0),
+        lose_outcome=0.0,
+        lose_entry=0.0,
+        lag_ms=500,
+        voter_lag_s=0.02,
+    )
+    return replace(plan, **others)
+
+
+def _leads(at: float, broker: int) -> list[Fault]:
+    return [Fault(at, "reassign", second=broker, amount=0.8), Fault(at + 0.05, "elect_preferred")]
+
+
+def _link(at: float, kind: str, source: int, target: int, lasts_s: float) -> Fault:
+    """A fault between two machines, numbered as ``NetworkFaults`` does."""
+    return Fault(at, kind, 3 * source + 1, target - (target > source), 1.0, lasts_s)
+
+
+def _without_metadata(at: float, machine: int, lasts_s: float) -> Fault:
+    return Fault(at, "isolate", machine, amount=1.0, lasts_s=lasts_s)
+
+
+def _slow_answers(random: Random) -> Plan:
+    """The answers to a broker's heartbeats take long. Then it is cut off, and its clock jumps."""
+    cut = random.uniform(2.5, 3.0)
+    return _plan(
+        [
+            _link(1.0, "delay", _METADATA, _A, 4.0),
+            _link(cut, "cut_one_way", _A, _METADATA, _FENCED_S),
+            _link(cut + 1.0, "cut_one_way", _METADATA, _A, _FENCED_S),
+            Fault(cut + 1.5, "wall_jump", amount=1.0),
+        ]
+    )
+
+
+def _deposed_controller(random: Random) -> Plan:
+    """The controller loses its place again and again, and goes on deciding."""
+    faults = [Fault(at, "step_down") for at in (1.0, 4.0, 7.0)]
+    faults += [Fault(random.uniform(1.0, 9.0), "topic_churn", lasts_s=3.0) for _ in range(10)]
+    return _plan(faults, voters=3)
+
+
+def _lagging_voters(random: Random) -> Plan:
+    """Brokers lose the metadata node that they follow, and turn to one that knows less."""
+    faults = []
+    for at in range(1, 10, 3):
+        faults.append(Fault(at, "topic_churn"))
+        faults.append(Fault(at + random.uniform(0, 0.3), "kill_metadata", at // 3, lasts_s=0.1))
+    return _plan(faults, _SLOW, voters=3, voter_lag_s=1.5)
+
+
+def _alone_in_sync(lasts_s: float) -> list[Fault]:
+    return [_link(1.0, "cut", _A, follower, lasts_s) for follower in (_B, _C)]
+
+
+def _last_in_sync_dies(random: Random) -> Plan:
+    """A leader that is alone in sync takes records, and dies."""
+    kill = Fault(random.uniform(3.0, 4.0), "kill", _A, lasts_s=2.0)
+    return _plan([*_alone_in_sync(4.0), kill], _HASTY)
+
+
+def _last_in_sync_drained(random: Random) -> Plan:
+    """A leader that is alone in sync is drained."""
+    return _plan([*_alone_in_sync(4.0), Fault(random.uniform(2.5, 3.5), "drain", _A, 1)])
+
+
+def _leads_again(random: Random) -> Plan:
+    """A leads again after C has cut off what only A and B had. B does not get what comes then."""
+    back = random.uniform(2.3, 2.6)
+    faults = [_link(1.0, "cut", _A, _C, 1.2), *_leads(2.0, _C), *_leads(back, _A)]
+    faults.append(_link(back, "cut", _A, _B, 2.0))
+    return _plan(faults, _HASTY, _STEADY, lag_ms=10_000)
+
+
+def _leads_with_old_watermark(random: Random) -> Plan:
+    """B leads without having heard what A acknowledged last, when C fell out of sync."""
+    faults = [_link(1.0, "cut", _A, _C, 4.0), _link(2.5, "cut_one_way", _A, _B, 2.0)]
+    faults.append(Fault(random.uniform(3.5, 4.2), "kill", _A, lasts_s=2.0))
+    faults.append(Fault(3.5, "slow_disk", _C, amount=0.3, lasts_s=3.0))
+    return _plan(faults, lag_ms=2_000)
+
+
+def _moved_unawares(random: Random) -> Plan:
+    """A partition is moved away from its leader, which does not hear of it."""
+    faults = []
+    for at in (1.0, 6.0, 11.0):
+        faults.append(Fault(at + random.uniform(0, 0.5), "reassign", lasts_s=2.5))
+        faults += _leads(at + 3.5, _A)
+    return _plan(faults, _STEADY, _STEADY)
+
+
+def _drained_unawares(random: Random) -> Plan:
+    """A leader is drained and does not hear of it. Then its connection to the controller breaks."""
+    return _plan(
+        [
+            _link(1.0, "cut_one_way", _METADATA, _A, 3.0),
+            Fault(1.0, "drain", _A, 1),
+            Fault(random.uniform(1.6, 2.2), "drain", _A, lasts_s=2.0),
+        ]
+    )
+
+
+def _power_after_failed_sync(random: Random) -> Plan:
+    """A sync fails, and the power goes before the next one."""
+    faults = []
+    for at in range(1, 16, 3):
+        faults.append(Fault(at, "sync_error", _A, lasts_s=0.5))
+        faults.append(Fault(at + random.uniform(0.1, 0.5), "power_all", lasts_s=0.1))
+    return _plan(faults, _SLOW, partitions=3, replicas=1)
+
+
+def _power_after_recovery(random: Random) -> Plan:
+    """A killed broker recovers its log from the page cache, and then loses power."""
+    power = Fault(random.uniform(2.1, 2.5), "power", _A, lasts_s=0.1)
+    return _plan([Fault(2.0, "kill", _A, lasts_s=0.02), power], flush_mode="page_cache")
+
+
+def _power_after_deletion(random: Random) -> Plan:
+    """Records that were never synced are deleted, and the power goes."""
+    power = Fault(random.uniform(2.1, 2.3), "power", _A, lasts_s=0.1)
+    return _plan([Fault(2.0, "delete_records", amount=1.0), power], flush_mode="page_cache")
+
+
+def _killed_while_deleting(random: Random) -> Plan:
+    """Brokers die between two steps of removing segments."""
+    faults = []
+    for at in (1.5, 3.5, 5.5):
+        faults.append(Fault(at, "delete_records", amount=1.0))
+        faults += [
+            Fault(at, "crash_point", broker, random.randrange(8, 20), random.random(), 0.1)
+            for broker in _BROKERS
+        ]
+    return _plan(faults, _BULKY)
+
+
+def _damaged_returns_first(random: Random) -> Plan:
+    """All brokers die. The first one back has a flipped byte, or an empty disk."""
+    faults = [Fault(2.0, "kill", broker, lasts_s=_FENCED_S) for broker in (_C, _B)]
+    kind = random.choice(("rot", "wipe"))
+    return _plan([*faults, Fault(2.5, kind, _A, 1, random.uniform(0.2, 0.8), 0.1)])
+
+
+def _deaf_member(random: Random) -> Plan:
+    """A member that has all partitions hears nothing from its coordinator while another joins."""
+    faults = [
+        Fault(2.0, "member_leaves", 1, lasts_s=2.0),
+        Fault(random.uniform(3.5, 4.0), "deafen_member", 0, lasts_s=12.0),
+    ]
+    # One that waited for a commit would stop polling, and give up its partitions by itself.
+    members = (replace(_PATIENT, auto_commit=True), _PATIENT)
+    return _plan(faults, _SLOW, partitions=2, coordinators=2, members=members)
+
+
+def _former_coordinator(random: Random) -> Plan:
+    """Groups go back to coordinators that return, and the one that had them does not hear of it."""
+    faults = []
+    for at in (2.0, 7.0):
+        faults += [Fault(at, "kill_coordinator", 1, lasts_s=away_s) for away_s in (1.0, 2.0)]
+        faults.append(_without_metadata(at + random.uniform(1.9, 2.0), _COORDINATORS[0], 2.5))
+    return _plan(faults, _SLOW, coordinators=3, members=(_PATIENT,))
+
+
+def _coordinators_fenced(random: Random) -> Plan:
+    """Coordinators lose their shards in turn, and get them back without a restart."""
+    faults = [
+        _without_metadata(at + random.uniform(0, 0.5), _COORDINATORS[turn], _FENCED_S)
+        for turn, at in enumerate((2.0, 7.0))
+    ]
+    return _plan(faults, _SLOW, coordinators=2, members=(_PATIENT,))
+
+
+def _takeover_after_takeover(random: Random) -> Plan:
+    """Coordinators die in turn, each soon after it has taken over."""
+    faults = [
+        Fault(2.0 + 0.5 * turn + random.uniform(0, 0.1), "kill_coordinator", turn, lasts_s=0.2)
+        for turn in range(20)
+    ]
+    return _plan(faults, _SLOW, coordinators=2, members=(_PATIENT,))
+
+
+SCENES: dict[str, Callable[[Random], Plan]] = {
+    scene.__name__.strip("_").replace("_", "-"): scene
+    for scene in (
+        _slow_answers,
+        _deposed_controller,
+        _lagging_voters,
+        _last_in_sync_dies,
+        _last_in_sync_drained,
+        _leads_again,
+        _leads_with_old_watermark,
+        _moved_unawares,
+        _drained_unawares,
+        _power_after_failed_sync,
+        _power_after_recovery,
+        _power_after_deletion,
+        _killed_while_deleting,
+        _damaged_returns_first,
+        _deaf_member,
+        _former_coordinator,
+        _coordinators_fenced,
+        _takeover_after_takeover,
+    )
+}
+
+
+def draw_scene(name: str, seed: int) -> Plan:
+    """The schedule of a scene for a seed."""
+    return replace(SCENES[name](Random(f"{seed}/{name}")), seed=seed)
