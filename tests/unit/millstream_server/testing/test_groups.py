@@ -2,11 +2,13 @@
 
 import subprocess
 import sys
+import time
+from datetime import timedelta
 from pathlib import Path
 
 import pytest
 
-from millstream import Admin, Consumer, InvalidCommitOffsetError, Producer, TopicPartition
+from millstream import Admin, Consumer, InvalidCommitOffsetError, NewTopic, Producer, TopicPartition
 from millstream.testing import Cluster
 
 PLACE = TopicPartition("work", 0)
@@ -80,3 +82,30 @@ def test_a_consumer_that_began_before_a_reset_does_not_undo_it() -> None:
         with Consumer(**options) as consumer:
             consumer.assign([PLACE])
             assert consumer.getone().value == b"2"
+
+
+def is_stored(folder: Path, group: str) -> bool:
+    """True if a segment file has the name of the group, or one is just being replaced."""
+    try:
+        return any(group.encode() in path.read_bytes() for path in folder.rglob("*.log"))
+    except FileNotFoundError:
+        return True
+
+
+def test_deleted_and_expired_groups_vanish_from_the_log(tmp_path: Path) -> None:
+    config = {"offsets.topic.num.partitions": 1, "log.cleaner.backoff.ms": 100}
+    with (
+        Cluster(folder=tmp_path, config=config) as cluster,
+        Admin(bootstrap_servers=cluster.bootstrap_servers) as admin,
+    ):
+        admin.create_topics([NewTopic("work")])
+        for group in ("deleted-group", "expired-group"):
+            admin.alter_group_offsets(group, {PLACE: 0})
+            assert is_stored(tmp_path, group)
+        admin.delete_groups(["deleted-group"])
+        while is_stored(tmp_path, "deleted-group") or is_stored(tmp_path, "expired-group"):
+            cluster.advance(timedelta(days=2))
+            admin.alter_group_offsets("living-group", {PLACE: 0})
+            time.sleep(0.05)
+        cluster.restart(1)
+        assert [one.group_id for one in admin.list_groups()] == ["living-group"]
