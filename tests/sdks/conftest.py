@@ -1,0 +1,113 @@
+"""Clusters and drivers for the scenarios, and their table at the end of a run."""
+
+import os
+import re
+import uuid
+
+import pytest
+
+from millstream import Admin, NewTopic
+from millstream_server.local_cluster.supervisor import LocalCluster
+from tests.campaigns.embedded import EmbeddedNode
+from tests.sdks.driver import Driver
+from tests.sdks.languages import LANGUAGES, driver_command, missing
+from tests.sdks.relay import Relay
+from tests.sdks.table import table
+
+_SCENARIO = re.compile(r"sdks/test_scenarios\.py::(\w+)\[(\w+)\]")
+
+
+def pytest_terminal_summary(terminalreporter):
+    outcomes = {}
+    reports = [
+        report
+        for kind in ("passed", "skipped", "failed", "error")
+        for report in terminalreporter.stats.get(kind, ())
+        if _SCENARIO.search(report.nodeid)
+    ]
+    for report in sorted(reports, key=lambda one: one.location[1]):
+        test, language = _SCENARIO.search(report.nodeid).groups()
+        outcomes.setdefault(test, {})[language] = report.outcome
+    if outcomes:
+        terminalreporter.write(f"\n{table(outcomes)}\n")
+
+
+@pytest.fixture(params=LANGUAGES)
+def language(request):
+    if reason := missing(request.param):
+        (pytest.fail if os.environ.get("CI") else pytest.skip)(reason)
+    return request.param
+
+
+class Stage:
+    """A cluster, and the drivers that one test has started for it."""
+
+    def __init__(self, address, language):
+        self.address = address
+        self.admin = Admin(bootstrap_servers=address)
+        self._language = language
+        self._drivers = []
+
+    def driver(self, language=None):
+        self._drivers.append(Driver(driver_command(language or self._language), self.address))
+        return self._drivers[-1]
+
+    def topic(self, partitions=1, configs=None, name=None):
+        name = name or f"topic-{uuid.uuid4().hex[:8]}"
+        self.admin.create_topics([NewTopic(name, partitions, configs=configs or {})])
+        self.admin.wait_for_topics([name])
+        return name
+
+    def describe(self, topic):
+        return self.admin.describe_topics([topic])[0]
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        for driver in self._drivers:
+            driver.kill()
+        self.admin.close()
+
+
+@pytest.fixture(scope="module")
+def relay(tmp_path_factory):
+    relay = Relay()
+    node = EmbeddedNode(
+        tmp_path_factory.mktemp("node"),
+        advertised_listeners=relay.address,
+        auto_create_topics_enable=False,
+        offsets_topic_num_partitions=1,
+    )
+    relay.start(node.address)
+    node.start()
+    yield relay
+    node.stop()
+    relay.stop()
+
+
+@pytest.fixture
+def stage(relay, language):
+    """One node behind the relay."""
+    with Stage(relay.address, language) as stage:
+        yield stage
+    relay.on_request.clear()
+    relay.on_response.clear()
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    folder, config = tmp_path_factory.mktemp("cluster"), {"offsets.topic.num.partitions": 2}
+    with LocalCluster.create(folder, metadata=1, config=config) as cluster:
+        cluster.start()
+        yield cluster
+
+
+@pytest.fixture
+def cluster_stage(cluster, language):
+    """Three brokers and two coordinators, which a test may kill."""
+    for name in cluster.ended():
+        cluster.restart(name)
+    cluster.wait_ready()
+    with Stage(cluster.bootstrap_servers, language) as stage:
+        yield stage

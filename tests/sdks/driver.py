@@ -1,0 +1,128 @@
+"""An SDK of any language behind one interface: a small program that tests talk to in JSON lines.
+
+``make -C client_sdk/LANGUAGE driver`` builds that program as ``build/driver``. It uses only the
+public interface of its SDK, has at most one producer and one consumer, and answers each line of
+stdin with one line on stdout:
+
+    {"op": "producer", "config": {…}}                   {}
+    {"op": "send", "records": [RECORD, …]}              {}, without waiting for the brokers
+    {"op": "flush"}                                     {"results": [RESULT, …]} since the last one
+    {"op": "consumer", "topics": […], "config": {…}}    {}
+    {"op": "poll", "timeout_ms": 100}                   {"records": [RECORD, …],
+                                                         "assignment": [[topic, partition], …]}
+    {"op": "seek", "topic", "partition", "offset"}      {}
+    {"op": "commit"}                                    {}, once all that was polled is committed
+    {"op": "close"}                                     {}, and the program ends
+
+``config`` has Kafka's keys, with strings as values. A RECORD has ``topic``, ``key`` and ``value``
+(Base64 or null), ``headers`` ([name, Base64 or null] each), ``partition`` and ``timestamp_ms``
+(both may be missing in a send) and, when it is polled, ``offset``. A RESULT has ``partition`` and
+``offset`` (null if not known), or ``error``. A command that fails is answered with ``error`` too:
+``{"reason": "UNKNOWN_TOPIC", "message": "…", "retriable": true}``.
+"""
+
+import json
+import subprocess
+import time
+from base64 import b64decode, b64encode
+
+PATIENCE_S = 60
+
+
+def encoded(data):
+    return None if data is None else b64encode(data).decode()
+
+
+def decoded(text):
+    return None if text is None else b64decode(text)
+
+
+def record(topic, value, key=None, **others):
+    return {"topic": topic, "key": encoded(key), "value": encoded(value), "headers": [], **others}
+
+
+def values(records):
+    return [decoded(one["value"]) for one in records]
+
+
+def poll_until(condition, *drivers):
+    """Poll in turn until the condition holds."""
+    deadline_s = time.monotonic() + PATIENCE_S
+    while not condition():
+        seen = [(len(one.records), one.assignment) for one in drivers]
+        assert time.monotonic() < deadline_s, f"records and partitions so far: {seen}"
+        for driver in drivers:
+            driver.poll()
+
+
+class DriverError(Exception):
+    """A command failed in the SDK."""
+
+
+class Driver:
+    """A running driver. Keys of the configuration are given with underscores."""
+
+    def __init__(self, command, bootstrap_servers):
+        self._bootstrap_servers = bootstrap_servers
+        self._process = subprocess.Popen(
+            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, encoding="utf-8"
+        )
+        # All that was polled, and the partitions at the last poll.
+        self.records = []
+        self.assignment = set()
+
+    def ask(self, op, **arguments):
+        print(json.dumps({"op": op, **arguments}), file=self._process.stdin, flush=True)
+        line = self._process.stdout.readline()
+        assert line, f"the driver ended with {self._process.wait()}"
+        answer = json.loads(line)
+        if "error" in answer:
+            raise DriverError(answer["error"])
+        return answer
+
+    def _config(self, keys):
+        keys = {"bootstrap_servers": self._bootstrap_servers, **keys}
+        return {key.replace("_", "."): str(value) for key, value in keys.items()}
+
+    def producer(self, **keys):
+        self.ask("producer", config=self._config(keys))
+        return self
+
+    def consumer(self, *topics, **keys):
+        keys = {"auto_offset_reset": "earliest", "enable_auto_commit": "false", **keys}
+        self.ask("consumer", topics=topics, config=self._config(keys))
+        return self
+
+    def send(self, records):
+        self.ask("send", records=list(records))
+
+    def flush(self):
+        return self.ask("flush")["results"]
+
+    def deliver(self, records):
+        """Send and flush; every record must be acknowledged."""
+        self.send(records)
+        results = self.flush()
+        assert [one for one in results if "error" in one] == []
+        return results
+
+    def poll(self):
+        answer = self.ask("poll", timeout_ms=50)
+        self.records += answer["records"]
+        self.assignment = {tuple(one) for one in answer["assignment"]}
+
+    def read(self, count):
+        """Poll until there are at least so many records, and take them all."""
+        poll_until(lambda: len(self.records) >= count, self)
+        taken, self.records = self.records, []
+        return taken
+
+    def close(self):
+        """Close the clients; nothing of them may keep the program alive."""
+        self.ask("close")
+        self._process.stdin.close()
+        assert self._process.wait(PATIENCE_S) == 0
+
+    def kill(self):
+        with self._process:
+            self._process.kill()

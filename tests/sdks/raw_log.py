@@ -1,0 +1,31 @@
+"""Batches of a topic's first partition as they are stored, without any SDK in between."""
+
+import grpc
+
+from millstream.v1 import broker_service_pb2 as pb
+from millstream.v1.broker_service_pb2_grpc import BrokerServiceStub
+from tests.fakes.broker_node import produce_request
+
+
+def _channel(address):
+    return grpc.insecure_channel(address, [("grpc.enable_http_proxy", 0)])
+
+
+def append(address, topic_id, batches):
+    with _channel(address) as channel:
+        request = produce_request(topic_id, *batches)
+        (result,) = next(BrokerServiceStub(channel).Produce(iter([request]))).results
+    assert not result.error, result.message
+
+
+def read(address, topic_id):
+    """All batches of a log that is not empty."""
+    request = pb.FetchRequest(positions=[pb.FetchPosition(topic_id=topic_id)], credit_bytes=1 << 20)
+    batches = []
+    with _channel(address) as channel:
+        for response in BrokerServiceStub(channel).Fetch(iter([request])):
+            for pushed in response.partitions:
+                batches += pushed.batches
+                if sum(one.record_count for one in batches) == pushed.high_watermark:
+                    return batches
+    raise AssertionError("the stream ended early")

@@ -1,0 +1,15 @@
+"""The table of scenarios and languages, as the tests print it and the manual keeps it."""
+
+from tests.sdks.languages import LANGUAGES
+
+
+def table(outcomes):
+    """Markdown, from outcomes by the name of a test and then by language."""
+    rows = [
+        ["scenario", *(name for name, _ in LANGUAGES.values())],
+        ["---"] * (len(LANGUAGES) + 1),
+    ]
+    for test, by_language in outcomes.items():
+        scenario = test.removeprefix("test_").replace("_", " ")
+        rows.append([scenario, *(by_language.get(language, "not run") for language in LANGUAGES)])
+    return "".join(f"| {' | '.join(row)} |\n" for row in rows)

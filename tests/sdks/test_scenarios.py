@@ -1,0 +1,283 @@
+"""What every SDK must do, tried against running nodes. Each test is a row of the table in the
+manual, so its name is written for people."""
+
+import itertools
+from zlib import crc32
+
+import grpc
+import pytest
+
+from millstream import TopicPartition
+from millstream.record import CODEC_NUMBERS, build_batch, decompress, parse_header
+from millstream.v1 import broker_service_pb2 as pb
+from millstream.v1 import errors_pb2
+from tests.fakes.broker_node import batch_of
+from tests.sdks import raw_log, vectors
+from tests.sdks.driver import decoded, poll_until, record, values
+from tests.sdks.languages import LANGUAGES, WITH_BATCHES, missing
+from tests.sdks.relay import Abort
+
+# The first test of a language builds its SDK.
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+UNKNOWN = 9_999
+
+
+def numbers(*bounds):
+    return [b"%d" % number for number in range(*bounds)]
+
+
+def numbered(topic, *bounds, partitions=1):
+    return [record(topic, one, partition=int(one) % partitions) for one in numbers(*bounds)]
+
+
+def committed(stage, group):
+    return sum(one.offset for one in stage.admin.list_group_offsets(group).values())
+
+
+def test_writes_the_test_vectors_byte_for_byte_in_each_codec(stage, language):
+    cases = vectors.stored()
+    for codec, number in CODEC_NUMBERS.items():
+        # Plain records are compressed by the broker, if their topic asks for it.
+        by_client = language in WITH_BATCHES
+        topic = stage.topic(configs={} if by_client or not number else {"compression.type": codec})
+        keys = {"compression_type": codec} if by_client else {}
+        driver = stage.driver().producer(linger_ms=60_000, **keys)
+        for case in cases:
+            driver.deliver({"topic": topic, **one} for one in case["records"])
+        batches = raw_log.read(stage.address, stage.describe(topic).topic_id)
+        payloads = [decompress(one.attributes, one.payload) for one in batches]
+        assert payloads == [decoded(case["payload"]) for case in cases]
+        assert batches[-1].attributes == number  # the only one that is worth compressing
+        driver.close()
+
+
+def test_reads_the_test_vectors_in_each_codec(stage):
+    topic, batches, expected = stage.topic(), [], []
+    for case in vectors.stored():
+        for batch in map(decoded, case["batches"].values()):
+            # Without the producer id, which this cluster has not handed out.
+            header = parse_header(batch)
+            kept = ("record_count", "base_timestamp_ms", "max_timestamp_ms", "attributes")
+            fields = {name: getattr(header, name) for name in kept}
+            batches.append(build_batch(batch[header.payload_start :], **fields))
+            expected += case["records"]
+    raw_log.append(stage.address, stage.describe(topic).topic_id, batches)
+    assert stage.driver().consumer(topic).read(len(expected)) == [
+        {"topic": topic, "partition": 0, "offset": offset, **one}
+        for offset, one in enumerate(expected)
+    ]
+
+
+def test_sends_the_same_key_to_the_same_partition(stage):
+    topic = stage.topic(7)
+    keys = [*numbers(50), "schlüssel".encode(), b"\xff" * 300]
+    results = stage.driver().producer().deliver(record(topic, b"", key) for key in keys)
+    assert [one["partition"] for one in results] == [crc32(key) % 7 for key in keys]
+
+
+def test_stores_each_record_once_when_answers_are_lost(stage, relay):
+    topic, answers = stage.topic(), itertools.count()
+
+    def lose_some(_):
+        if next(answers) % 7 == 0:
+            raise Abort(grpc.StatusCode.UNAVAILABLE, "the connection broke")
+
+    relay.on_response.update(Produce=lose_some, Publish=lose_some)
+    driver = stage.driver().producer(batch_size=100)
+    results = []
+    for first in range(0, 600, 50):
+        results += driver.deliver(numbered(topic, first, first + 50))
+    assert next(answers) > 7
+    assert [one["offset"] for one in results] == list(range(600))
+    assert values(driver.consumer(topic).read(600)) == numbers(600)
+
+
+def test_goes_on_after_a_record_that_is_refused(stage):
+    topic = stage.topic(configs={"max.message.bytes": "1024"})
+    driver = stage.driver().producer()
+    driver.deliver(numbered(topic, 1))
+    driver.send([record(topic, bytes(2_000))])
+    (refused,) = driver.flush()
+    assert refused["error"]["reason"] == "RECORD_TOO_LARGE"
+    assert not refused["error"]["retriable"]
+    driver.deliver(numbered(topic, 1, 3))
+    assert values(driver.consumer(topic).read(3)) == numbers(3)
+
+
+def test_delivers_what_waits_when_it_is_closed(stage):
+    topic = stage.topic()
+    driver = stage.driver().producer(linger_ms=60_000)
+    driver.send(numbered(topic, 100))
+    driver.close()
+    batches = raw_log.read(stage.address, stage.describe(topic).topic_id)
+    assert sum(one.record_count for one in batches) == 100
+
+
+def test_reads_many_tiny_batches_and_a_large_one_with_little_credit(stage):
+    topic, sent = stage.topic(), [*numbers(1_000), bytes(100_000), *numbers(10)]
+    raw_log.append(stage.address, stage.describe(topic).topic_id, map(batch_of, sent))
+    assert values(stage.driver().consumer(topic, fetch_max_bytes=1_024).read(len(sent))) == sent
+
+
+def test_drops_records_of_the_old_position_after_a_seek(stage):
+    topic = stage.topic()
+    batches = [batch_of(*[bytes(1_000)] * 10)] * 300
+    raw_log.append(stage.address, stage.describe(topic).topic_id, batches)
+    driver = stage.driver().consumer(topic, fetch_max_bytes=65_536)
+    driver.read(1)
+    for offset in (1_505, 3, 2_000, 2_000, 777, 0, 2_501):
+        # Records of the first position are on their way when the second is set.
+        for target in (offset + 200, offset):
+            driver.ask("seek", topic=topic, partition=0, offset=target)
+        offsets = [one["offset"] for one in driver.read(100)]
+        assert offsets == list(range(offset, offset + len(offsets)))
+
+
+def test_follows_a_topic_that_is_deleted_and_made_again(stage):
+    topic = stage.topic()
+    alone = stage.driver().producer().consumer(topic)
+    member = stage.driver().consumer(topic, group_id=topic)
+    alone.deliver(numbered(topic, 5))
+    assert values(alone.read(5)) == values(member.read(5)) == numbers(5)
+    member.ask("commit")
+    stage.admin.delete_topics([topic])
+    stage.topic(name=topic)
+    # More than before, so that the old position exists in the new topic too.
+    results = alone.deliver(numbered(topic, 100, 120))
+    assert [one["offset"] for one in results] == list(range(20))
+    assert values(alone.read(20)) == values(member.read(20)) == numbers(100, 120)
+
+
+def test_goes_on_where_its_group_committed(stage):
+    topic = stage.topic(3)
+    first = stage.driver().producer().consumer(topic, group_id=topic)
+    first.deliver(numbered(topic, 30, partitions=3))
+    first.read(30)
+    first.ask("commit")
+    first.deliver(numbered(topic, 30, 60, partitions=3))
+    first.read(1)
+    first.close()
+    assert committed(stage, topic) == 30
+    second = stage.driver().consumer(topic, group_id=topic, enable_auto_commit="true")
+    assert sorted(values(second.read(30))) == numbers(30, 60)
+    second.poll()
+    second.close()
+    assert committed(stage, topic) == 60
+
+
+def test_goes_on_at_the_start_of_the_log_when_its_position_was_deleted(stage):
+    topic = stage.topic()
+    driver = stage.driver().producer()
+    driver.deliver(numbered(topic, 10))
+    stage.admin.alter_group_offsets(topic, {TopicPartition(topic, 0): 2})
+    stage.admin.delete_records({TopicPartition(topic, 0): 6})
+    assert values(driver.consumer(topic, group_id=topic).read(4)) == numbers(6, 10)
+
+
+def test_shares_a_topic_with_members_in_all_other_languages(stage, language):
+    others = [one for one in LANGUAGES if one != language and not missing(one)] or [language]
+    partitions = 2 * (len(others) + 1)
+    topic = stage.topic(partitions)
+    keys = {"group_id": topic, "enable_auto_commit": "true"}
+    first = stage.driver().producer().consumer(topic, **keys)
+    first.deliver(numbered(topic, 80, partitions=partitions))
+    poll_until(lambda: len(first.records) == 80, first)
+    members = [first, *(stage.driver(one).consumer(topic, **keys) for one in others)]
+    poll_until(lambda: all(len(one.assignment) == 2 for one in members), *members)
+    first.deliver(numbered(topic, 80, 160, partitions=partitions))
+    poll_until(lambda: sum(len(one.records) for one in members) >= 160, *members)
+    for member in members[1:]:
+        assert member.records
+        member.poll()
+        member.close()
+    first.deliver(numbered(topic, 160, 240, partitions=partitions))
+    poll_until(lambda: sum(len(one.records) for one in members) >= 240, first)
+    assert sorted((one for m in members for one in values(m.records)), key=int) == numbers(240)
+
+
+def test_takes_enum_values_and_fields_of_later_versions(stage, relay):
+    def of_a_later_version(message):
+        message.MergeFromString(b"\xf8\xff\x03\x01")  # field 8191
+        for field in message.DESCRIPTOR.fields:
+            if field.name in ("durability", "reason"):
+                setattr(message, field.name, UNKNOWN)
+            elif field.name == "roles":
+                message.roles.append(UNKNOWN)
+        for field, value in message.ListFields():
+            inner = field.message_type
+            if inner and inner.name != "RecordBatch" and not inner.GetOptions().map_entry:
+                for one in value if field.is_repeated else [value]:
+                    of_a_later_version(one)
+
+    topic = stage.topic()
+    methods = "Produce Publish Fetch Subscribe Session WatchCluster DescribeCluster DescribeTopics"
+    relay.on_response.update(dict.fromkeys(methods.split(), of_a_later_version))
+    driver = stage.driver().producer().consumer(topic, group_id=topic)
+    driver.deliver(numbered(topic, 3))
+    assert values(driver.read(3)) == numbers(3)
+    driver.ask("commit")
+
+
+def test_goes_by_the_advice_when_it_does_not_know_a_reason(stage, relay):
+    topic, advices = stage.topic(), ["LATER", "AFTER_REFRESH"]
+    topic_id = stage.describe(topic).topic_id
+
+    def refuse_publish(_):
+        if advices:
+            raise Abort.with_reason("MOON_PHASE", "the moon is full", retry=advices.pop())
+
+    def refuse_produce(request):
+        if not advices or request.partitions[0].topic_id != topic_id:
+            return None
+        result = pb.ProduceResult(
+            correlation_id=request.correlation_id,
+            topic_id=topic_id,
+            error=UNKNOWN,
+            message="the moon is full",
+            retry=errors_pb2.RetryAdvice.Value(f"RETRY_ADVICE_{advices.pop()}"),
+        )
+        return pb.ProduceResponse(results=[result])
+
+    relay.on_request.update(Publish=refuse_publish, Produce=refuse_produce)
+    driver = stage.driver().producer()
+    driver.deliver(numbered(topic, 1))
+    assert not advices
+    advices.append("NEVER")
+    driver.send([record(topic, b"refused")])
+    (refused,) = driver.flush()
+    assert "the moon is full" in refused["error"]["message"]
+    assert not refused["error"]["retriable"]
+    driver.deliver(numbered(topic, 1, 2))
+    assert values(driver.consumer(topic).read(2)) == numbers(2)
+
+
+def test_loses_and_repeats_nothing_when_a_leader_is_killed(cluster_stage, cluster):
+    topic = cluster_stage.topic(3)
+    # The first bootstrap server, which most clients have asked for everything else too.
+    broker = cluster.plan.with_role("broker")[0]
+    assert broker.node_id in {one.leader_id for one in cluster_stage.describe(topic).partitions}
+    driver = cluster_stage.driver().producer(batch_size=200).consumer(topic)
+    driver.deliver(numbered(topic, 300, partitions=3))
+    poll_until(lambda: driver.records, driver)
+    driver.send(numbered(topic, 300, 1_500, partitions=3))
+    cluster.kill(broker.name)
+    driver.deliver(numbered(topic, 1_500, 1_800, partitions=3))
+    records = driver.read(1_800)
+    for number in range(3):
+        its_own = [one for one in records if one["partition"] == number]
+        assert values(its_own) == numbers(number, 1_800, 3)
+
+
+def test_stays_in_its_group_when_the_coordinator_is_killed(cluster_stage, cluster):
+    topic = cluster_stage.topic()
+    driver = cluster_stage.driver().producer().consumer(topic, group_id=topic)
+    driver.deliver(numbered(topic, 50))
+    driver.read(50)
+    (before,) = cluster_stage.admin.describe_groups([topic])
+    cluster.kill(cluster.node_by_id(before.coordinator.node_id).name)
+    driver.ask("commit")
+    assert committed(cluster_stage, topic) == 50
+    driver.deliver(numbered(topic, 50, 100))
+    assert values(driver.read(50)) == numbers(50, 100)
+    (after,) = cluster_stage.admin.describe_groups([topic])
+    assert [one.member_id for one in after.members] == [before.members[0].member_id]
