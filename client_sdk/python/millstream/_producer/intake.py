@@ -381,43 +381,31 @@ class Intake:
         add_run: Callable[[Batch, int, Sequence[int]], object],
     ) -> int:
         """Append each record to the partition of its key."""
-        wall = self._wall_s()
+        # The first record for a batch takes the slow way, which sets its time and its callback.
         runs: dict[Batch, tuple[int, list[int]]] = {}
-        get = lanes.by_key.get
-        position = start
-        while position < len(values):
+        by_key = lanes.by_key
+        end = len(values)
+        for position in range(start, end):
             value, key = values[position], keys[position]
-            lane = lanes.sticky if key is None else get(key) or self._lane_of_key(lanes, key)
+            lane = lanes.sticky if key is None else by_key.get(key) or self._lane_of_key(lanes, key)
             size = RECORD_OVERHEAD_BYTES + (len(value) if value else 0) + (len(key) if key else 0)
             draft = lane.draft
-            new = draft.free_bytes < size or (
-                wall >= draft.next_timestamp_s and not draft.take_time(wall)
-            )
-            if new:
-                self._check_size(size - RECORD_OVERHEAD_BYTES)
-                if self._is_full(lanes, lane, size, int(wall * 1000)):
+            free_bytes = draft.free_bytes - size
+            if free_bytes >= 0 and (run := runs.get(draft.batch)):
+                draft.free_bytes = free_bytes
+                draft.values.append(value)
+                draft.keys.append(key)
+                if not draft.closed or run[0] + len(run[1]) < draft.end()[0]:
+                    run[1].append(position)
                     continue
-                room = self._room(lane, size)
-                if room is None:
-                    break
-                draft = room
-                draft.take_time(wall)
-            if draft.callback is not None:
-                draft.set_callback(None)
-            draft.free_bytes -= size
-            index = len(draft.values)
-            draft.values.append(value)
-            draft.keys.append(key)
-            if (new or draft.closed) and not self._counts(lane, draft, index):
-                continue
-            run = runs.get(draft.batch)
-            if run is None:
-                run = runs[draft.batch] = (index, [])
-            run[1].append(position)
-            position += 1
+            place = self._append_slowly(lanes, lane, size, (value, key, None, None, None, None))
+            if place is None:
+                end = position
+                break
+            runs.setdefault(place[0], (place[1], []))[1].append(position)
         for batch, (index, positions) in runs.items():
             add_run(batch, index, positions)
-        return position - start
+        return end - start
 
     def _find(self, topic: str) -> TopicLanes | None:
         while (queues := self._memory.queues_of(topic)) is not None:
