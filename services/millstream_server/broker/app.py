@@ -222,7 +222,7 @@ class BrokerApp:
     def register(self, server: grpc.aio.Server) -> list[str]:
         """Add the services to a server; returns their full names."""
         return [
-            self._servicer.add_to(server),
+            *self._servicer.add_to(server),
             ReplicationServicer(self._leader, self.counters, self._callers).add_to(server),
         ]
 

@@ -69,11 +69,7 @@ class Publishing:
         if not request.forwarded:
             numbers = [request.partition] if request.HasField("partition") else ()
             await self._routing.catch_up([(request.topic, numbers)])
-        topic = self._routing.image.topic(request.topic)
-        if topic is None:
-            topic = await self._routing.create(request.topic)
-        if topic.internal:
-            raise ServiceError("INTERNAL_TOPIC", f"topic {topic.name} is written by its owner only")
+        topic = await self._find_or_create(request.topic)
         groups = self._partition(request, topic)
         self._appender.budget.take(size, self._config.throttle_retry_ms)
         try:
@@ -87,6 +83,19 @@ class Publishing:
         finally:
             self._appender.budget.give_back(size)
         return _merge(len(request.records), groups.values(), answers)
+
+    async def writable_topic(self, name: str) -> TopicState:
+        """The topic that a `Publish` would write to. Raises ServiceError."""
+        await self._routing.catch_up([(name, ())])
+        return await self._find_or_create(name)
+
+    async def _find_or_create(self, name: str) -> TopicState:
+        topic = self._routing.image.topic(name)
+        if topic is None:
+            topic = await self._routing.create(name)
+        if topic.internal:
+            raise ServiceError("INTERNAL_TOPIC", f"topic {topic.name} is written by its owner only")
+        return topic
 
     def _check(self, request: pb.PublishRequest, size: int) -> None:
         if size > self._config.request_bytes_max:

@@ -1,4 +1,4 @@
-"""`BrokerService`: every call of it, and the streams that are open.
+"""`BrokerService` and OTLP's `LogsService`: every call of them, and the streams that are open.
 
 The two hot streams have (de)serialisers of their own: `Produce` requests keep their batches as
 bytes (``RawProduceRequest``), `Fetch` responses are bytes already. The `.proto` stays the truth.
@@ -9,9 +9,11 @@ from __future__ import annotations  # grpc.RpcMethodHandler takes no parameters 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from typing import Any
 
 import grpc
+from google.protobuf.descriptor import MethodDescriptor
 from google.protobuf.message import DecodeError
 
 from millstream.record.wire import RawProduceRequest
@@ -20,6 +22,7 @@ from millstream_server.broker.appender import Appender
 from millstream_server.broker.fetch_stream import FetchStream
 from millstream_server.broker.log_dirs import describe_log_dirs
 from millstream_server.broker.offsets import Offsets
+from millstream_server.broker.otlp.exporting import EXPORT, export
 from millstream_server.broker.produce_stream import ProduceStream
 from millstream_server.broker.publishing import Publishing
 from millstream_server.broker.replicas.refusal import Refusal
@@ -69,14 +72,19 @@ class BrokerServicer:
         self._streams: dict[asyncio.Task[Any], None] = {}
         self._stopping = False
 
-    def add_to(self, server: grpc.aio.Server) -> str:
-        """Add the service to a server; returns its full name."""
-        handlers = self._handlers()
-        server.add_generic_rpc_handlers(
-            (grpc.method_handlers_generic_handler(SERVICE_NAME, handlers),)
-        )
-        server.add_registered_method_handlers(SERVICE_NAME, handlers)
-        return SERVICE_NAME
+    def add_to(self, server: grpc.aio.Server) -> list[str]:
+        """Add the services to a server; returns their full names."""
+        export_logs = partial(export, self._replicas.context.config, self._publishing)
+        services = {
+            SERVICE_NAME: self._handlers(),
+            EXPORT.containing_service.full_name: {
+                EXPORT.name: self._unary(EXPORT, export_logs, "export_logs")
+            },
+        }
+        for name, handlers in services.items():
+            server.add_generic_rpc_handlers((grpc.method_handlers_generic_handler(name, handlers),))
+            server.add_registered_method_handlers(name, handlers)
+        return list(services)
 
     def end_streams(self) -> None:
         """End the calls that last, with NODE_SHUTTING_DOWN."""
@@ -101,13 +109,15 @@ class BrokerServicer:
                 request_deserializer=parser_of(_METHODS["Subscribe"]),
                 response_serializer=pb.SubscribeResponse.SerializeToString,
             ),
-            "Publish": self._unary("Publish", self._publishing.publish, "publish"),
-            "ListOffsets": self._unary("ListOffsets", self._offsets.list_offsets, "list_offsets"),
+            "Publish": self._unary(_METHODS["Publish"], self._publishing.publish, "publish"),
+            "ListOffsets": self._unary(
+                _METHODS["ListOffsets"], self._offsets.list_offsets, "list_offsets"
+            ),
             "DeleteRecords": self._unary(
-                "DeleteRecords", self._offsets.delete_records, "delete_records"
+                _METHODS["DeleteRecords"], self._offsets.delete_records, "delete_records"
             ),
             "DescribeLogDirs": self._unary(
-                "DescribeLogDirs", self._describe_log_dirs, "describe_log_dirs"
+                _METHODS["DescribeLogDirs"], self._describe_log_dirs, "describe_log_dirs"
             ),
         }
 
@@ -168,7 +178,7 @@ class BrokerServicer:
             self._counters.stream_closed(api)
 
     def _unary(
-        self, method: str, serve: Callable[[Any], Awaitable[Any]], api: str
+        self, method: MethodDescriptor, serve: Callable[[Any], Awaitable[Any]], api: str
     ) -> grpc.RpcMethodHandler[Any, Any]:
         async def call(request: Any, context: _Context) -> Any:
             try:
@@ -184,7 +194,7 @@ class BrokerServicer:
 
         return grpc.unary_unary_rpc_method_handler(
             call,
-            request_deserializer=parser_of(_METHODS[method]),
+            request_deserializer=parser_of(method),
             response_serializer=lambda response: response.SerializeToString(),
         )
 

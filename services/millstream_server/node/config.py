@@ -11,6 +11,7 @@ from typing import Any, Literal
 
 from pydantic import BaseModel, ConfigDict, Field, field_validator, model_validator
 
+from millstream_server.broker.otlp.templates import check_key_template, check_topic_template
 from millstream_server.runtime.addresses import is_loopback, join_address, split_address
 
 Role = Literal["broker", "metadata", "coordinator"]
@@ -277,6 +278,18 @@ class NodeConfig(BaseModel):
         "Most detailed labels of the broker's metrics. With many partitions, less detail is "
         "cheaper.",
     )
+    otlp_logs_topic: str = _key(
+        "otlp.logs.topic",
+        "otlp-logs",
+        "Topic for logs that OpenTelemetry sends. {NAME} stands for an attribute of their "
+        "resource, as in logs.{service.name}. Empty: they are refused.",
+    )
+    otlp_logs_key: str = _key(
+        "otlp.logs.key",
+        "{service.name}",
+        "Key of these records, with {NAME} as above. Records with the same key stay in order. "
+        "Empty: no key.",
+    )
     log_format: Literal["auto", "json", "console"] = _key(
         "log.format", "auto", "Format of the log lines on stderr."
     )
@@ -297,6 +310,9 @@ class NodeConfig(BaseModel):
         if value:
             split_address(value)
         return value
+
+    _check_otlp_topic = field_validator("otlp_logs_topic")(check_topic_template)
+    _check_otlp_key = field_validator("otlp_logs_key")(check_key_template)
 
     @model_validator(mode="after")
     def _check_together(self) -> "NodeConfig":

@@ -89,6 +89,8 @@ def broker_config(config: NodeConfig, descriptor_limit: int) -> BrokerConfig:
         scrub_bytes_per_s=config.log_scrub_bytes_per_second,
         compaction_interval_ms=config.log_cleaner_backoff_ms,
         compaction_keys_max=config.log_cleaner_dedupe_buffer_size // ENTRY_BYTES,
+        otlp_logs_topic=config.otlp_logs_topic,
+        otlp_logs_key=config.otlp_logs_key,
         metrics_level=config.metrics_level,
         log_defaults=LogConfig(preallocate_bytes=config.log_preallocate_bytes),
     )

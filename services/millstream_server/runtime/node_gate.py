@@ -23,7 +23,12 @@ if TYPE_CHECKING:
     from millstream_server.runtime.method_handlers import Handler
 
 _log = structlog.get_logger()
-PUBLIC_PREFIXES = ("/millstream.v1.", "/grpc.health.v1.", "/grpc.reflection.")
+PUBLIC_PREFIXES = (
+    "/millstream.v1.",
+    "/grpc.health.v1.",
+    "/grpc.reflection.",
+    "/opentelemetry.proto.collector.",
+)
 _REFUSALS = {
     grpc.StatusCode.PERMISSION_DENIED: "permission_denied",
     grpc.StatusCode.INVALID_ARGUMENT: "invalid_argument",

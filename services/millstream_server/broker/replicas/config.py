@@ -22,6 +22,9 @@ class BrokerConfig:
     leader_wait_ms: int = 5_000
     # Records in one `Publish`: it builds their batches on the event loop, at some 3 µs each.
     publish_records_max: int = 20_000
+    # Topic and key of OpenTelemetry's log records: see ``otlp/templates.py``.
+    otlp_logs_topic: str = "otlp-logs"
+    otlp_logs_key: str = "{service.name}"
     # Largest produce or publish request; caps what one message can make the process hold.
     request_bytes_max: int = 8 * _MIB
     # Produced bytes that are not yet answered, for the whole broker: beyond it, THROTTLED.

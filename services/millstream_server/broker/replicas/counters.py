@@ -48,6 +48,7 @@ APIS = (
     "list_offsets",
     "delete_records",
     "describe_log_dirs",
+    "export_logs",
 )
 
 

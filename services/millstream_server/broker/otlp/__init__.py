@@ -1,0 +1,1 @@
+"""Takes the logs of OpenTelemetry's SDKs and collectors: `LogsService` of OTLP."""

@@ -1,0 +1,113 @@
+"""Turns OpenTelemetry's log records into ours. Pure.
+
+The value is a line of JSON that begins like those of ``millstream.logging``, so that one program
+can read both.
+"""
+
+import json
+import math
+from base64 import b64encode
+from collections.abc import Iterable, Iterator, Mapping
+from datetime import UTC, datetime
+
+from opentelemetry.proto.common.v1.common_pb2 import AnyValue, KeyValue
+from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord, ResourceLogs
+
+from millstream.v1.broker_service_pb2 import PublishRecord
+from millstream.v1.record_pb2 import Header
+
+# Each stands for four severity numbers, from 1 on.
+_LEVELS = ("TRACE", "DEBUG", "INFO", "WARN", "ERROR", "FATAL")
+_encode = json.JSONEncoder(ensure_ascii=False).encode
+
+
+def count_of(logs: ResourceLogs) -> int:
+    """Number of log records of a resource."""
+    return sum(len(scope.log_records) for scope in logs.scope_logs)
+
+
+def attributes_of(logs: ResourceLogs) -> dict[str, bytes | None]:
+    """The attributes of a resource as values of headers."""
+    return {one.key: _header_value(one.value) for one in logs.resource.attributes}
+
+
+def records_of(
+    logs: ResourceLogs, key: bytes | None, attributes: Mapping[str, bytes | None]
+) -> Iterator[PublishRecord]:
+    """The records of a resource, in order."""
+    headers = [Header(name=name, value=value) for name, value in attributes.items()]
+    for scoped in logs.scope_logs:
+        scope = scoped.scope
+        of_scope = _given(scope_version=scope.version, scope_attributes=_object(scope.attributes))
+        for record in scoped.log_records:
+            time_ns = record.time_unix_nano or record.observed_time_unix_nano
+            line = {
+                **_given(time=_time(time_ns), level=_level(record), logger=scope.name),
+                "message": _plain(record.body),
+                **_details(record),
+                **of_scope,
+            }
+            yield PublishRecord(
+                key=key,  # type: ignore[arg-type]
+                value=_encode(line).encode(),
+                headers=headers,
+                timestamp_ms=time_ns // 1_000_000 or None,
+            )
+
+
+def _details(record: LogRecord) -> dict[str, object]:
+    return _given(
+        attributes=_object(record.attributes),
+        severity_number=record.severity_number,
+        event_name=record.event_name,
+        trace_id=record.trace_id.hex(),
+        span_id=record.span_id.hex(),
+        trace_flags=record.flags,
+        observed_time=_time(record.observed_time_unix_nano),
+        dropped_attributes_count=record.dropped_attributes_count,
+    )
+
+
+def _given(**fields: object) -> dict[str, object]:
+    return {name: value for name, value in fields.items() if value}
+
+
+def _level(record: LogRecord) -> str:
+    index = (record.severity_number - 1) // 4
+    return record.severity_text or (_LEVELS[index] if 0 <= index < len(_LEVELS) else "")
+
+
+def _time(time_ns: int) -> str:
+    if not time_ns:
+        return ""
+    seconds, rest_ns = divmod(time_ns, 1_000_000_000)
+    return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%S}.{rest_ns:09}Z"
+
+
+def _object(pairs: Iterable[KeyValue]) -> dict[str, object]:
+    return {one.key: _plain(one.value) for one in pairs}
+
+
+def _plain(value: AnyValue) -> object:
+    """A value for JSON. What that lacks becomes text, as in Protobuf's own JSON."""
+    match kind := value.WhichOneof("value"):
+        case "array_value":
+            return [_plain(one) for one in value.array_value.values]
+        case "kvlist_value":
+            return _object(value.kvlist_value.values)
+        case "bytes_value":
+            return b64encode(value.bytes_value).decode()
+        case "double_value" if not math.isfinite(value.double_value):
+            return _encode(value.double_value)
+        case "string_value" | "bool_value" | "int_value" | "double_value":
+            return getattr(value, kind)
+    return None
+
+
+def _header_value(value: AnyValue) -> bytes | None:
+    if value.HasField("bytes_value"):
+        return value.bytes_value
+    plain = _plain(value)
+    if plain is None:
+        return None
+    return (plain if isinstance(plain, str) else _encode(plain)).encode()

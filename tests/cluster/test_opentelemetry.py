@@ -1,0 +1,176 @@
+"""OpenTelemetry's own SDKs ship logs to a broker, which answers as OTLP demands."""
+
+import json
+import os
+import shutil
+import subprocess
+from pathlib import Path
+
+import grpc
+import pytest
+from opentelemetry import trace
+from opentelemetry.exporter.otlp.proto.grpc.log_exporter import OTLPLogExporter
+from opentelemetry.logs import SeverityNumber
+from opentelemetry.proto.collector.logs.v1.logs_service_pb2 import ExportLogsServiceRequest
+from opentelemetry.proto.collector.logs.v1.logs_service_pb2_grpc import LogsServiceStub
+from opentelemetry.sdk.logs import LoggerProvider
+from opentelemetry.sdk.logs.export import BatchLogRecordProcessor
+from opentelemetry.sdk.resources import Resource
+
+from millstream import Admin, Consumer, NewTopic
+from millstream.testing import Cluster
+from millstream_server.node.config import NodeConfig
+from tests.campaigns.figures import ROOT
+
+BODIES = ["größe", "", True, -7, 1.5, b"\x00\xff", [1, ["a"]], {"a": {"b": False}}, None]
+BY_SERVICE = {"otlp.logs.topic": "logs.{service.name}"}
+
+
+def read(cluster, count, topic="otlp-logs"):
+    servers = cluster.bootstrap_servers
+    with Consumer(topic, bootstrap_servers=servers, auto_offset_reset="earliest") as consumer:
+        return [consumer.getone() for _ in range(count)]
+
+
+def messages(records):
+    return [json.loads(one.value)["message"] for one in records]
+
+
+def logs(service, *records, **attributes):
+    """The logs of a resource; a record may be just its text."""
+    attributes = {"service.name": {"string_value": service}, **attributes}
+    records = [{"body": {"string_value": one}} if isinstance(one, str) else one for one in records]
+    return {
+        "resource": {"attributes": [{"key": key, "value": one} for key, one in attributes.items()]},
+        "scope_logs": [{"log_records": records}],
+    }
+
+
+def export(cluster, *resources, broker=0):
+    address = cluster.bootstrap_servers.split(",")[broker]
+    with grpc.insecure_channel(address, [("grpc.enable_http_proxy", 0)]) as channel:
+        return LogsServiceStub(channel).Export(ExportLogsServiceRequest(resource_logs=resources))
+
+
+def failure(cluster, *resources):
+    with pytest.raises(grpc.RpcError) as failed:
+        export(cluster, *resources)
+    return failed.value.code().name, failed.value.details()
+
+
+def create(cluster, topic, configs):
+    with Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
+        admin.create_topics([NewTopic(topic, configs=configs)])
+        admin.wait_for_topics([topic])
+
+
+def log_in_python(endpoint):
+    provider = LoggerProvider(Resource({"service.name": "shop", "replica": 3}))
+    exporter = OTLPLogExporter(endpoint, compression=grpc.Compression.Gzip)
+    provider.add_log_record_processor(BatchLogRecordProcessor(exporter))
+    span = trace.SpanContext(int("ab" * 16, 16), int("cd" * 8, 16), False, trace.TraceFlags(1))
+    with trace.use_span(trace.NonRecordingSpan(span)):
+        for body in BODIES:
+            provider.get_logger("cart").emit(
+                body=body, severity_number=SeverityNumber.ERROR, attributes={"amount": 5}
+            )
+    provider.shutdown()
+
+
+def log_in_javascript(endpoint):
+    packages = Path(os.environ.get("NODE_PATH", "")) / "@opentelemetry"
+    if not (shutil.which("node") and packages.exists()):
+        pytest.skip("Node.js with OpenTelemetry's packages on NODE_PATH is not here")
+    environment = {**os.environ, "OTEL_EXPORTER_OTLP_ENDPOINT": endpoint}
+    subprocess.run(["node", ROOT / "tests/conformance/otel_logs.js"], env=environment, check=True)
+
+
+@pytest.mark.parametrize("log", [log_in_python, log_in_javascript])
+def test_an_sdk_ships_bodies_of_every_kind(log, millstream_cluster):
+    log(f"http://{millstream_cluster.bootstrap_servers}")
+    records = read(millstream_cluster, len(BODIES))
+    assert messages(records) == ["AP8=" if isinstance(one, bytes) else one for one in BODIES]
+    assert records[0].key == b"shop"
+    assert dict(records[0].headers) == {"service.name": b"shop", "replica": b"3"}
+    line = json.loads(records[0].value)
+    del line["time"], line["observed_time"]
+    assert line == {
+        "level": "ERROR",
+        "logger": "cart",
+        "message": "größe",
+        "attributes": {"amount": 5},
+        "severity_number": 17,
+        "trace_id": "ab" * 16,
+        "span_id": "cd" * 8,
+        "trace_flags": 1,
+    }
+
+
+def test_odd_values_stay_valid_json(millstream_cluster):
+    odd = {"body": {"double_value": float("nan")}, "severity_number": 99}
+    late = {"time_unix_nano": 2**64 - 1}
+    export(millstream_cluster, logs("", odd, late, raw={"bytes_value": b"\xff"}, none={}))
+    first, second = read(millstream_cluster, 2)
+    assert (first.key, first.value) == (None, b'{"message": "NaN", "severity_number": 99}')
+    assert dict(first.headers) == {"service.name": b"", "raw": b"\xff", "none": None}
+    assert second.value == b'{"time": "2554-07-21T23:34:33.709551615Z", "message": null}'
+    assert second.timestamp_ms == 2**64 // 1_000_000
+
+
+def test_topic_and_key_come_from_the_resource():
+    with Cluster(config={**BY_SERVICE, "otlp.logs.key": "{service.name}@{host}"}) as cluster:
+        answer = export(cluster, logs("a b", "1", host={"int_value": 7}), logs("", "2"))
+        assert not answer.HasField("partial_success")
+        assert read(cluster, 1, "logs.a_b")[0].key == b"a b@7"
+        assert messages(read(cluster, 1, "logs.unknown")) == ["2"]
+
+
+def test_any_broker_takes_large_exports_in_order():
+    lines = [f"{number:0400}" for number in range(15_000)]
+    with Cluster(brokers=3) as cluster:
+        for broker in range(3):
+            export(cluster, logs("shop", *lines[broker * 5_000 :][:5_000]), broker=broker)
+        assert messages(read(cluster, len(lines))) == lines
+
+
+def test_records_that_can_never_be_stored_are_counted_and_the_others_stored():
+    with Cluster(config={**BY_SERVICE, "auto.create.topics.enable": False}) as cluster:
+        create(cluster, "logs.shop", {"max.message.bytes": "1024"})
+        answer = export(cluster, logs("shop", "1", "x" * 1_000, "2"), logs("other", "3", "4"))
+        assert answer.partial_success.rejected_log_records == 3
+        assert "max.message.bytes=1024" in answer.partial_success.error_message
+        assert messages(read(cluster, 2, "logs.shop")) == ["1", "2"]
+        assert failure(cluster, logs("other", "5")) == (
+            "NOT_FOUND",
+            "there is no topic 'logs.other'",
+        )
+
+
+def test_what_may_work_later_gets_the_status_that_exporters_try_again():
+    with Cluster(brokers=3) as cluster:
+        create(cluster, "otlp-logs", {"min.insync.replicas": "3"})
+        cluster.kill(4)
+        assert failure(cluster, logs("shop", "1"))[0] == "UNAVAILABLE"
+
+
+def test_an_empty_export_succeeds_and_one_that_would_swell_is_refused(millstream_cluster):
+    assert not export(millstream_cluster, logs("shop")).HasField("partial_success")
+    code, message = failure(millstream_cluster, logs("x" * 100_000, *[{}] * 10_000))
+    assert (code, message.endswith("send smaller batches")) == ("INVALID_ARGUMENT", True)
+
+
+@pytest.mark.parametrize(
+    ("topic", "code"), [("", "UNIMPLEMENTED"), ("{service.name}", "PERMISSION_DENIED")]
+)
+def test_logs_can_be_switched_off_and_reach_no_internal_topic(topic, code):
+    with Cluster(config={"otlp.logs.topic": topic}) as cluster:
+        assert failure(cluster, logs("__consumer_offsets", "1"))[0] == code
+
+
+@pytest.mark.parametrize(
+    ("key", "template", "problem"),
+    [("topic", "logs/{a}", "characters"), ("topic", "{a", "braces"), ("key", "{}", "braces")],
+)
+def test_a_wrong_template_is_refused_at_the_start(key, template, problem):
+    with pytest.raises(ValueError, match=problem):
+        NodeConfig.model_validate({f"otlp.logs.{key}": template})
