@@ -1,0 +1,91 @@
+"""The programs of ``client_sdk/python/examples`` do what they say."""
+
+import http.client
+import json
+import os
+import re
+import subprocess
+import sys
+
+import pytest
+
+from millstream import Admin, Producer, TopicPartition
+from tests.campaigns.figures import ROOT
+
+pytestmark = pytest.mark.slow
+NEW_YEAR_MS = 1_767_225_600_000
+
+
+@pytest.fixture
+def start(own_node):
+    processes = []
+
+    def start(*words):
+        process = subprocess.Popen(
+            [sys.executable, *words],
+            cwd=ROOT / "client_sdk/python/examples",
+            env={**os.environ, "MILLSTREAM_BOOTSTRAP_SERVERS": own_node.address},
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+        )
+        processes.append(process)
+        return process
+
+    yield start
+    for process in processes:
+        with process:
+            process.kill()
+
+
+def printed(process, pattern):
+    """Wait for a line."""
+    before = ""
+    for line in process.stdout:
+        if found := re.search(pattern, line):
+            return found
+        before += line
+    raise AssertionError(before)
+
+
+def log(node, minute, *levels):
+    with Producer(bootstrap_servers=node.address) as producer:
+        for level in levels:
+            line = json.dumps({"level": level, "logger": "shop"}) if level else "not JSON"
+            producer.send("app-logs", line, partition=0, timestamp_ms=NEW_YEAR_MS + minute * 60_000)
+
+
+def test_orders_of_the_service_reach_one_worker_after_another(start):
+    service = start("-m", "uvicorn", "orders_service:app", "--port", "0")
+    port = int(printed(service, r"http://127.0.0.1:(\d+)")[1])
+    for offset, item in enumerate(("tea", "milk")):
+        connection = http.client.HTTPConnection("127.0.0.1", port)
+        order = json.dumps({"customer": "c1", "item": item})
+        connection.request("POST", "/orders", order, {"content-type": "application/json"})
+        answer = connection.getresponse()
+        assert (answer.status, json.load(answer)["offset"]) == (202, offset)
+        connection.close()
+        worker = start("worker.py")
+        assert printed(worker, "shipped (.*)")[1] == f"{item} to c1"
+        worker.terminate()
+        assert worker.wait() == 0
+
+
+def test_counts_survive_a_kill_that_comes_before_the_commit(own_node, start):
+    log(own_node, 0, "INFO", "ERROR", "INFO")
+    counter = start("level_counts.py")
+    printed(counter, '2026-01-01T00:00/0 {"ERROR": 1, "INFO": 2}')
+    counter.kill()
+    with Admin(bootstrap_servers=own_node.address) as admin:
+        admin.alter_group_offsets("level-counts", {TopicPartition("app-logs", 0): 1})
+    log(own_node, 0, "INFO")
+    log(own_node, 1, None)
+    counter = start("level_counts.py")
+    assert printed(counter, "00:00/0 (.*)")[1] == '{"ERROR": 1, "INFO": 3}'
+    assert printed(counter, "00:01/0 (.*)")[1] == '{"UNKNOWN": 1}'
+
+
+def test_a_topic_becomes_a_data_frame(own_node, start):
+    log(own_node, 0, "INFO", "ERROR", "INFO")
+    output, _ = start("data_frame.py").communicate()
+    assert output == "logger,level,lines\nshop,INFO,2\nshop,ERROR,1\n"
