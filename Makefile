@@ -28,6 +28,10 @@ $(VENV)/.installed: pyproject.toml
 proto: setup ## Generate the Python code of the protos
 	@tests/check/generate_protos $(BIN) .
 
+.PHONY: sdks
+sdks: proto ## Generate the code of the protos for every SDK
+	@tests/check/sdks $(BIN) generate
+
 .PHONY: release-protos
 release-protos: setup ## Part of a release: keep its protos, for `make check` to compare later ones with
 	@$(BIN)/buf build --exclude-source-info --output tests/check/released_protos.binpb
@@ -37,7 +41,7 @@ fmt: setup ## Format the code and mend what the linter can mend
 	@$(BIN)/ruff format . && $(BIN)/ruff check --fix .
 
 .PHONY: check
-check: setup ## Run every static check: format, lint, types, imports, protos, manifests, dashboards, tidy
+check: setup ## Run every static check: format, lint, types, imports, protos, SDKs, manifests, dashboards, tidy
 	@tests/check/run $(BIN)
 
 # Tests that start no cluster of processes, so that many can run side by side. Of the others, whose
@@ -47,7 +51,12 @@ IN_PROCESS := tests/unit tests/simulation tests/conformance tests/test_tidy.py
 .PHONY: test
 test: setup ## Run the whole test suite
 	@$(BIN)/python -m pytest --numprocesses auto $(IN_PROCESS)
-	@$(BIN)/python -m pytest --numprocesses 2 --dist loadfile tests/compatibility tests/cluster
+	@$(BIN)/python -m pytest --numprocesses 2 --dist loadfile tests/compatibility tests/cluster tests/sdks
+	@tests/check/sdks $(BIN) test
+
+.PHONY: conformance
+conformance: setup ## Run the same scenarios for every SDK, and print their table
+	@$(BIN)/python -m pytest tests/sdks/test_scenarios.py
 
 .PHONY: test-unit
 test-unit: setup ## Run the fast tests only

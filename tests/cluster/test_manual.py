@@ -1,5 +1,6 @@
 """Every command of the manual is run, and prints what the manual says."""
 
+import os
 import re
 import shutil
 from collections.abc import Iterator
@@ -30,7 +31,15 @@ NOT_RUN = {
     "issue ": "test_tls.py renews certificates",
     "mv ": "as above",
 }
-WITH_ONE_NODE = ("README.md", "docs/clients.md", "docs/configuration.md")
+WITH_ONE_NODE = (
+    "README.md",
+    "docs/clients.md",
+    "docs/configuration.md",
+    "docs/grpc-cli.md",
+    "docs/opentelemetry.md",
+)
+# Programs that pip does not install, by page.
+PROGRAMS = {"docs/grpc-cli.md": ("grpcurl", "ghz", "jq")}
 # It asks before it does it, and nobody is at the terminal here.
 ASKING = re.compile(r"millstream broker decommission \d+")
 UP = Example(
@@ -62,18 +71,13 @@ def terminal(tmp_path: Path, port: int) -> Iterator[Terminal]:
 
 @pytest.mark.parametrize("page", WITH_ONE_NODE)
 def test_a_page_for_one_node(page: str, terminal: Terminal) -> None:
+    if missing := [one for one in PROGRAMS.get(page, ()) if not shutil.which(one)]:
+        (pytest.fail if os.environ.get("CI") else pytest.skip)(f"{page} needs {', '.join(missing)}")
     found = [one for one in examples(ROOT / page) if is_run(one)]
     if not any(one.code == UP.code for one in found):
         terminal.start(UP)
-    missing = []
     for example in found:
-        program = example.code.split()[0]
-        if program == "grpcurl" and shutil.which(program) is None:
-            missing.append(example)
-        else:
-            terminal.check(example)
-    if missing:
-        pytest.skip(f"grpcurl is not installed: {len(missing)} examples were not run")
+        terminal.check(example)
 
 
 def test_a_page_for_a_cluster(terminal: Terminal) -> None:

@@ -1,0 +1,68 @@
+"""What the SDKs tell their users is true: first steps, test vectors, the table of scenarios."""
+
+import os
+import re
+import shutil
+import subprocess
+
+import pytest
+
+from millstream.record import decompress, parse_header
+from tests.campaigns.figures import ROOT
+from tests.sdks import test_scenarios, vectors
+from tests.sdks.driver import decoded
+from tests.sdks.languages import LANGUAGES
+from tests.sdks.table import table
+
+_BLOCK = re.compile(r"(.*?)^```(\w+)\n(.*?)^```$", re.DOTALL | re.MULTILINE)
+
+
+def copy_sources(target, *folders):
+    """As a fresh clone has them: without anything that was built."""
+    command = ["git", "ls-files", "--cached", "--others", "--exclude-standard", *folders]
+    for name in subprocess.check_output(command, cwd=ROOT, text=True).splitlines():
+        (target / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(ROOT / name, target / name)
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(600)
+# The first steps in Python are those of the manual, which tests/cluster/test_manual.py takes.
+@pytest.mark.parametrize("language", sorted(set(LANGUAGES) - {"python"}), indirect=True)
+def test_the_readme_leads_to_a_first_record(language, millstream_cluster, tmp_path):
+    clone, project = tmp_path / "clone", tmp_path / "project"
+    copy_sources(clone, "protos", f"client_sdk/{language}")
+    project.mkdir()
+    readme = (clone / "client_sdk" / language / "README.md").read_text()
+    readme = readme.replace("127.0.0.1:9092", millstream_cluster.bootstrap_servers)
+    section = readme.partition("## First record\n")[2].partition("\n## ")[0]
+    *steps, (_, last_kind, expected) = _BLOCK.findall(section)
+    for before, kind, code in steps:
+        if kind == "sh":
+            environment = {**os.environ, "MILLSTREAM": str(clone)}
+            printed = subprocess.check_output(
+                ["bash", "-ec", code], cwd=project, env=environment, text=True
+            )
+        else:
+            path = project / re.findall(r"`([\w/.-]+\.\w+)`", before)[-1]
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_text(code)
+    assert last_kind == "text"
+    assert printed.endswith(expected)
+
+
+def test_the_vectors_are_what_python_encodes():
+    for stored, made in zip(vectors.stored(), vectors.made(), strict=True):
+        batches, made_batches = stored.pop("batches"), made.pop("batches")
+        assert (stored, batches["none"]) == (made, made_batches["none"])
+        assert batches.keys() == made_batches.keys()
+        for batch in map(decoded, batches.values()):
+            header = parse_header(batch)
+            payload = decompress(header.codec, batch[header.payload_start :])
+            assert payload == decoded(made["payload"])
+
+
+def test_the_manual_lists_every_scenario():
+    names = [name for name in vars(test_scenarios) if name.startswith("test_")]
+    full = table(dict.fromkeys(names, dict.fromkeys(LANGUAGES, "passed")))
+    assert f"\n{full}\n" in (ROOT / "docs/sdks.md").read_text()
