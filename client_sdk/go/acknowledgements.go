@@ -1,0 +1,127 @@
+package millstream
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	pb "millstream.dev/sdk/go/millstream/v1"
+)
+
+// take ends the wait for an answer. It returns nil if there was none.
+func (r *route) take(key attempt) *pendingBatch {
+	b := r.unanswered[key]
+	if b != nil {
+		delete(r.unanswered, key)
+		b.sent = time.Time{}
+		b.queue.unanswered--
+	}
+	return b
+}
+
+func (p *producer) answered(r *route, response *pb.ProduceResponse) {
+	r.retry = retry{}
+	for _, result := range response.Results {
+		b := r.take(attempt{result.CorrelationId, string(result.TopicId), int(result.Partition)})
+		if b == nil {
+			continue
+		}
+		if err := resultError(result); err != nil && err.Reason != "DUPLICATE_SEQUENCE" {
+			err.Indeterminate, err.retryAfter = result.Indeterminate, duration(result.RetryAfterMs)
+			p.attemptFailed(b, err)
+			continue
+		}
+		if result.BaseOffset != nil {
+			b.outcome.baseOffset = int64(*result.BaseOffset)
+		}
+		if !b.queue.rewinding {
+			b.queue.retry = retry{}
+		}
+		p.finish(b)
+		// A stream that was given up may still read the buffers.
+		if !b.maybeStored {
+			b.records.Recycle()
+		}
+	}
+	p.wake.ring()
+}
+
+func (p *producer) disconnect(r *route, err *Error) {
+	if r.stream == nil {
+		return
+	}
+	r.stream.close()
+	if !r.stream.connected && err.transient() {
+		p.cluster.warnings.log("cannot send records, trying again", err)
+	}
+	r.stream = nil
+	r.retry.failed(err)
+	for key := range r.unanswered {
+		b := r.take(key)
+		b.maybeStored = true
+		p.attemptFailed(b, err)
+	}
+}
+
+func (p *producer) attemptFailed(b *pendingBatch, err *Error) {
+	q := b.queue
+	q.rewinding = true
+	b.maybeStored = b.maybeStored || err.Indeterminate
+	switch {
+	case err.Reason == "OUT_OF_ORDER_SEQUENCE" || err.Reason == "UNKNOWN_PRODUCER":
+		earlier := q.batches[:slices.Index(q.batches, b)]
+		if slices.ContainsFunc(earlier, func(e *pendingBatch) bool { return !e.needsEpoch }) {
+			return // it is in order once those are stored
+		}
+		if b.maybeStored {
+			p.fail(b, err)
+			return
+		}
+		b.needsEpoch, p.identity.epochDue = true, true
+		q.retry.failed(err)
+	case err.Reason == "INVALID_PRODUCER_EPOCH":
+		p.identity.fenced = true
+		p.fail(b, err)
+	case err.Reason == "RECORD_TOO_LARGE" && b.records.Count() > 1:
+		q.split(b)
+	case err.transient():
+		// A single refusal is normal while a topic or a leader is new.
+		if q.retry.last != nil {
+			p.cluster.warnings.log("cannot send records, trying again", err, "partition", q.TopicPartition)
+		}
+		q.retry.failed(err)
+	default:
+		p.fail(b, err)
+	}
+}
+
+// fail gives up a batch for which no answer is awaited.
+func (p *producer) fail(b *pendingBatch, err *Error) {
+	own := *err
+	own.Indeterminate = b.maybeStored
+	b.outcome.err = &own
+	p.failure = cmp.Or(p.failure, &own)
+	if b.number.ID != 0 {
+		p.identity.epochDue = true
+	}
+	p.cluster.warnings.log("records were not delivered", err, "partition", b.queue.TopicPartition)
+	p.finish(b)
+}
+
+func (p *producer) failAll(err *Error) {
+	for q := range p.active {
+		for q.unanswered == 0 && len(q.batches) > 0 {
+			p.fail(q.batches[0], err)
+		}
+	}
+}
+
+func (p *producer) finish(b *pendingBatch) {
+	b.queue.remove(b)
+	if len(b.queue.batches) == 0 {
+		delete(p.active, b.queue)
+	}
+	p.buffered -= b.bytes
+	p.room.broadcast()
+	close(b.outcome.done)
+}

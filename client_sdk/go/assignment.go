@@ -1,0 +1,143 @@
+package millstream
+
+import (
+	"context"
+	"slices"
+	"time"
+)
+
+// stage is how far a partition has come on its way through a consumer.
+type stage int
+
+const (
+	assigned stage = iota // OnAssigned has yet to run
+	reading
+	revoking  // OnRevoke has yet to end
+	releasing // its last commit is under way
+	gone
+)
+
+// Assignment returns the partitions that the client has now, sorted.
+func (c *Client) Assignment() []TopicPartition {
+	c.consumer.mu.Lock()
+	defer c.consumer.mu.Unlock()
+	return namesOf(c.consumer.between(assigned, revoking))
+}
+
+func (c *consumer) between(first, last stage) (found []*cursor) {
+	for _, p := range c.cursors {
+		if first <= p.stage && p.stage <= last {
+			found = append(found, p)
+		}
+	}
+	return found
+}
+
+func namesOf(cursors []*cursor) (names []TopicPartition) {
+	for _, p := range cursors {
+		names = append(names, p.TopicPartition)
+	}
+	slices.SortFunc(names, TopicPartition.compare)
+	return names
+}
+
+// followTopics gives a consumer without a group all partitions of its topics.
+func (c *consumer) followTopics(v *view) {
+	all := map[partitionID]bool{}
+	for _, name := range c.cluster.topics {
+		topic := v.topics[name]
+		if topic == nil && (c.seen == nil || c.seen.topics[name] != nil) {
+			c.cluster.logger.Info("millstream: waiting for a topic that does not exist", "topic", name)
+		}
+		for n := range topic.GetPartitions() {
+			all[partitionID{TopicPartition{name, n}, string(topic.TopicId)}] = true
+		}
+	}
+	if c.member == nil {
+		c.target = all
+		c.reconcile()
+	}
+	c.seen = v
+}
+
+// reconcile moves toward the target. A partition that is being given up comes back only after that.
+func (c *consumer) reconcile() {
+	for _, p := range c.between(assigned, reading) {
+		switch {
+		case c.target[p.partitionID]:
+		case p.stage == assigned:
+			c.drop(p) // the program has had nothing of it
+		default:
+			p.stage = revoking
+			c.detach(p)
+		}
+	}
+	for id := range c.target {
+		if c.cursors[id.TopicPartition] != nil {
+			continue
+		}
+		p := &cursor{partitionID: id}
+		c.cursors[id.TopicPartition] = p
+		if c.member == nil && c.seen == nil {
+			c.startAt(p, c.cluster.start)
+		} else if c.member == nil {
+			c.startAt(p, Earliest) // it is newer than the client
+		}
+	}
+	if c.member != nil {
+		c.member.heartbeatAt = time.Time{}
+	}
+	c.news.broadcast()
+	c.wake.ring()
+}
+
+func (c *consumer) drop(cursors ...*cursor) {
+	for _, p := range cursors {
+		if p.stage != gone {
+			p.stage = gone
+			c.detach(p)
+			delete(c.cursors, p.TopicPartition)
+		}
+	}
+}
+
+// announce tells the program of one change of its partitions, and reports whether there was any.
+func (c *consumer) announce(ctx context.Context) bool {
+	// A short Poll must not cut off a commit in a hook.
+	ctx = context.WithoutCancel(ctx)
+	if lost := c.lost; lost != nil {
+		c.lost = nil
+		c.run(ctx, c.cluster.onLost, lost)
+	} else if leaving := c.between(revoking, revoking); leaving != nil {
+		c.run(ctx, c.cluster.onRevoke, namesOf(leaving))
+		c.release(leaving)
+	} else if added := c.between(assigned, assigned); added != nil {
+		for _, p := range added {
+			p.stage = reading
+		}
+		c.run(ctx, c.cluster.onAssigned, namesOf(added))
+	} else {
+		return false
+	}
+	return true
+}
+
+func (c *consumer) run(ctx context.Context, hook Hook, partitions []TopicPartition) {
+	if hook != nil && len(partitions) > 0 {
+		c.mu.Unlock()
+		defer c.mu.Lock()
+		hook(ctx, c.client, partitions)
+	}
+}
+
+func (c *consumer) release(cursors []*cursor) {
+	if c.member == nil {
+		c.drop(cursors...)
+		c.reconcile()
+		return
+	}
+	for _, p := range cursors {
+		p.stage = max(p.stage, releasing) // it may have been lost during the hook
+	}
+	c.member.commitAutomatically(cursors).releases = cursors
+}

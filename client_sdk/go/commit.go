@@ -1,0 +1,178 @@
+package millstream
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	pb "millstream.dev/sdk/go/millstream/v1"
+)
+
+// Commit tells the group that all records that Poll has returned are done, and waits until that is
+// stored. It fails if the partitions were lost since the last Poll; their records come again, here
+// or at another member. If ctx ends first, the offsets may still be stored.
+func (c *Client) Commit(ctx context.Context) error {
+	m := c.consumer.member
+	if m == nil {
+		return newError("INVALID_CONFIG", "Commit needs a client that was made with WithGroup")
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.checkSession(); m.loss != nil {
+		return m.loss
+	}
+	var offsets []offsetToCommit
+	for _, p := range m.between(assigned, revoking) {
+		if p.position.known {
+			p.processed = p.position
+			offsets = append(offsets, offsetToCommit{p, p.position})
+		}
+	}
+	return m.await(ctx, m.enqueue(offsets))
+}
+
+// commit waits in a queue of which only the first is sent, so an older offset never overtakes a newer one.
+type commit struct {
+	// What is not stored yet.
+	offsets []offsetToCommit
+	// Partitions to give up afterward.
+	releases  []*cursor
+	automatic bool
+	deadline  time.Time
+	// Zero unless an answer is awaited.
+	correlationID uint64
+	wasSent       bool
+	retry         retry
+	done          chan struct{}
+	err           *Error
+}
+
+type offsetToCommit struct {
+	cursor *cursor
+	position
+}
+
+func (m *member) enqueue(offsets []offsetToCommit) *commit {
+	c := &commit{offsets: offsets, deadline: time.Now().Add(m.cluster.requestTimeout), done: make(chan struct{})}
+	m.commits = append(m.commits, c)
+	m.wake.ring()
+	return c
+}
+
+// commitAutomatically commits what is processed. With automatic commits off, the commit is empty
+// and only waits for those before it.
+func (m *member) commitAutomatically(cursors []*cursor) *commit {
+	var offsets []offsetToCommit
+	for _, p := range cursors {
+		if m.cluster.autoCommit > 0 && p.processed.known && p.processed != p.committed {
+			offsets = append(offsets, offsetToCommit{p, p.processed})
+		}
+	}
+	c := m.enqueue(offsets)
+	c.automatic = true
+	return c
+}
+
+func (m *member) await(ctx context.Context, c *commit) error {
+	m.mu.Unlock()
+	err := awaitClosed(ctx, c.done)
+	m.mu.Lock()
+	// Commits that nobody waits for must not pile up.
+	if at := slices.Index(m.commits, c); at > 0 {
+		m.commits = slices.Delete(m.commits, at, at+1)
+	}
+	return cmp.Or(err, c.err.orNil())
+}
+
+func (m *member) stepCommits(clock *alarm) {
+	if m.cluster.autoCommit > 0 && clock.due(m.autoCommitAt) {
+		if len(m.commits) == 0 {
+			m.commitAutomatically(m.between(reading, revoking))
+		}
+		m.autoCommitAt = clock.now.Add(m.cluster.autoCommit)
+		clock.due(m.autoCommitAt)
+	}
+	for len(m.commits) > 0 {
+		c := m.commits[0]
+		if c.correlationID == 0 {
+			// Their next owner may be further by now.
+			c.offsets = slices.DeleteFunc(c.offsets, func(o offsetToCommit) bool { return o.cursor.stage == gone })
+		}
+		switch {
+		case len(c.offsets) == 0:
+			m.finishCommit(nil)
+		case clock.due(c.deadline):
+			if c.correlationID != 0 {
+				m.disconnect() // a stream has one commit under way at a time
+			}
+			m.finishCommit(timeoutError("the commit was not answered in time", cmp.Or(c.retry.last, m.retry.last), nil))
+		default:
+			if m.joined && c.correlationID == 0 && clock.due(c.retry.at) {
+				m.sendCommit(c)
+			}
+			return
+		}
+	}
+}
+
+func (m *member) sendCommit(c *commit) {
+	request := &pb.SessionCommit{MemberId: m.id, MemberEpoch: m.epoch}
+	for _, o := range c.offsets {
+		request.Offsets = append(request.Offsets, &pb.OffsetCommit{
+			Topic:       o.cursor.Topic,
+			TopicId:     []byte(o.cursor.topicID),
+			Partition:   uint32(o.cursor.Partition),
+			Offset:      uint64(o.offset),
+			LeaderEpoch: o.lastEpoch(),
+		})
+	}
+	c.correlationID, c.wasSent = m.send(&pb.SessionRequest{Kind: &pb.SessionRequest_Commit{Commit: request}}), true
+}
+
+func (m *member) commitAnswered(correlationID uint64, results []*pb.OffsetCommitResult) {
+	if len(m.commits) == 0 || m.commits[0].correlationID != correlationID {
+		return
+	}
+	c := m.commits[0]
+	if len(results) != len(c.offsets) {
+		m.finishCommit(newError("INTERNAL", "the coordinator did not answer for every partition"))
+		return
+	}
+	var again []offsetToCommit
+	for i, o := range c.offsets {
+		switch err := resultError(results[i]); {
+		case err == nil:
+			o.cursor.committed = o.position
+		case err.Retriable && err.Reason != "UNKNOWN_TOPIC": // a deleted topic does not come back
+			again = append(again, o)
+			c.retry.failed(err)
+			// A stale epoch is normal while the group changes.
+			if err.Reason != "STALE_MEMBER_EPOCH" {
+				m.cluster.warnings.log("cannot commit, trying again", err, "group", m.cluster.group)
+			}
+		default:
+			c.err = cmp.Or(c.err, err)
+		}
+	}
+	c.offsets, c.correlationID = again, 0
+}
+
+// finishCommit ends the first commit. The error is for its offsets that are not stored yet.
+func (m *member) finishCommit(err *Error) {
+	c := m.commits[0]
+	m.commits = slices.Delete(m.commits, 0, 1)
+	if len(c.offsets) > 0 {
+		own := *err
+		own.Indeterminate = c.wasSent
+		c.err = &own
+	}
+	if c.err != nil && c.automatic {
+		m.cluster.warnings.log("an automatic commit failed", c.err, "group", m.cluster.group)
+	}
+	if c.releases != nil {
+		m.drop(c.releases...)
+		m.reconcile()
+	}
+	close(c.done)
+}

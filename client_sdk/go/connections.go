@@ -1,0 +1,82 @@
+package millstream
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/keepalive"
+)
+
+const (
+	messageBytesMax = 32 << 20
+	// Credit bounds what brokers send, so the windows of HTTP/2 only have to stay out of the way.
+	windowBytes       = 16 << 20
+	socketBufferBytes = 256 << 10
+)
+
+// connections owns the connections and the goroutines of a client.
+type connections struct {
+	*settings
+	warnings   warnings
+	life       context.Context
+	end        context.CancelFunc
+	goroutines sync.WaitGroup
+
+	mu        sync.Mutex
+	byAddress map[string]*grpc.ClientConn
+}
+
+func newConnections(s *settings) *connections {
+	c := &connections{
+		settings:  s,
+		warnings:  warnings{logger: s.logger, logged: map[[2]string]time.Time{}},
+		byAddress: map[string]*grpc.ClientConn{},
+	}
+	c.life, c.end = context.WithCancel(context.Background())
+	return c
+}
+
+func (c *connections) connect(address string) (*grpc.ClientConn, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err := c.life.Err(); err != nil {
+		return nil, err
+	}
+	if conn := c.byAddress[address]; conn != nil {
+		return conn, nil
+	}
+	// With passthrough every dial resolves the name, so a broker that moved is found at once.
+	conn, err := grpc.NewClient("passthrough:///"+address,
+		grpc.WithTransportCredentials(c.credentials),
+		grpc.WithNoProxy(),
+		grpc.WithDisableRetry(),
+		grpc.WithIdleTimeout(time.Minute),
+		grpc.WithConnectParams(grpc.ConnectParams{
+			Backoff:           backoff.Config{BaseDelay: pauseMin, Multiplier: 2, Jitter: 0.2, MaxDelay: pauseMax},
+			MinConnectTimeout: 5 * time.Second,
+		}),
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 30 * time.Second}),
+		grpc.WithStaticStreamWindowSize(windowBytes),
+		grpc.WithStaticConnWindowSize(windowBytes),
+		grpc.WithReadBufferSize(socketBufferBytes),
+		grpc.WithWriteBufferSize(socketBufferBytes),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(messageBytesMax), grpc.ForceCodecV2(wireCodec{})),
+	)
+	if err == nil {
+		c.byAddress[address] = conn
+	}
+	return conn, err
+}
+
+func (c *connections) close() {
+	c.end()
+	c.mu.Lock()
+	for _, conn := range c.byAddress {
+		conn.Close()
+	}
+	c.mu.Unlock()
+	c.goroutines.Wait()
+}

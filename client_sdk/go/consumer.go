@@ -1,0 +1,139 @@
+package millstream
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"millstream.dev/sdk/go/internal/batch"
+	pb "millstream.dev/sdk/go/millstream/v1"
+)
+
+// consumer is the reading half of a client. One lock guards it, its cursors and its member.
+type consumer struct {
+	cluster *cluster
+	// For the hooks.
+	client *Client
+	wake   bell
+	// Held during Poll, so that hooks never overlap.
+	turn chan struct{}
+
+	mu sync.Mutex
+	// Something happened that Poll, New or Close may wait for.
+	news    condition
+	cursors map[TopicPartition]*cursor
+	// The partitions that it should have.
+	target map[partitionID]bool
+	// The view that was last searched for the topics.
+	seen *view
+	// Cursors with pushes, in the order in which they get their turn.
+	ready     []*cursor
+	sources   map[string]*source
+	token     uint64
+	lookingUp bool
+	// Poll waits for records.
+	waiting bool
+	// Partitions that OnLost has to be told of.
+	lost []TopicPartition
+	// Nil without a group.
+	member *member
+	// Why Poll fails from now on.
+	failure *Error
+}
+
+// position is the place of the next record to read.
+type position struct {
+	known  bool
+	offset int64
+	// Leader epoch of the record before, or -1. With it a broker notices that its log was cut.
+	epoch int64
+}
+
+func (p position) lastEpoch() *uint32 {
+	if p.epoch < 0 {
+		return nil
+	}
+	return proto.Uint32(uint32(p.epoch))
+}
+
+// cursor is the state of a partition that the consumer has.
+type cursor struct {
+	partitionID
+	stage stage
+	// After the records that Poll returned, that the program is done with, and that the group knows of.
+	position, processed, committed position
+	// How to find a position that is not known. Nil: ask the group.
+	query *pb.Position
+	// Changes with every move, so that late pushes and look-ups can be dropped.
+	token uint64
+	retry retry
+	// Why Poll fails until the next seek.
+	failure *Error
+
+	// Nil while the partition is on no stream.
+	source *source
+	leader leader
+	pushes []*push
+	// The batch of the first push that is partly returned.
+	reader *batch.Reader
+}
+
+func newConsumer(client *Client) *consumer {
+	c := &consumer{
+		cluster: client.cluster,
+		client:  client,
+		wake:    newBell(),
+		turn:    make(chan struct{}, 1),
+		cursors: map[TopicPartition]*cursor{},
+		sources: map[string]*source{},
+	}
+	if c.cluster.group != "" {
+		c.member = &member{consumer: c, polled: time.Now()}
+	}
+	return c
+}
+
+// start waits for the first look-up of offsets, so that without a group Latest means the time of New.
+func (c *consumer) start(ctx context.Context) *Error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.cluster.topics) == 0 {
+		c.failure = newError("INVALID_CONFIG", "Poll needs a client that was made with WithTopics")
+		return nil
+	}
+	c.step(c.cluster.view.Load(), &alarm{now: time.Now()})
+	for c.lookingUp {
+		if err := c.news.wait(ctx, &c.mu); err != nil {
+			return timeoutError("no broker told in time where to start reading", nil, err)
+		}
+	}
+	c.cluster.drive(&c.mu, c.wake, c.step)
+	return nil
+}
+
+func (c *consumer) step(v *view, clock *alarm) {
+	if v != c.seen {
+		c.followTopics(v)
+	}
+	if c.member != nil {
+		c.member.step(clock)
+	}
+	c.lookUpPositions(clock)
+	c.fetch(v, clock)
+}
+
+// stop makes Poll fail, because going on would skip records.
+func (c *consumer) stop(p *cursor, err *Error) {
+	c.detach(p)
+	own, name := *err, p.TopicPartition
+	place := name.String()
+	if p.position.known {
+		place += fmt.Sprint(" at offset ", p.position.offset)
+	}
+	own.Message, own.Partition = fmt.Sprintf("%s: %s; seek to go on", place, err.Message), &name
+	p.failure = &own
+	c.news.broadcast()
+}

@@ -1,0 +1,127 @@
+package millstream
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	pb "millstream.dev/sdk/go/millstream/v1"
+)
+
+// Error is a failure that the cluster reported or the client found. Get it with [errors.As].
+type Error struct {
+	// Reason is a name from errors.proto without its prefix, such as "UNKNOWN_TOPIC", or
+	// "CLIENT_CLOSED". Later servers may have more; one that comes as a number reads "REASON_99".
+	Reason string
+	// Message says what happened, for people.
+	Message string
+	// Retriable says that the same call may succeed later.
+	Retriable bool
+	// Indeterminate says that the change may have happened all the same.
+	Indeterminate bool
+	// Partition is set if Poll cannot go on in a partition until it is moved by Seek.
+	Partition *TopicPartition
+
+	retryAfter time.Duration
+	cause      error
+}
+
+// Error returns the message and the reason.
+func (e *Error) Error() string { return fmt.Sprintf("millstream: %s (%s)", e.Message, e.Reason) }
+
+// Unwrap returns the error of the context, if its end was the cause.
+func (e *Error) Unwrap() error { return e.cause }
+
+// transient reports whether to try again. All requests of this client are safe to repeat.
+func (e *Error) transient() bool { return e.Retriable || e.Indeterminate }
+
+// orNil keeps a nil pointer from becoming an error that is not nil.
+func (e *Error) orNil() error {
+	if e == nil {
+		return nil
+	}
+	return e
+}
+
+// For errors without advice: the client's own, and those of older servers.
+var retriableReasons = strings.Fields(`UNKNOWN_TOPIC UNKNOWN_PARTITION NOT_LEADER LEADER_NOT_AVAILABLE
+	FENCED_LEADER_EPOCH UNKNOWN_LEADER_EPOCH NOT_ENOUGH_REPLICAS NOT_ENOUGH_REPLICAS_AFTER_APPEND
+	OFFSET_NOT_AVAILABLE THROTTLED TIMED_OUT NODE_SHUTTING_DOWN STORAGE_ERROR DISK_FULL NOT_CONTROLLER
+	QUORUM_UNAVAILABLE NOT_COORDINATOR COORDINATOR_LOADING STALE_MEMBER_EPOCH UNRELEASED_INSTANCE UNAVAILABLE`)
+
+var reasonsByCode = map[codes.Code]string{
+	codes.DeadlineExceeded:  "TIMED_OUT",
+	codes.InvalidArgument:   "INVALID_REQUEST",
+	codes.Unimplemented:     "UNSUPPORTED",
+	codes.PermissionDenied:  "PERMISSION_DENIED",
+	codes.Unauthenticated:   "UNAUTHENTICATED",
+	codes.ResourceExhausted: "REQUEST_TOO_LARGE",
+}
+
+func newError(reason, format string, arguments ...any) *Error {
+	return &Error{
+		Reason:    reason,
+		Message:   fmt.Sprintf(format, arguments...),
+		Retriable: slices.Contains(retriableReasons, reason),
+	}
+}
+
+func closedError() *Error { return newError("CLIENT_CLOSED", "the client is closed") }
+
+// timeoutError adds the last failure, if there was one: it usually says what to mend.
+func timeoutError(message string, last *Error, cause error) *Error {
+	e := newError("TIMED_OUT", "%s", message)
+	if last != nil {
+		e.Message += "; the last attempt failed with " + last.Reason + ": " + last.Message
+	}
+	e.cause = cause
+	return e
+}
+
+func (e *Error) advised(advice pb.RetryAdvice) *Error {
+	switch advice {
+	case pb.RetryAdvice_RETRY_ADVICE_NEVER:
+		e.Retriable = false
+	case pb.RetryAdvice_RETRY_ADVICE_LATER, pb.RetryAdvice_RETRY_ADVICE_AFTER_REFRESH:
+		e.Retriable = true
+	}
+	return e
+}
+
+type partitionResult interface {
+	GetError() pb.ErrorReason
+	GetMessage() string
+	GetRetry() pb.RetryAdvice
+}
+
+// resultError returns nil for a success.
+func resultError(result partitionResult) *Error {
+	number := int32(result.GetError())
+	if number == 0 {
+		return nil
+	}
+	name := strings.TrimPrefix(pb.ErrorReason_name[number], "ERROR_REASON_")
+	return newError(cmp.Or(name, fmt.Sprint("REASON_", number)), "%s", result.GetMessage()).advised(result.GetRetry())
+}
+
+func callError(address string, err error) *Error {
+	s := status.Convert(err)
+	for _, detail := range s.Details() {
+		if info, ok := detail.(*errdetails.ErrorInfo); ok && info.Domain == "millstream.dev" {
+			e := newError(info.Reason, "%s", s.Message())
+			e.Indeterminate = info.Metadata["indeterminate"] == "true"
+			if ms, err := strconv.ParseUint(info.Metadata["retry_after_ms"], 10, 32); err == nil {
+				e.retryAfter = duration(uint32(ms))
+			}
+			return e.advised(pb.RetryAdvice(pb.RetryAdvice_value["RETRY_ADVICE_"+info.Metadata["retry"]]))
+		}
+	}
+	return newError(cmp.Or(reasonsByCode[s.Code()], "UNAVAILABLE"), "%s: %s", address, s.Message())
+}

@@ -1,0 +1,166 @@
+// Driver lets the scenarios of all SDKs use this one. tests/sdks/driver.py has the protocol.
+package main
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log"
+	"os"
+	"time"
+
+	millstream "millstream.dev/sdk/go"
+)
+
+type object = map[string]any
+
+type command struct {
+	Op, Topic string
+	Config    map[string]string
+	Topics    []string
+	Records   []record
+	Partition int
+	Offset    int64
+	TimeoutMs int `json:"timeout_ms"`
+}
+
+type record struct {
+	Topic       string
+	Key, Value  []byte
+	Headers     []header
+	Partition   *int
+	TimestampMs *int64 `json:"timestamp_ms"`
+}
+
+type header millstream.Header
+
+func (h *header) UnmarshalJSON(data []byte) error {
+	return json.Unmarshal(data, &[]any{&h.Name, &h.Value})
+}
+
+type sent struct {
+	receipt millstream.Receipt
+	err     error
+}
+
+type driver struct {
+	producer, consumer *millstream.Client
+	sent               []sent
+}
+
+func main() {
+	var d driver
+	in, out := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout)
+	for in.More() {
+		var c command
+		if err := in.Decode(&c); err != nil {
+			log.Fatal(err)
+		}
+		answer, err := d.run(context.Background(), c)
+		if err != nil {
+			answer = failure(err)
+		}
+		if err := out.Encode(answer); err != nil {
+			log.Fatal(err)
+		}
+		if c.Op == "close" {
+			return
+		}
+	}
+}
+
+func failure(err error) object {
+	var e *millstream.Error
+	if !errors.As(err, &e) {
+		log.Fatal(err)
+	}
+	return object{"error": object{"reason": e.Reason, "message": e.Message, "retriable": e.Retriable}}
+}
+
+func (d *driver) run(ctx context.Context, c command) (_ object, err error) {
+	switch c.Op {
+	case "producer":
+		d.producer, err = connect(ctx, c.Config)
+	case "consumer":
+		d.consumer, err = connect(ctx, c.Config, millstream.WithTopics(c.Topics...))
+	case "send":
+		for _, r := range c.Records {
+			receipt, err := d.send(ctx, r)
+			d.sent = append(d.sent, sent{receipt, err})
+		}
+	case "flush":
+		return d.flush(ctx), nil
+	case "poll":
+		return d.poll(ctx, time.Duration(c.TimeoutMs)*time.Millisecond)
+	case "seek":
+		err = d.consumer.Seek(millstream.TopicPartition{Topic: c.Topic, Partition: c.Partition}, c.Offset)
+	case "commit":
+		err = d.consumer.Commit(ctx)
+	case "close":
+		for _, client := range []*millstream.Client{d.producer, d.consumer} {
+			if client != nil {
+				err = errors.Join(err, client.Close(ctx))
+			}
+		}
+	default:
+		err = fmt.Errorf("there is no op %q", c.Op)
+	}
+	return object{}, err
+}
+
+func (d *driver) send(ctx context.Context, r record) (millstream.Receipt, error) {
+	out := millstream.Record{Topic: r.Topic, Key: r.Key, Value: r.Value}
+	for _, h := range r.Headers {
+		out.Headers = append(out.Headers, millstream.Header(h))
+	}
+	if r.TimestampMs != nil {
+		out.Timestamp = time.UnixMilli(*r.TimestampMs)
+	}
+	if r.Partition != nil {
+		return d.producer.SendTo(ctx, *r.Partition, out)
+	}
+	return d.producer.Send(ctx, out)
+}
+
+func (d *driver) flush(ctx context.Context) object {
+	_ = d.producer.Flush(ctx) // the receipts have the failures
+	results := []object{}
+	for _, s := range d.sent {
+		delivery, err := s.receipt.Wait(ctx)
+		result := object{"partition": delivery.Partition, "offset": delivery.Offset}
+		if err != nil {
+			result = failure(cmp.Or(s.err, err))
+		} else if delivery.Offset < 0 {
+			result["offset"] = nil
+		}
+		results = append(results, result)
+	}
+	d.sent = nil
+	return object{"results": results}
+}
+
+func (d *driver) poll(ctx context.Context, timeout time.Duration) (object, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	polled, err := d.consumer.Poll(ctx)
+	if err != nil && !errors.Is(err, context.DeadlineExceeded) {
+		return nil, err
+	}
+	records, assignment := []object{}, [][]any{}
+	for _, r := range polled {
+		headers := [][]any{}
+		for _, h := range r.Headers {
+			headers = append(headers, []any{h.Name, h.Value})
+		}
+		records = append(records, object{
+			"topic": r.Topic, "partition": r.Partition, "offset": r.Offset, "timestamp_ms": r.Timestamp.UnixMilli(),
+			"key": r.Key, "value": r.Value, "headers": headers,
+		})
+	}
+	for _, p := range d.consumer.Assignment() {
+		assignment = append(assignment, []any{p.Topic, p.Partition})
+	}
+	return object{"records": records, "assignment": assignment}, nil
+}

@@ -1,0 +1,64 @@
+package millstream
+
+import (
+	"bytes"
+	"hash/crc32"
+	"math/rand/v2"
+
+	pb "millstream.dev/sdk/go/millstream/v1"
+)
+
+// topicQueues spreads the records of a topic over its partitions.
+type topicQueues struct {
+	view   *view
+	topic  *pb.Topic
+	queues []*queue
+	// Where records without a key go until its batch is sealed.
+	sticky int
+}
+
+// queuesOf returns nil if the topic is not in the view.
+func (p *producer) queuesOf(name string) *topicQueues {
+	v, t := p.cluster.view.Load(), p.topics[name]
+	if t != nil && t.view == v {
+		return t
+	}
+	topic := v.topics[name]
+	if topic == nil {
+		return nil
+	}
+	if t == nil || !bytes.Equal(t.topic.TopicId, topic.TopicId) {
+		t = &topicQueues{sticky: rand.N(len(topic.Partitions))}
+		p.topics[name] = t
+	}
+	t.view, t.topic = v, topic
+	for n := len(t.queues); n < len(topic.Partitions); n++ {
+		t.queues = append(t.queues, &queue{partitionID: partitionID{TopicPartition{name, n}, string(topic.TopicId)}})
+	}
+	return t
+}
+
+func (t *topicQueues) choose(partition int, key []byte) (*queue, error) {
+	count := len(t.queues)
+	switch {
+	case partition >= count:
+		return nil, newError("UNKNOWN_PARTITION", "the topic %q has the partitions 0 to %d, not %d", t.topic.Name, count-1, partition)
+	case partition != anyPartition:
+		return t.queues[partition], nil
+	case len(key) == 0:
+		if t.queues[t.sticky].open() == nil {
+			for range count {
+				t.sticky = (t.sticky + 1) % count
+				if t.view.leader(t.queues[t.sticky].partitionID).address != "" {
+					break
+				}
+			}
+		}
+		return t.queues[t.sticky], nil
+	}
+	switch t.topic.KeyPartitioner {
+	case pb.KeyPartitioner_KEY_PARTITIONER_UNSPECIFIED, pb.KeyPartitioner_KEY_PARTITIONER_CRC32:
+		return t.queues[crc32.ChecksumIEEE(key)%uint32(count)], nil
+	}
+	return nil, newError("UNSUPPORTED", "this client does not know how the topic %q maps keys to partitions: update it, or use SendTo", t.topic.Name)
+}

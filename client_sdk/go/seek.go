@@ -1,0 +1,66 @@
+package millstream
+
+import (
+	"time"
+
+	pb "millstream.dev/sdk/go/millstream/v1"
+)
+
+// Offsets with a meaning for [Client.Seek]. They are looked up in the background.
+const (
+	OffsetLatest   = -1
+	OffsetEarliest = -2
+)
+
+// Seek makes Poll go on at an offset, in a partition of [Client.Assignment].
+func (c *Client) Seek(partition TopicPartition, offset int64) error {
+	switch {
+	case offset == OffsetLatest:
+		return c.consumer.seek(partition, position{}, queryFor(Latest))
+	case offset == OffsetEarliest:
+		return c.consumer.seek(partition, position{}, queryFor(Earliest))
+	case offset < 0:
+		return newError("INVALID_REQUEST", "Seek needs an offset from 0, OffsetEarliest or OffsetLatest, not %d", offset)
+	}
+	return c.consumer.seek(partition, position{true, offset, -1}, nil)
+}
+
+// SeekTime makes Poll go on at the first record that is not older than t, or at the end if there is none.
+func (c *Client) SeekTime(partition TopicPartition, t time.Time) error {
+	return c.consumer.seek(partition, position{}, &pb.Position{Kind: &pb.Position_TimestampMs{TimestampMs: t.UnixMilli()}})
+}
+
+func queryFor(start Start) *pb.Position {
+	if start == Earliest {
+		return &pb.Position{Kind: &pb.Position_Earliest{Earliest: true}}
+	}
+	return &pb.Position{Kind: &pb.Position_Latest{Latest: true}}
+}
+
+func (c *consumer) seek(partition TopicPartition, to position, query *pb.Position) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	p := c.cursors[partition]
+	if p == nil || p.stage > revoking {
+		return newError("INVALID_REQUEST", "%v is not assigned to this client", partition)
+	}
+	c.move(p, to, query)
+	return nil
+}
+
+func (c *consumer) move(p *cursor, to position, query *pb.Position) {
+	c.detach(p)
+	p.position, p.query, p.failure, p.retry = to, query, nil, retry{}
+	// Records that are to be read again are not done.
+	if !to.known || to.offset < p.processed.offset {
+		p.processed = to
+	}
+}
+
+func (c *consumer) startAt(p *cursor, start Start) {
+	if start == Nowhere {
+		c.stop(p, newError("NO_COMMITTED_OFFSET", "there is no committed offset to start at"))
+	} else {
+		c.move(p, position{}, queryFor(start))
+	}
+}

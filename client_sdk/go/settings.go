@@ -1,0 +1,105 @@
+package millstream
+
+import (
+	"fmt"
+	"log/slog"
+	"net"
+	"strconv"
+	"time"
+	"unicode/utf8"
+
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"millstream.dev/sdk/go/internal/batch"
+)
+
+const (
+	// What brokers take.
+	requestBytesMax = 8 << 20
+	// A request needs some bytes around the records.
+	batchBytesMax = requestBytesMax - 1024
+)
+
+// settings are explained by the options that change them.
+type settings struct {
+	clientID       string
+	logger         *slog.Logger
+	credentials    credentials.TransportCredentials
+	requestTimeout time.Duration
+
+	compression                          string
+	linger, deliveryTimeout              time.Duration
+	batchBytes, recordBytes, bufferBytes int
+
+	topics                  []string
+	start                   Start
+	fetchBytes, pollRecords int
+
+	group                                    string
+	autoCommit, sessionTimeout, pollInterval time.Duration
+	onAssigned, onRevoke, onLost             Hook
+}
+
+func defaults() *settings {
+	return &settings{
+		clientID:        "millstream-go",
+		logger:          slog.Default(),
+		credentials:     insecure.NewCredentials(),
+		requestTimeout:  30 * time.Second,
+		compression:     "none",
+		deliveryTimeout: 2 * time.Minute,
+		batchBytes:      256 << 10,
+		recordBytes:     1 << 20,
+		bufferBytes:     32 << 20,
+		start:           Latest,
+		fetchBytes:      16 << 20,
+		pollRecords:     500,
+		autoCommit:      5 * time.Second,
+		sessionTimeout:  10 * time.Second,
+		pollInterval:    5 * time.Minute,
+	}
+}
+
+func (s *settings) check(addrs []string) *Error {
+	_, knownCodec := batch.Codecs[s.compression]
+	for _, rule := range []struct {
+		holds   bool
+		message string
+	}{
+		{len(addrs) > 0, "New needs the address of at least one broker"},
+		{utf8.ValidString(s.clientID), "WithClientID needs valid UTF-8"},
+		{s.logger != nil, "WithLogger needs a logger"},
+		{s.requestTimeout >= time.Millisecond, "WithRequestTimeout needs at least a millisecond"},
+		{knownCodec, fmt.Sprintf("WithCompression needs none, lz4, zstd, gzip or snappy, not %q", s.compression)},
+		{s.linger >= 0, "WithLinger needs a time that is not negative"},
+		{s.deliveryTimeout > s.linger, "WithDeliveryTimeout needs a longer time than WithLinger"},
+		{s.batchBytes > 0 && s.batchBytes <= batchBytesMax, fmt.Sprint("WithBatchBytes needs 1 to ", batchBytesMax)},
+		{s.recordBytes > 0 && s.recordBytes <= batchBytesMax, fmt.Sprint("WithMaxRecordBytes needs 1 to ", batchBytesMax)},
+		{s.bufferBytes > 0, "WithBufferBytes needs at least 1"},
+		{s.start == Earliest || s.start == Latest || s.start == Nowhere, "WithStart needs Earliest, Latest or Nowhere"},
+		{s.fetchBytes >= 1024, "WithFetchBytes needs at least 1024"},
+		{s.pollRecords > 0, "WithMaxPollRecords needs at least 1"},
+		{s.group == "" || len(s.topics) > 0, "WithGroup needs WithTopics too"},
+		{len(s.group) <= 255 && utf8.ValidString(s.group), "WithGroup needs at most 255 bytes of valid UTF-8"},
+		{s.autoCommit == 0 || s.autoCommit >= time.Millisecond, "WithAutoCommit needs 0 or at least a millisecond"},
+		{s.sessionTimeout >= time.Second, "WithSessionTimeout needs at least a second"},
+		{s.pollInterval >= time.Second, "WithMaxPollInterval needs at least a second"},
+	} {
+		if !rule.holds {
+			return newError("INVALID_CONFIG", "%s", rule.message)
+		}
+	}
+	for _, address := range addrs {
+		host, port, _ := net.SplitHostPort(address)
+		if number, err := strconv.ParseUint(port, 10, 16); err != nil || number == 0 || host == "" {
+			return newError("INVALID_CONFIG", "%q is not an address of the form host:port", address)
+		}
+	}
+	for _, name := range s.topics {
+		if err := checkTopic(name); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,80 @@
+package millstream
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+
+	pb "millstream.dev/sdk/go/millstream/v1"
+)
+
+// view is the metadata at one version. It never changes, so it is read without a lock.
+type view struct {
+	clusterID string
+	version   uint64
+	// Of the brokers, by node id. Nil until one has answered.
+	addresses map[uint32]string
+	topics    map[string]*pb.Topic
+	// Closed when there is a newer view.
+	outdated chan struct{}
+}
+
+func (v *view) with(change *pb.WatchClusterResponse) *view {
+	next := &view{
+		clusterID: cmp.Or(change.ClusterId, v.clusterID),
+		version:   change.Version,
+		addresses: map[uint32]string{},
+		topics:    map[string]*pb.Topic{},
+		outdated:  make(chan struct{}),
+	}
+	if !change.Complete {
+		maps.Copy(next.addresses, v.addresses)
+		maps.Copy(next.topics, v.topics)
+	}
+	for _, id := range change.RemovedNodeIds {
+		delete(next.addresses, id)
+	}
+	for _, node := range change.Nodes {
+		delete(next.addresses, node.NodeId)
+		if !node.Fenced && slices.Contains(node.Roles, pb.NodeRole_NODE_ROLE_BROKER) {
+			next.addresses[node.NodeId] = net.JoinHostPort(strings.Trim(node.Host, "[]"), fmt.Sprint(node.Port))
+		}
+	}
+	for _, id := range change.RemovedTopicIds {
+		maps.DeleteFunc(next.topics, func(_ string, topic *pb.Topic) bool { return bytes.Equal(topic.TopicId, id) })
+	}
+	for _, topic := range change.Topics {
+		next.topics[topic.Name] = topic
+	}
+	return next
+}
+
+// partitionID tells a partition from that of an earlier topic of the same name.
+type partitionID struct {
+	TopicPartition
+	topicID string
+}
+
+func (v *view) has(p partitionID) bool {
+	topic := v.topics[p.Topic]
+	return topic != nil && string(topic.TopicId) == p.topicID && p.Partition < len(topic.Partitions)
+}
+
+// leader has no address while a partition is not led.
+type leader struct {
+	address string
+	epoch   uint32
+}
+
+func (v *view) leader(p partitionID) leader {
+	if v.has(p) {
+		if partition := v.topics[p.Topic].Partitions[p.Partition]; partition.LeaderId != nil {
+			return leader{v.addresses[*partition.LeaderId], partition.LeaderEpoch}
+		}
+	}
+	return leader{}
+}

@@ -1,0 +1,79 @@
+package millstream
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	pb "millstream.dev/sdk/go/millstream/v1"
+)
+
+func (c *cluster) watchTopic(name string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !slices.Contains(c.watched, name) {
+		c.watched = append(c.watched, name)
+		c.restartWatch()
+	}
+}
+
+func (c *cluster) keepWatching() {
+	var attempts retry
+	for failures := 0; c.life.Err() == nil; {
+		ctx, cancel := context.WithCancel(c.life)
+		c.mu.Lock()
+		c.restartWatch = cancel
+		request := &pb.WatchClusterRequest{Topics: c.watched, AcceptOutOfTouch: failures >= len(c.brokers())}
+		c.mu.Unlock()
+		address, before := c.anyBroker(), c.view.Load()
+		err := callError(address, c.watch(ctx, address, request))
+		if c.view.Load() != before {
+			failures, attempts = 0, retry{}
+		}
+		if ctx.Err() == nil {
+			c.watchError.Store(err)
+			c.avoid(address)
+			if failures++; failures >= len(c.brokers()) {
+				c.warnings.log("no broker answers, trying again", err)
+			}
+			attempts.failed(err)
+			attempts.sleep(ctx)
+		}
+		cancel()
+	}
+}
+
+// watch follows the metadata of one broker until that fails.
+func (c *cluster) watch(ctx context.Context, address string, request *pb.WatchClusterRequest) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	// Half of the time, so that New gets to ask another broker.
+	silence := time.AfterFunc(c.requestTimeout/2, func() { cancel(errors.New("the broker is silent")) })
+	defer silence.Stop()
+	conn, err := c.connect(address)
+	if err != nil {
+		return err
+	}
+	call, err := pb.NewMetadataServiceClient(conn).WatchCluster(ctx, request)
+	if err != nil {
+		return cmp.Or(context.Cause(ctx), err)
+	}
+	for {
+		change, err := call.Recv()
+		if err != nil {
+			return cmp.Or(context.Cause(ctx), err)
+		}
+		silence.Stop()
+		old := c.view.Load()
+		next := old.with(change)
+		if next.clusterID == old.clusterID && next.version < old.version {
+			// Going back would make new topics look deleted (invariant 3).
+			return errors.New("the broker's metadata is older than the client's")
+		}
+		c.watchError.Store(nil)
+		c.view.Store(next)
+		close(old.outdated)
+	}
+}
