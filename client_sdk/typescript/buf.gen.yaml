@@ -1,0 +1,10 @@
+version: v2
+clean: true
+inputs:
+  - directory: ../..
+    paths:
+      - ../../protos/millstream/v1
+plugins:
+  - local: node_modules/.bin/protoc-gen-es
+    out: src/gen
+    opt: [target=ts, import_extension=js]

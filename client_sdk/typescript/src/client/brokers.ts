@@ -1,0 +1,109 @@
+/** Calls to brokers, and the move to another one when one fails. */
+
+import type { SecureContext } from "node:tls";
+import { ConnectError } from "@connectrpc/connect";
+import { type Node, NodeRole } from "../gen/millstream/v1/metadata_service_pb.js";
+import { Connection } from "./connection.js";
+import { asError } from "./error.js";
+import { addressesOf, type ClientSettings } from "./options.js";
+import { isTransient } from "./retry.js";
+import { callError } from "./status.js";
+import { secureContextOf } from "./tls.js";
+import { onAbort, throwIfAborted, within } from "./waiting.js";
+
+// A broker takes 1,000 calls on a connection; more would wait behind streams that never end.
+const CALLS_MAX = 500;
+
+/** In place of a node id: whichever broker answers. */
+export const ANY_BROKER = undefined;
+
+type Call<T> = (connection: Connection, options: { signal: AbortSignal }) => Promise<T>;
+
+export class Brokers {
+  readonly #secureContext: SecureContext | undefined;
+  readonly #connections = new Set<Connection>();
+  readonly #bootstrap: string[];
+  #byId = new Map<number | undefined, string>();
+  // Calls for any broker go to the first; one that fails moves to the end.
+  #candidates: Set<string>;
+
+  constructor(private readonly settings: ClientSettings) {
+    this.#secureContext = settings.tls && secureContextOf(settings.tls);
+    this.#bootstrap = addressesOf(settings.bootstrapServers);
+    this.#candidates = new Set(this.#bootstrap);
+  }
+
+  learn(nodes: Node[]): void {
+    const live = nodes.filter((node) => node.roles.includes(NodeRole.BROKER) && !node.fenced);
+    this.#byId = new Map(
+      live.map(({ nodeId, host, port }) => [
+        nodeId,
+        `${host.includes(":") ? `[${host}]` : host}:${port}`,
+      ]),
+    );
+    const known = [...this.#bootstrap, ...this.#byId.values()];
+    const kept = [...this.#candidates].filter((address) => known.includes(address));
+    this.#candidates = new Set([...kept, ...known]);
+    for (const one of this.#connections) {
+      if (!one.calls.size && !known.includes(one.address)) this.#drop(one);
+    }
+  }
+
+  /** One attempt of a call that must be answered within `requestTimeoutMs`. */
+  request<T>(nodeId: number | undefined, signal: AbortSignal, call: Call<T>): Promise<T> {
+    return this.stream(nodeId, signal, (connection, outer) => {
+      const late = `${connection.address} did not answer within requestTimeoutMs`;
+      return within(this.settings.requestTimeoutMs, late, outer.signal, async (limit) => {
+        try {
+          return await call(connection, { signal: limit });
+        } catch (caught) {
+          if (!limit.aborted || outer.signal.aborted) throw caught;
+          this.#drop(connection);
+          throw limit.reason;
+        }
+      });
+    });
+  }
+
+  /** One attempt of a call without a time limit. What `call` leaves open is cancelled. */
+  async stream<T>(nodeId: number | undefined, signal: AbortSignal, call: Call<T>): Promise<T> {
+    throwIfAborted(signal);
+    const [first = ""] = this.#candidates;
+    const address = this.#byId.get(nodeId) ?? first;
+    const connection = this.#connect(address);
+    const cancel = new AbortController();
+    const unlink = onAbort(signal, () => cancel.abort());
+    connection.calls.add(cancel);
+    try {
+      return await call(connection, { signal: cancel.signal });
+    } catch (caught) {
+      const cause = signal.aborted ? signal.reason : caught;
+      const error = cause instanceof ConnectError ? callError(cause, address) : asError(cause);
+      const suspect = isTransient(error) && error.reason !== "UNKNOWN_TOPIC";
+      if (suspect && this.#candidates.delete(address)) this.#candidates.add(address);
+      throwIfAborted(signal);
+      throw error;
+    } finally {
+      connection.calls.delete(cancel);
+      unlink();
+      cancel.abort();
+    }
+  }
+
+  close(): void {
+    for (const connection of this.#connections) this.#drop(connection);
+  }
+
+  #connect(address: string): Connection {
+    for (const one of this.#connections) {
+      if (one.address === address && one.calls.size < CALLS_MAX) return one;
+    }
+    const connection = new Connection(address, this.settings, this.#secureContext);
+    this.#connections.add(connection);
+    return connection;
+  }
+
+  #drop(connection: Connection): void {
+    if (this.#connections.delete(connection)) connection.close();
+  }
+}

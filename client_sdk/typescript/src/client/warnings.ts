@@ -1,0 +1,28 @@
+/** Tells of trouble that a client deals with by itself. */
+
+import type { MillstreamError } from "./error.js";
+import type { Logger } from "./options.js";
+
+const REPEAT_MS = 60_000;
+
+export class Warnings {
+  readonly #toldAtMs = new Map<string, number>();
+
+  constructor(private readonly logger: Logger) {}
+
+  tell(message: string): void {
+    try {
+      this.logger.warn(`millstream: ${message}`);
+    } catch {
+      // A broken logger must not stop deliveries or heartbeats.
+    }
+  }
+
+  /** Tells at once, then once a minute for the same activity and reason. */
+  retrying(activity: string, error: MillstreamError): void {
+    const key = `${activity} ${error.reason}`;
+    if (performance.now() - (this.#toldAtMs.get(key) ?? -Infinity) < REPEAT_MS) return;
+    this.#toldAtMs.set(key, performance.now());
+    this.tell(`cannot ${activity}, trying again: ${error.message} (${error.reason})`);
+  }
+}

@@ -1,0 +1,104 @@
+/** Stores a member's offsets, one commit at a time so that they keep their order. */
+
+import { MillstreamError, withFate } from "../client/error.js";
+import { retry } from "../client/retry.js";
+import { resultError } from "../client/status.js";
+import { within } from "../client/waiting.js";
+import type { Assignment } from "./assignment.js";
+import type { Member } from "./member.js";
+import type { Position } from "./offsets.js";
+import type { Reader } from "./reader.js";
+import { nameOf } from "./record.js";
+
+interface Commit {
+  positions: Map<Reader, Position>;
+  /** The first failure that no retry mends. Other partitions go on. */
+  refusal?: MillstreamError;
+  /** True if an attempt was left without an answer. */
+  unsure: boolean;
+}
+
+export class Commits {
+  /** Resolves when all commits so far have ended, well or not. */
+  settled: Promise<void> = Promise.resolve();
+
+  constructor(
+    private readonly assignment: Assignment,
+    private readonly member: () => Member,
+  ) {}
+
+  /** Commits the positions that these readers have now. */
+  add(readers: Reader[], mark: "delivered" | "processed"): Promise<void> {
+    const { settings, cluster } = this.assignment;
+    const commit: Commit = { positions: new Map(), unsure: false };
+    for (const reader of readers) if (reader[mark]) commit.positions.set(reader, reader[mark]);
+    const earlier = this.settled;
+    const late = "the commit was not answered within defaultApiTimeoutMs";
+    const done = within(settings.defaultApiTimeoutMs, late, cluster.closed, async (signal) => {
+      await earlier;
+      await retry(
+        signal,
+        () => this.#attempt(commit, signal),
+        (error) => {
+          // A stale epoch is part of any rebalance.
+          if (error.reason !== "STALE_MEMBER_EPOCH") cluster.warnings.retrying("commit", error);
+        },
+      );
+      if (commit.refusal) throw withFate(commit.refusal, commit.unsure);
+    });
+    this.settled = done.catch(() => {});
+    return done;
+  }
+
+  async #attempt(commit: Commit, signal: AbortSignal): Promise<void> {
+    // No await may come between the check of ownership and the send.
+    while (this.#prune(commit) && !this.member().connected) {
+      await this.assignment.changed.until(
+        () => !this.#prune(commit) || this.member().connected,
+        signal,
+      );
+    }
+    const sent = [...commit.positions];
+    if (!sent.length) return;
+    const offsets = sent.map(([reader, position]) => ({ ...reader.id, ...position }));
+    const results = await this.member()
+      .commit(offsets, signal)
+      .catch((caught) => {
+        commit.unsure = true;
+        throw caught;
+      });
+    let again: MillstreamError | undefined;
+    for (const [index, [reader, { offset }]] of sent.entries()) {
+      const result = results[index];
+      if (!result) throw new MillstreamError("INTERNAL", "the answer to a commit lacks a result");
+      const error = result.error ? resultError(result) : undefined;
+      // A topic id that is gone never comes back.
+      if (error?.retriable && error.reason !== "UNKNOWN_TOPIC") {
+        commit.unsure ||= error.reason !== "STALE_MEMBER_EPOCH";
+        again = error;
+        continue;
+      }
+      commit.positions.delete(reader);
+      if (error) commit.refusal ??= error;
+      else reader.committed = offset;
+    }
+    if (again) throw again;
+  }
+
+  /** Drops what need not or must not be sent; true if something is left. */
+  #prune(commit: Commit): boolean {
+    for (const [reader, { offset }] of commit.positions) {
+      // After a seek back there is nothing to store: only a reset moves a group back (invariant 29).
+      if (offset <= (reader.committed ?? -1n)) {
+        commit.positions.delete(reader);
+      } else if (reader.stopped) {
+        commit.positions.delete(reader);
+        commit.refusal ??= new MillstreamError(
+          "UNKNOWN_MEMBER",
+          `${nameOf(reader.id)} was lost before the commit, so its records may be read again`,
+        );
+      }
+    }
+    return commit.positions.size > 0;
+  }
+}

@@ -1,0 +1,192 @@
+/** The consumer as the application sees it. */
+
+import { setImmediate } from "node:timers/promises";
+import { Cluster } from "../client/cluster.js";
+import { asError, MillstreamError, withFate } from "../client/error.js";
+import { signalOf, type WaitOptions } from "../client/options.js";
+import { checked } from "../client/validation.js";
+import { abortable, onAbort, throwIfAborted } from "../client/waiting.js";
+import { Assignment } from "./assignment.js";
+import { Group } from "./group.js";
+import { Handover, partitionsOf } from "./handover.js";
+import { type ConsumerOptions, consumerSettings, POLL_RULES, type PollOptions } from "./options.js";
+import { type ConsumerRecord, nameOf, type SeekTarget, type TopicPartition } from "./record.js";
+import { TopicWatch } from "./topic_watch.js";
+
+// A loop over buffered records would never let timers and sockets run, heartbeats among them.
+const TURN_MS = 10;
+
+/**
+ * Reads topics, alone or in a group, from now until `close`.
+ *
+ * A record counts as processed once the application asks for more. Automatic commits store only
+ * those, so the group reads the last record again if a loop ends by `break` or an exception.
+ */
+export class Consumer implements AsyncIterable<ConsumerRecord> {
+  readonly #closing = new AbortController();
+  readonly #cluster: Cluster;
+  readonly #assignment: Assignment;
+  readonly #topics: TopicWatch;
+  readonly #group: Group | undefined;
+  readonly #handover: Handover;
+  #closed: Promise<void> | undefined;
+  #polling = false;
+  #turnEndMs = 0;
+
+  constructor(options: ConsumerOptions) {
+    const settings = consumerSettings(options);
+    this.#cluster = new Cluster(settings, { createMissing: false });
+    this.#assignment = new Assignment(settings, this.#cluster);
+    this.#topics = new TopicWatch(this.#assignment, this.#closing.signal);
+    this.#group = settings.groupId ? new Group(this.#assignment, this.#closing.signal) : undefined;
+    this.#handover = new Handover(this.#assignment, this.#group);
+  }
+
+  /** The next records, in order within each partition. None at the time-out or at `close`. */
+  async poll(options: PollOptions = {}): Promise<ConsumerRecord[]> {
+    const { signal, timeoutMs } = checked("INVALID_REQUEST", "the options", options, POLL_RULES);
+    throwIfAborted(this.#closing.signal);
+    return this.#poll(this.#assignment.settings.maxPollRecords, signal, timeoutMs);
+  }
+
+  /** The records one by one, until `close`. A later loop goes on after the last one yielded. */
+  async *records(options?: WaitOptions): AsyncGenerator<ConsumerRecord, void> {
+    const signal = signalOf(options);
+    while (!this.#closing.signal.aborted) {
+      const [record] = await this.#poll(1, signal);
+      if (record) yield record;
+    }
+  }
+
+  /** As `records()`. */
+  [Symbol.asyncIterator](): AsyncGenerator<ConsumerRecord, void> {
+    return this.records();
+  }
+
+  /** Commits all records handed out so far. After an abort the commit may still be stored. */
+  async commit(options?: WaitOptions): Promise<void> {
+    const signal = signalOf(options);
+    throwIfAborted(signal);
+    this.#checkUsable();
+    if (!this.#group) throw new MillstreamError("INVALID_CONFIG", "a commit needs a groupId");
+    this.#group.tick();
+    const { readers, lost } = this.#assignment;
+    try {
+      await abortable(this.#group.commits.add([...readers, ...lost], "delivered"), signal);
+    } catch (caught) {
+      const cutShort = signal?.aborted || this.#cluster.closed.aborted;
+      throw withFate(caught, cutShort || asError(caught).indeterminate);
+    }
+  }
+
+  /**
+   * Moves an assigned partition, and returns its next offset. Records of the old position are
+   * dropped. In a group, `onAssign` is the first chance; a committed offset never moves back.
+   */
+  async seek(partition: TopicPartition, to: SeekTarget, options?: WaitOptions): Promise<bigint> {
+    const signal = signalOf(options);
+    const isOffset = typeof to === "bigint" && to >= 0n && to < 2n ** 63n;
+    if (!partition?.topic || !(isOffset || to === "earliest" || to === "latest")) {
+      throw new MillstreamError(
+        "INVALID_REQUEST",
+        'seek takes { topic, partition } and then an offset such as 5n, "earliest" or "latest"',
+      );
+    }
+    throwIfAborted(signal);
+    if (!this.#group && !this.#topics.complete)
+      await this.#until(() => this.#topics.complete, signal);
+    const reader = this.#assignment.find(partition);
+    reader?.seek(to);
+    return this.#until(() => {
+      if (!reader || reader.stopped) {
+        throw new MillstreamError(
+          "INVALID_REQUEST",
+          `${nameOf(partition)} is not assigned to this consumer`,
+        );
+      }
+      if (reader.failure) throw reader.failure;
+      return reader.delivered?.offset;
+    }, signal);
+  }
+
+  /** The partitions that this consumer owns now. */
+  assignment(): TopicPartition[] {
+    this.#group?.tick();
+    return partitionsOf(this.#assignment.readers);
+  }
+
+  /**
+   * Ends loops and polls, calls `onRevoke`, makes the last automatic commit and leaves the group.
+   * Disconnects even if it throws. An abort skips what is left of these steps.
+   */
+  async close(options?: WaitOptions): Promise<void> {
+    const signal = signalOf(options);
+    const unlink = onAbort(signal, () => this.#cluster.close());
+    this.#closed ??= this.#shutDown();
+    await abortable(this.#closed, signal).finally(unlink);
+  }
+
+  async #shutDown(): Promise<void> {
+    this.#closing.abort(new MillstreamError("CLOSED", "the consumer is closed"));
+    this.#assignment.changed.notify();
+    try {
+      await abortable(this.#handover.finish(), this.#cluster.closed);
+    } finally {
+      this.#assignment.loseAll();
+      await this.#group?.close();
+      this.#cluster.close();
+      this.#assignment.changed.notify();
+    }
+  }
+
+  async #poll(
+    max: number,
+    signal: AbortSignal | undefined,
+    timeoutMs = Infinity,
+  ): Promise<ConsumerRecord[]> {
+    if (this.#polling) {
+      throw new MillstreamError("INVALID_REQUEST", "another poll or loop is waiting for records");
+    }
+    // Before anything counts as processed: the same signal may have cut that work short.
+    throwIfAborted(signal);
+    const deadlineMs = performance.now() + timeoutMs;
+    this.#polling = true;
+    this.#assignment.markProcessed();
+    this.#group?.pollBegan();
+    try {
+      if (performance.now() > this.#turnEndMs) {
+        await setImmediate();
+        this.#turnEndMs = performance.now() + TURN_MS;
+      }
+      while (!this.#closing.signal.aborted) {
+        throwIfAborted(signal);
+        this.#group?.tick();
+        if (this.#handover.advance()) {
+          this.#checkUsable();
+          // Nothing may wait or throw once records are taken, or they would be skipped.
+          const records = this.#assignment.take(max);
+          if (records.length) return records;
+        }
+        if (performance.now() >= deadlineMs) break;
+        await this.#assignment.changed.wait(signal, deadlineMs - performance.now());
+      }
+      return [];
+    } finally {
+      this.#polling = false;
+      this.#group?.pollEnded();
+    }
+  }
+
+  #until<T>(find: () => T | false | undefined, signal: AbortSignal | undefined): Promise<T> {
+    return this.#assignment.changed.until(() => {
+      throwIfAborted(this.#closing.signal);
+      this.#checkUsable();
+      return find();
+    }, signal);
+  }
+
+  #checkUsable(): void {
+    throwIfAborted(this.#cluster.closed);
+    if (this.#assignment.fatal) throw this.#assignment.fatal;
+  }
+}

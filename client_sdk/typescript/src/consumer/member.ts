@@ -1,0 +1,195 @@
+/** One membership in a group, from join to leave: heartbeats, assignments and the lease. */
+
+import { backoffMs, isTransient } from "../client/retry.js";
+import { pause, within } from "../client/waiting.js";
+import type {
+  Joined,
+  OffsetCommitResult,
+} from "../gen/millstream/v1/group_coordinator_service_pb.js";
+import type { Assignment } from "./assignment.js";
+import type { Position } from "./offsets.js";
+import type { PartitionId } from "./record.js";
+import { type Answer, SessionStream } from "./session_stream.js";
+
+// Leaving only saves the others a wait for the session's end, so it is not worth much time.
+const LEAVE_MS = 3_000;
+
+export class Member {
+  readonly #gone = new AbortController();
+  #stream = new SessionStream();
+  #joined = false;
+  #leaving: Promise<void> | undefined;
+  #identity = { memberId: "", memberEpoch: 0 };
+  #failures = 0;
+  #sessionTimeoutMs: number;
+  #heartbeatIntervalMs = 0;
+  #heartbeatAtMs = 0;
+  #leaseEndMs = Infinity;
+  // When the joins and heartbeats without an answer were sent, oldest first.
+  #unansweredMs: number[] = [];
+  #reportedVersion = 0;
+
+  constructor(private readonly assignment: Assignment) {
+    this.#sessionTimeoutMs = assignment.settings.sessionTimeoutMs;
+    void this.#run();
+  }
+
+  get connected(): boolean {
+    return this.#joined && !this.#stream.ended;
+  }
+
+  get left(): boolean {
+    return this.#leaving !== undefined;
+  }
+
+  /** Does what is due. Also called before records are handed out, since timers can be late. */
+  tick(): void {
+    if (this.left) return;
+    this.#checkLease();
+    const nowMs = performance.now();
+    if (this.#stream.ended) return;
+    if (nowMs - (this.#unansweredMs[0] ?? nowMs) > this.#sessionTimeoutMs / 2) {
+      this.#stream.end("the coordinator did not answer in time");
+    } else if (
+      this.#joined &&
+      (nowMs >= this.#heartbeatAtMs || this.#reportedVersion !== this.assignment.version)
+    ) {
+      this.#stream.send({ case: "heartbeat", value: this.#report() }, () => this.#renew());
+    }
+  }
+
+  /** One attempt, while connected. */
+  async commit(
+    offsets: (PartitionId & Position)[],
+    signal: AbortSignal,
+  ): Promise<OffsetCommitResult[]> {
+    const value = { ...this.#identity, offsets };
+    const answer = await this.#stream.ask({ case: "commit", value }, signal);
+    return answer.case === "commitResult" ? answer.value.results : [];
+  }
+
+  /** From now on this member does not touch the assignment. Never throws. */
+  leave(): Promise<void> {
+    const { cluster, changed } = this.assignment;
+    this.#leaving ??= within(
+      LEAVE_MS,
+      "the leave was not answered",
+      cluster.closed,
+      async (signal) => {
+        // A join that is under way makes a member too.
+        await changed.until(
+          () => this.connected || (this.#stream.ended && !this.#identity.memberId),
+          signal,
+        );
+        const { memberId } = this.#identity;
+        await this.#stream.ask({ case: "leave", value: { memberId } }, signal);
+      },
+    )
+      .catch(() => {})
+      .finally(() => {
+        this.#gone.abort();
+        this.#stream.end("the member left its group");
+      });
+    return this.#leaving;
+  }
+
+  async #run(): Promise<void> {
+    const { cluster, changed } = this.assignment;
+    while (!this.#gone.signal.aborted && !cluster.closed.aborted) {
+      this.#join();
+      const error = await this.#stream.run(cluster.brokers, (message) => this.#receive(message));
+      changed.notify();
+      const fenced = error.reason === "UNKNOWN_MEMBER" || error.reason === "FENCED_MEMBER_EPOCH";
+      if (fenced || !isTransient(error)) {
+        this.#identity = { memberId: "", memberEpoch: 0 };
+        if (this.left) return;
+        this.#lose(error.message);
+        if (!fenced) return this.assignment.fail(error);
+      } else if (!this.left) {
+        cluster.warnings.retrying("reach the group", error);
+      }
+      await pause(backoffMs(this.#failures++, error), this.#gone.signal);
+    }
+  }
+
+  #join(): void {
+    const { groupId, clientId, topics, sessionTimeoutMs, maxPollIntervalMs } =
+      this.assignment.settings;
+    this.#stream = new SessionStream();
+    this.#joined = false;
+    this.#unansweredMs = [];
+    const value = {
+      groupId,
+      clientId,
+      topics,
+      sessionTimeoutMs,
+      rebalanceTimeoutMs: maxPollIntervalMs,
+      ...this.#report(),
+    };
+    this.#stream.send({ case: "join", value }, (answer) => {
+      if (answer.case === "joined") this.#accept(answer.value);
+    });
+  }
+
+  #accept({ memberId, memberEpoch, sessionTimeoutMs, heartbeatIntervalMs }: Joined): void {
+    this.#identity = { memberId, memberEpoch };
+    this.#sessionTimeoutMs = sessionTimeoutMs || this.#sessionTimeoutMs;
+    this.#heartbeatIntervalMs = Math.min(
+      heartbeatIntervalMs || Infinity,
+      this.#sessionTimeoutMs / 3,
+    );
+    this.#joined = true;
+    this.#failures = 0;
+    this.#renew();
+    this.assignment.changed.notify();
+  }
+
+  // The epoch in a heartbeat's answer is not taken: its assignment may still be on the way.
+  #receive(message: Answer): void {
+    if (this.left) return;
+    this.#checkLease();
+    if (message.case !== "assignment" || !this.connected) return;
+    this.#identity.memberEpoch = message.value.memberEpoch;
+    this.assignment.setTarget(
+      message.value.partitions.flatMap(({ topic, topicId, partitions }) =>
+        partitions.map((partition) => ({ topic, topicId, partition })),
+      ),
+    );
+    this.tick();
+  }
+
+  /** What a join or heartbeat says, which counts as sent from now. */
+  #report() {
+    this.#unansweredMs.push(performance.now());
+    this.#heartbeatAtMs = performance.now() + this.#heartbeatIntervalMs;
+    this.#reportedVersion = this.assignment.version;
+    const byTopic = new Map<string, { topic: string; topicId: Uint8Array; partitions: number[] }>();
+    for (const { id } of this.left ? [] : this.assignment.readers) {
+      const key = id.topicId.join();
+      const entry = byTopic.get(key) ?? { topic: id.topic, topicId: id.topicId, partitions: [] };
+      entry.partitions.push(id.partition);
+      byTopic.set(key, entry);
+    }
+    return { ...this.#identity, owned: [...byTopic.values()] };
+  }
+
+  // Counted from the send, so the member stops before the coordinator drops it (invariant 25).
+  #renew(): void {
+    const sentMs = this.#unansweredMs.shift();
+    if (sentMs !== undefined) this.#leaseEndMs = sentMs + this.#sessionTimeoutMs;
+  }
+
+  #checkLease(): void {
+    if (performance.now() < this.#leaseEndMs) return;
+    const why = "no heartbeat was answered within sessionTimeoutMs";
+    this.#lose(why);
+    this.#stream.end(why);
+  }
+
+  #lose(why: string): void {
+    const { assignment } = this;
+    this.#leaseEndMs = Infinity;
+    if (assignment.readers.length) assignment.cluster.warnings.tell(`partitions were lost: ${why}`);
+    assignment.loseAll();
+  }
+}

@@ -1,0 +1,209 @@
+/** Reads one partition ahead, and knows how far the application has come in it. */
+
+import type { Cluster } from "../client/cluster.js";
+import { asError, MillstreamError } from "../client/error.js";
+import { isTransient, retry } from "../client/retry.js";
+import { Condition, pause, throwIfAborted } from "../client/waiting.js";
+import { fetchCommitted, listOffset, type Position } from "./offsets.js";
+import type { ConsumerSettings } from "./options.js";
+import { ConsumerRecord, nameOf, type PartitionId, type SeekTarget } from "./record.js";
+import { RecordBuffer } from "./record_buffer.js";
+
+// A lasting failure is thrown again and again; other partitions get their turn in between.
+const FAILURE_PAUSE_MS = 1_000;
+// These are part of every topic's start, or are told by the watch of the topic.
+const EXPECTED = new Set(["UNKNOWN_TOPIC", "OFFSET_NOT_AVAILABLE"]);
+
+export interface ReaderOwner {
+  readonly settings: ConsumerSettings;
+  readonly cluster: Cluster;
+  /** Notified of records, positions and failures. */
+  readonly changed: Condition;
+  /** How many bytes each partition may read ahead. */
+  readonly shareBytes: number;
+  /** Notified when a topic seems to be gone. */
+  readonly doubted: Condition;
+}
+
+export class Reader {
+  /** After the last record that the application got. */
+  delivered: Position | undefined;
+  /** After the last record that it is done with. */
+  processed: Position | undefined;
+  committed: bigint | undefined;
+  /** To be thrown by the next poll. */
+  failure: MillstreamError | undefined;
+  stopped = false;
+  readonly #taken = new Condition();
+  #buffer = new RecordBuffer();
+  // What follows the buffer. Undefined: what the group or the reset policy says.
+  #next: SeekTarget | undefined;
+  #committedKnown = false;
+  #leader: number | undefined;
+  // Whoever comes back from an await checks this before changing anything: a seek may have come.
+  #run = new AbortController();
+
+  constructor(
+    private readonly owner: ReaderOwner,
+    readonly id: PartitionId,
+    start: SeekTarget | undefined,
+  ) {
+    this.seek(start);
+  }
+
+  seek(target: SeekTarget | undefined): void {
+    this.#buffer = new RecordBuffer();
+    this.failure = undefined;
+    this.#moveTo(target);
+    this.#restart();
+  }
+
+  /** A deposed leader that is cut off from the cluster does not end its streams. */
+  followLeader(): void {
+    const leader = this.owner.cluster.leader(this.id.topic, this.id.partition);
+    if (this.#leader !== undefined && leader !== this.#leader) this.#restart();
+  }
+
+  take(max: number): ConsumerRecord[] {
+    const messages = this.#buffer.take(max);
+    const last = messages.at(-1);
+    if (!last) return [];
+    this.delivered = { offset: last.offset + 1n, leaderEpoch: last.leaderEpoch };
+    if (this.#buffer.bytes < this.owner.shareBytes) this.#taken.notify();
+    return messages.map((message) => new ConsumerRecord(this.id.topic, message));
+  }
+
+  stop(): void {
+    this.stopped = true;
+    this.#run.abort();
+    this.#buffer = new RecordBuffer();
+  }
+
+  #moveTo(target: SeekTarget | undefined): void {
+    this.#next = target;
+    // The start is committed too: the next owner would find a later "latest", and skip records.
+    this.delivered = typeof target === "bigint" ? { offset: target } : undefined;
+    this.processed = this.delivered;
+    this.owner.changed.notify();
+  }
+
+  #restart(): void {
+    this.#run.abort();
+    this.#run = new AbortController();
+    this.#leader = undefined;
+    void this.#keepReading(this.#run.signal);
+  }
+
+  async #keepReading(signal: AbortSignal): Promise<void> {
+    while (!signal.aborted) {
+      try {
+        await retry(
+          signal,
+          () => this.#read(signal),
+          (error) => this.#recover(error),
+        );
+      } catch (caught) {
+        if (signal.aborted) return;
+        const error = asError(caught);
+        this.failure = new MillstreamError(
+          error.reason,
+          `${nameOf(this.id)}: ${error.message}`,
+          error,
+        );
+        this.owner.changed.notify();
+        await pause(FAILURE_PAUSE_MS, signal);
+      }
+    }
+  }
+
+  #recover(error: MillstreamError): void {
+    const { cluster, doubted } = this.owner;
+    if (error.reason === "UNKNOWN_TOPIC") doubted.notify();
+    if (!EXPECTED.has(error.reason)) cluster.warnings.retrying("read records", error);
+    cluster.refresh(this.id.topic);
+  }
+
+  async #read(signal: AbortSignal): Promise<void> {
+    const { cluster, settings, changed } = this.owner;
+    const offset = await this.#locate(signal);
+    try {
+      await this.#subscribe(offset, signal);
+    } catch (caught) {
+      const error = asError(caught);
+      if (isTransient(error)) throw error;
+      // The records before the failure come first, and a reset must not commit past them.
+      await changed.until(() => !this.#buffer.bytes && this.processed === this.delivered, signal);
+      const policy = settings.autoOffsetReset;
+      // By id: the failure may be that of another topic with this name.
+      const reset = await listOffset(
+        cluster,
+        this.id,
+        policy === "latest" ? policy : "earliest",
+        signal,
+      );
+      throwIfAborted(signal);
+      if (error.reason !== "OFFSET_OUT_OF_RANGE" || policy === "none") throw error;
+      cluster.warnings.tell(`${nameOf(this.id)}: ${error.message}; going on at ${reset}`);
+      // The log may have been cut below the committed offset, which then has moved too.
+      this.#committedKnown = false;
+      this.#moveTo(reset);
+    }
+  }
+
+  /** The offset to subscribe at, once the leader is seen to know this topic id. */
+  async #locate(signal: AbortSignal): Promise<bigint> {
+    const { cluster, settings } = this.owner;
+    if (!cluster.known(this.id.topic)) await cluster.lookUp(this.id.topic, signal);
+    if (settings.groupId && !this.#committedKnown) {
+      const committed = await fetchCommitted(cluster, settings.groupId, this.id, signal);
+      throwIfAborted(signal);
+      this.committed = committed;
+      this.#committedKnown = true;
+    }
+    const target = this.#next ?? this.committed ?? settings.autoOffsetReset;
+    if (target === "none") {
+      throw new MillstreamError(
+        "NO_COMMITTED_OFFSET",
+        'there is no committed offset, and autoOffsetReset is "none"',
+      );
+    }
+    const found = await listOffset(
+      cluster,
+      this.id,
+      target === "latest" ? target : "earliest",
+      signal,
+    );
+    throwIfAborted(signal);
+    const offset = typeof target === "bigint" ? target : found;
+    if (offset !== this.#next) this.#moveTo(offset);
+    return offset;
+  }
+
+  #subscribe(offset: bigint, signal: AbortSignal): Promise<never> {
+    const { cluster, changed } = this.owner;
+    const { topic, partition } = this.id;
+    const start = { kind: { case: "offset", value: offset } } as const;
+    const request = { topic, partitions: [partition], start };
+    this.#leader = cluster.leader(topic, partition);
+    return cluster.brokers.stream(this.#leader, signal, async ({ broker }, options) => {
+      let confirmed = false;
+      const hasRoom = () => this.#buffer.bytes < this.owner.shareBytes;
+      await this.#taken.until(hasRoom, signal);
+      for await (const { records } of broker.subscribe(request, options)) {
+        const last = records.at(-1);
+        if (!last) continue;
+        // A stream stays with the topic that had the name when it began. That is ours if our id
+        // existed both before and after.
+        if (!confirmed) await listOffset(cluster, this.id, "earliest", signal);
+        confirmed = true;
+        throwIfAborted(signal);
+        this.#buffer.add(records);
+        this.#next = last.offset + 1n;
+        changed.notify();
+        // Flow control of HTTP/2 holds the broker back meanwhile.
+        await this.#taken.until(hasRoom, signal);
+      }
+      throw new MillstreamError("UNAVAILABLE", "the broker ended the stream", { retriable: true });
+    });
+  }
+}

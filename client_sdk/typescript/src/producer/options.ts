@@ -1,0 +1,48 @@
+/** The options of a producer. */
+
+import { MillstreamError } from "../client/error.js";
+import { CLIENT_DEFAULTS, CLIENT_RULES, type ClientOptions } from "../client/options.js";
+import { checked, integer, type Rules } from "../client/validation.js";
+
+const MIB = 1024 * 1024;
+
+/** Kafka's keys, in camel case. */
+export interface ProducerOptions extends ClientOptions {
+  /** How long a batch waits for more records. Default: 0, one turn of the event loop. */
+  lingerMs?: number;
+  /** A batch is sent when it has this many bytes. Default: 256 KiB. */
+  batchSize?: number;
+  /** Bytes of the largest record: key, value and headers. Default: 1 MiB. */
+  maxRequestSize?: number;
+  /** Bytes of records that may wait for acknowledgement. Default: 32 MiB. */
+  bufferMemory?: number;
+  /** A batch fails if it is not acknowledged this long after its first send. Default: 2 minutes. */
+  deliveryTimeoutMs?: number;
+}
+
+const RULES: Rules<ProducerOptions> = {
+  ...CLIENT_RULES,
+  lingerMs: integer(0),
+  batchSize: integer(1, 4 * MIB),
+  maxRequestSize: integer(1024, 8 * MIB),
+  bufferMemory: integer(16 * 1024),
+  deliveryTimeoutMs: integer(1),
+};
+
+export type ProducerSettings = ReturnType<typeof producerSettings>;
+
+export function producerSettings(options: ProducerOptions) {
+  const settings = {
+    ...CLIENT_DEFAULTS,
+    lingerMs: 0,
+    batchSize: MIB / 4,
+    maxRequestSize: MIB,
+    bufferMemory: 32 * MIB,
+    deliveryTimeoutMs: 120_000,
+    ...checked("INVALID_CONFIG", "a producer's options", options, RULES),
+  };
+  if (settings.lingerMs >= settings.deliveryTimeoutMs) {
+    throw new MillstreamError("INVALID_CONFIG", "lingerMs must be less than deliveryTimeoutMs");
+  }
+  return settings;
+}

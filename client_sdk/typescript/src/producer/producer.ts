@@ -1,0 +1,91 @@
+/** The producer as the application sees it. */
+
+import { Cluster } from "../client/cluster.js";
+import { MillstreamError } from "../client/error.js";
+import { signalOf, type WaitOptions } from "../client/options.js";
+import { throwIfAborted } from "../client/waiting.js";
+import { Backlog } from "./backlog.js";
+import type { SendResult } from "./delivery.js";
+import { Identities } from "./identity.js";
+import { type ProducerOptions, type ProducerSettings, producerSettings } from "./options.js";
+import { type ProducerRecord, prepare } from "./record.js";
+import { TopicRouter } from "./topic_router.js";
+
+/** Stores each record once, in the order of `send` within a partition. Connects when needed. */
+export class Producer {
+  readonly #settings: ProducerSettings;
+  readonly #cluster: Cluster;
+  readonly #identities: Identities;
+  readonly #backlog: Backlog;
+  readonly #routers = new Map<string, TopicRouter>();
+  #closing = false;
+
+  constructor(options: ProducerOptions = {}) {
+    this.#settings = producerSettings(options);
+    this.#cluster = new Cluster(this.#settings, { createMissing: true });
+    this.#identities = new Identities(this.#cluster);
+    this.#backlog = new Backlog(this.#settings.bufferMemory);
+  }
+
+  /**
+   * Resolves when every in-sync replica has the record. Sends that overlap share batches.
+   * An abort takes the record back; if it is too late for that, the error is `indeterminate`.
+   */
+  send(record: ProducerRecord, options?: WaitOptions): Promise<SendResult> {
+    // Not async: handlers of this very promise run before a flush that waits for it returns.
+    try {
+      const signal = signalOf(options);
+      throwIfAborted(signal);
+      if (this.#closing) throw new MillstreamError("CLOSED", "the producer is closed");
+      const prepared = prepare(record);
+      const { maxRequestSize, lingerMs } = this.#settings;
+      if (prepared.bytes > maxRequestSize) {
+        throw new MillstreamError(
+          "RECORD_TOO_LARGE",
+          `a record of ${prepared.bytes} bytes exceeds maxRequestSize, ${maxRequestSize}`,
+        );
+      }
+      const delivery = this.#backlog.add(prepared, signal);
+      this.#router(prepared.topic).add(delivery);
+      if (lingerMs && this.#backlog.crowded) this.#hurry();
+      return delivery.result;
+    } catch (caught) {
+      return Promise.reject(caught);
+    }
+  }
+
+  /** Waits until half of `bufferMemory` is free. For loops that do not await their sends. */
+  async ready(options?: WaitOptions): Promise<void> {
+    await this.#backlog.room(signalOf(options));
+  }
+
+  /** Sends what lingers and waits for all earlier sends. Each tells of its own failure. */
+  async flush(options?: WaitOptions): Promise<void> {
+    this.#hurry();
+    await this.#backlog.drained(signalOf(options));
+  }
+
+  /** Flushes and disconnects. An abort disconnects at once: open sends fail as `CLOSED`. */
+  async close(options?: WaitOptions): Promise<void> {
+    const signal = signalOf(options);
+    this.#closing = true;
+    try {
+      await this.flush({ signal });
+    } finally {
+      this.#cluster.close();
+    }
+  }
+
+  #hurry(): void {
+    for (const router of this.#routers.values()) router.hurry();
+  }
+
+  #router(topic: string): TopicRouter {
+    let router = this.#routers.get(topic);
+    if (!router) {
+      router = new TopicRouter(this.#settings, this.#cluster, this.#identities, topic);
+      this.#routers.set(topic, router);
+    }
+    return router;
+  }
+}

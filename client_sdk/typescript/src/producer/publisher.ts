@@ -1,0 +1,95 @@
+/** Stores the batches of one partition exactly once: sequences, retries and new epochs. */
+
+import type { Cluster } from "../client/cluster.js";
+import { asError, MillstreamError, withFate } from "../client/error.js";
+import { retry } from "../client/retry.js";
+import {
+  Acks,
+  type PublishedRecord,
+  type PublishRecord,
+} from "../gen/millstream/v1/broker_service_pb.js";
+import type { Identities, Identity } from "./identity.js";
+import { checkPartition } from "./partitioner.js";
+
+const SEQUENCE_MODULUS = 2 ** 31;
+
+export class Publisher {
+  #identity: Identity | undefined;
+  #sequence = 0;
+  // True if an attempt may have stored the batch under way.
+  #unsure = false;
+
+  constructor(
+    private readonly cluster: Cluster,
+    private readonly identities: Identities,
+    private readonly topic: string,
+    readonly partition: number,
+  ) {}
+
+  /** One at a time: unary calls can overtake each other. Empty if the offsets are not known. */
+  async publish(records: PublishRecord[], signal: AbortSignal): Promise<PublishedRecord[]> {
+    this.#unsure = false;
+    try {
+      const stored = await retry(
+        signal,
+        () => this.#attempt(records, signal),
+        (error) => this.#recover(error, signal),
+      );
+      this.#sequence = (this.#sequence + records.length) % SEQUENCE_MODULUS;
+      return stored;
+    } catch (caught) {
+      // Under the same numbers the next batch could be taken for a repeat of this one.
+      this.#endEpoch();
+      throw withFate(caught, this.#unsure);
+    }
+  }
+
+  async #attempt(records: PublishRecord[], signal: AbortSignal): Promise<PublishedRecord[]> {
+    const { cluster, topic, partition } = this;
+    this.#identity ??= await this.identities.current(signal);
+    const request = {
+      topic,
+      partition,
+      records,
+      acks: Acks.ALL,
+      ...this.#identity,
+      baseSequence: this.#sequence,
+    };
+    try {
+      const response = await cluster.brokers.request(
+        cluster.leader(topic, partition),
+        signal,
+        ({ broker }, options) => broker.publish(request, options),
+      );
+      return response.records;
+    } catch (caught) {
+      const { reason, message, indeterminate } = asError(caught);
+      if (reason === "DUPLICATE_SEQUENCE") return [];
+      this.#unsure ||= indeterminate || signal.aborted;
+      const forgotten = reason === "UNKNOWN_PRODUCER" || reason === "OUT_OF_ORDER_SEQUENCE";
+      // Under another epoch a batch that may be stored could be stored twice.
+      if (!forgotten || this.#unsure) throw caught;
+      this.#endEpoch();
+      throw new MillstreamError(reason, message, { retriable: true });
+    }
+  }
+
+  async #recover(error: MillstreamError, signal: AbortSignal): Promise<void> {
+    if (error.reason === "UNKNOWN_TOPIC" || error.reason === "UNKNOWN_PARTITION") {
+      // That broker may lag. If the quorum says the same, waiting is of no use.
+      const topic = await this.cluster.lookUp(this.topic, signal).catch((caught) => {
+        if (asError(caught).reason === "UNKNOWN_TOPIC") throw caught;
+      });
+      if (topic) checkPartition(topic, this.partition);
+    } else {
+      this.cluster.refresh(this.topic);
+    }
+    this.cluster.warnings.retrying("send records", error);
+  }
+
+  #endEpoch(): void {
+    if (this.#identity) this.identities.retire(this.#identity);
+    this.#identity = undefined;
+    this.#sequence = 0;
+  }
+}

@@ -1,0 +1,117 @@
+/** The consumer's rules, in situations that real nodes rarely show. */
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Consumer } from "@millstream/client";
+import { eventually, FakeBroker, topic } from "./fake_broker.js";
+
+const groupId = "readers";
+const first = { topic, partition: 0 };
+
+async function polled(consumer: Consumer): Promise<string> {
+  return (await consumer.poll()).map((record) => record.value).join("");
+}
+
+test("skips nothing after a break or an abort", async (t) => {
+  const consumer = (await FakeBroker.start(t)).consumer();
+  for await (const record of consumer) {
+    assert.match(JSON.stringify(record), /"offset":"0".*"key":null,"value":"YQ=="/);
+    break;
+  }
+  await assert.rejects(consumer.poll({ signal: AbortSignal.abort() }), { reason: "ABORTED" });
+  assert.equal(await polled(consumer), "bc");
+});
+
+test("does not commit the record that a loop ended at", async (t) => {
+  const fake = await FakeBroker.start(t);
+  const consumer = fake.consumer({ groupId });
+  for await (const record of consumer) if (record.offset === 1n) break;
+  await consumer.close();
+  assert.equal(fake.committed, 1n);
+});
+
+test("calls the hook, then commits, then releases", async (t) => {
+  const fake = await FakeBroker.start(t);
+  const consumer = fake.consumer({ groupId, onRevoke: () => fake.events.push("hook") });
+  await consumer.poll();
+  fake.events.length = 0;
+  fake.assign([]);
+  const waiting = consumer.poll();
+  await eventually(() => fake.events.includes("owns nothing"));
+  assert.deepEqual(fake.events.filter((one) => one !== "owns").slice(0, 3), [
+    "hook",
+    "commit 3",
+    "owns nothing",
+  ]);
+  await consumer.close();
+  assert.deepEqual(await waiting, []);
+});
+
+test("does not commit after a hook that failed", async (t) => {
+  const fake = await FakeBroker.start(t);
+  const consumer = fake.consumer({ groupId, onRevoke: () => Promise.reject(new Error("full")) });
+  await consumer.poll();
+  fake.assign([]);
+  await assert.rejects(consumer.poll(), { reason: "HOOK_FAILED" });
+  assert.equal(fake.committed, undefined);
+});
+
+test("can seek and commit in hooks", async (t) => {
+  const fake = await FakeBroker.start(t);
+  const consumer: Consumer = fake.consumer({
+    groupId,
+    enableAutoCommit: false,
+    onAssign: () => consumer.seek(first, 2n),
+    onRevoke: () => consumer.commit(),
+  });
+  assert.equal(await polled(consumer), "c");
+  await consumer.close();
+  assert.equal(fake.committed, 3n);
+});
+
+test("loses its partitions by its own clock", async (t) => {
+  const fake = await FakeBroker.start(t);
+  const onLost = t.mock.fn();
+  const consumer = fake.consumer({ groupId, sessionTimeoutMs: 1000, onLost });
+  await consumer.poll();
+  fake.silent = true;
+  await assert.rejects(consumer.commit(), { reason: "UNKNOWN_MEMBER" });
+  assert.deepEqual(consumer.assignment(), []);
+  fake.silent = false;
+  assert.equal(await polled(consumer), "abc");
+  assert.deepEqual(onLost.mock.calls[0]?.arguments, [[first]]);
+});
+
+test("leaves its group while it does not poll", async (t) => {
+  const fake = await FakeBroker.start(t);
+  const consumer = fake.consumer({ groupId, maxPollIntervalMs: 1000 });
+  await consumer.poll();
+  await eventually(() => fake.events.includes("leave"));
+  assert.equal(await polled(consumer), "abc");
+});
+
+test("notices a topic that is made again just as its stream begins", async (t) => {
+  const fake = await FakeBroker.start(t);
+  fake.onSubscribe = () => {
+    fake.topicId = new Uint8Array(16).fill(1);
+    fake.values = [..."vwxyz"];
+  };
+  assert.equal(await polled(fake.consumer({ autoOffsetReset: "latest" })), "vwxyz");
+});
+
+test("tells of a reset of its position", async (t) => {
+  const fake = await FakeBroker.start(t);
+  const consumer = fake.consumer();
+  await consumer.seek(first, 9n);
+  assert.equal(await polled(consumer), "abc");
+  assert.match(fake.warnings.join(), /going on at 0/);
+});
+
+test("throws until a seek if it may not reset", async (t) => {
+  const consumer = (await FakeBroker.start(t)).consumer({ autoOffsetReset: "none" });
+  await assert.rejects(consumer.poll(), { reason: "NO_COMMITTED_OFFSET" });
+  await consumer.seek(first, 9n);
+  await assert.rejects(consumer.poll(), { reason: "OFFSET_OUT_OF_RANGE" });
+  assert.equal(await consumer.seek(first, "earliest"), 0n);
+  assert.equal(await polled(consumer), "abc");
+});

@@ -1,0 +1,101 @@
+#!/usr/bin/env node
+/** The program that the scenarios of all SDKs talk to; see `tests/sdks/driver.py`. */
+
+import { createInterface } from "node:readline";
+import { Consumer, MillstreamError, Producer } from "@millstream/client";
+
+type Config = Record<string, string>;
+interface Sent {
+  topic: string;
+  key: string | null;
+  value: string | null;
+  headers: [string, string | null][];
+  partition?: number;
+  timestamp_ms?: number;
+}
+type Command =
+  | { op: "producer"; config: Config }
+  | { op: "consumer"; config: Config; topics: string[] }
+  | { op: "send"; records: Sent[] }
+  | { op: "poll"; timeout_ms: number }
+  | { op: "seek"; topic: string; partition: number; offset: number }
+  | { op: "flush" | "commit" | "close" };
+
+let producer: Producer;
+let consumer: Consumer;
+const results: Promise<object>[] = [];
+
+function optionsOf(config: Config): object {
+  return Object.fromEntries(
+    Object.entries(config).map(([key, text]) => [
+      key.replace(/\.(.)/g, (_, letter) => letter.toUpperCase()),
+      !key.endsWith(".id") && /^(\d+|true|false)$/.test(text) ? JSON.parse(text) : text,
+    ]),
+  );
+}
+
+function decoded(text: string | null): Buffer | null {
+  return text === null ? null : Buffer.from(text, "base64");
+}
+
+function failure(error: unknown): object {
+  if (error instanceof MillstreamError) return { error };
+  throw error;
+}
+
+async function send({ key, value, headers, timestamp_ms, ...place }: Sent): Promise<object> {
+  const { partition, offset } = await producer.send({
+    ...place,
+    key: decoded(key),
+    value: decoded(value),
+    headers: headers.map(([name, text]) => [name, decoded(text)] as const),
+    timestampMs: timestamp_ms,
+  });
+  return { partition, offset: offset === null ? null : Number(offset) };
+}
+
+async function execute(command: Command): Promise<object> {
+  switch (command.op) {
+    case "producer":
+      producer = new Producer(optionsOf(command.config));
+      return {};
+    case "send":
+      for (const record of command.records) {
+        await producer.ready();
+        results.push(send(record).catch(failure));
+      }
+      return {};
+    case "flush":
+      await producer.flush();
+      return { results: await Promise.all(results.splice(0)) };
+    case "consumer":
+      consumer = new Consumer({ topics: command.topics, ...optionsOf(command.config) });
+      return {};
+    case "poll":
+      return {
+        records: (await consumer.poll({ timeoutMs: command.timeout_ms })).map((record) => {
+          const { timestampMs, offset, ...others } = record.toJSON();
+          return { ...others, offset: Number(offset), timestamp_ms: timestampMs };
+        }),
+        assignment: consumer.assignment().map(({ topic, partition }) => [topic, partition]),
+      };
+    case "seek":
+      await consumer.seek(command, BigInt(command.offset));
+      return {};
+    case "commit":
+      await consumer.commit();
+      return {};
+    case "close":
+      await Promise.all([producer?.close(), consumer?.close()]);
+      return {};
+  }
+}
+
+for await (const line of createInterface({ input: process.stdin })) {
+  const command: Command = JSON.parse(line);
+  console.log(JSON.stringify(await execute(command).catch(failure)));
+  if (command.op === "close") break;
+}
+// A test that dies sends no close. No process.exit: the scenarios check that nothing stays alive.
+await execute({ op: "close" });
+process.stdin.destroy();

@@ -1,0 +1,173 @@
+/** A broker and coordinator with one topic, which a test can make misbehave. */
+
+import { once } from "node:events";
+import { createServer } from "node:http2";
+import type { AddressInfo } from "node:net";
+import { PassThrough } from "node:stream";
+import type { TestContext } from "node:test";
+import { setTimeout } from "node:timers/promises";
+import { BinaryWriter, WireType } from "@bufbuild/protobuf/wire";
+import { Code, ConnectError, type ConnectRouter } from "@connectrpc/connect";
+import { connectNodeAdapter } from "@connectrpc/connect-node";
+import { Consumer, type ConsumerOptions, Producer, type ProducerOptions } from "@millstream/client";
+import { BrokerService, type PublishRequest } from "@millstream/client/v1/broker_service_pb";
+import { ErrorReason, RetryAdvice } from "@millstream/client/v1/errors_pb";
+import {
+  GroupCoordinatorService,
+  type SessionRequest,
+} from "@millstream/client/v1/group_coordinator_service_pb";
+import { MetadataService } from "@millstream/client/v1/metadata_service_pb";
+
+export const topic = "events";
+
+export async function eventually(condition: () => unknown): Promise<void> {
+  while (!(await condition())) await setTimeout(5);
+}
+
+export function refusal(reason: string, retry = "NEVER"): ConnectError {
+  const type = WireType.LengthDelimited;
+  const info = new BinaryWriter().tag(1, type).string(reason).tag(2, type).string("millstream.dev");
+  info.tag(3, type).fork().tag(1, type).string("retry").tag(2, type).string(retry).join();
+  const error = new ConnectError("refused", Code.FailedPrecondition);
+  error.details.push({ type: "google.rpc.ErrorInfo", value: info.finish() });
+  return error;
+}
+
+export class FakeBroker {
+  topicId = new Uint8Array(16);
+  partitions = 1;
+  keyPartitioner = 1;
+  firstEpoch = 0;
+  /** What every partition holds for readers. */
+  values = ["a", "b", "c"];
+  committed: bigint | undefined;
+  /** True: the coordinator answers nothing. */
+  silent = false;
+  onPublish: (request: PublishRequest) => unknown = () => {};
+  onSubscribe: (offset: bigint) => void = () => {};
+  readonly published: PublishRequest[] = [];
+  /** What members said, in short. */
+  readonly events: string[] = [];
+  readonly warnings: string[] = [];
+  readonly #clients: (Producer | Consumer)[] = [];
+  readonly #server = createServer(connectNodeAdapter({ routes: (router) => this.#route(router) }));
+  #session: PassThrough | undefined;
+  #producerId = 0n;
+
+  static async start(context: TestContext): Promise<FakeBroker> {
+    const fake = new FakeBroker();
+    await once(fake.#server.listen(0, "127.0.0.1"), "listening");
+    context.after(async () => {
+      await Promise.allSettled(
+        fake.#clients.map((one) => one.close({ signal: AbortSignal.abort() })),
+      );
+      fake.#server.close();
+    });
+    return fake;
+  }
+
+  producer(options: ProducerOptions = {}): Producer {
+    const producer = new Producer({ ...this.#options(), ...options });
+    this.#clients.push(producer);
+    return producer;
+  }
+
+  consumer(options: Partial<ConsumerOptions> = {}): Consumer {
+    const consumer = new Consumer({
+      ...this.#options(),
+      topics: [topic],
+      autoOffsetReset: "earliest",
+      autoCommitIntervalMs: 600_000,
+      ...options,
+    });
+    this.#clients.push(consumer);
+    return consumer;
+  }
+
+  assign(partitions: number[]): void {
+    const value = { partitions: [{ topic, topicId: this.topicId, partitions }] };
+    this.#session?.write({ kind: { case: "assignment", value } });
+  }
+
+  #options() {
+    return {
+      bootstrapServers: `127.0.0.1:${(this.#server.address() as AddressInfo).port}`,
+      logger: { warn: (message: string) => this.warnings.push(message) },
+    };
+  }
+
+  #route(router: ConnectRouter): void {
+    router.service(MetadataService, {
+      describeCluster: () => ({}),
+      describeTopics: () => {
+        const { topicId, keyPartitioner } = this;
+        const partitions = Array.from({ length: this.partitions }, (_, partition) => ({
+          partition,
+        }));
+        return { topics: [{ name: topic, topicId, keyPartitioner, partitions }] };
+      },
+      allocateProducerId: () => ({
+        producerId: ++this.#producerId,
+        producerEpoch: this.firstEpoch,
+      }),
+    });
+    router.service(BrokerService, {
+      publish: async (request) => {
+        this.published.push(request);
+        await this.onPublish(request);
+        return { records: request.records.map(() => ({ offset: 2n ** 60n })) };
+      },
+      listOffsets: ({ queries }) => ({
+        answers: queries.map(({ topicId, position }) =>
+          Buffer.compare(topicId, this.topicId)
+            ? { error: ErrorReason.UNKNOWN_TOPIC, retry: RetryAdvice.AFTER_REFRESH }
+            : { offset: BigInt(position?.kind.case === "latest" ? this.values.length : 0) },
+        ),
+      }),
+      subscribe: ({ start }, { signal }) => this.#subscribe(start?.kind.value as bigint, signal),
+    });
+    router.service(GroupCoordinatorService, {
+      fetchOffsets: () => ({
+        offsets: this.committed === undefined ? [] : [{ offset: this.committed }],
+      }),
+      session: (requests) => {
+        const answers = new PassThrough({ objectMode: true });
+        this.#session = answers;
+        this.#coordinate(requests, answers).catch(() => answers.end());
+        return answers;
+      },
+    });
+  }
+
+  async *#subscribe(start: bigint, signal: AbortSignal) {
+    this.onSubscribe(start);
+    if (start > this.values.length) throw refusal("OFFSET_OUT_OF_RANGE");
+    const all = this.values.map((value, index) => ({
+      offset: BigInt(index),
+      valueForm: { case: "valueText", value } as const,
+    }));
+    yield { records: all.slice(Number(start)) };
+    await once(signal, "abort");
+  }
+
+  async #coordinate(requests: AsyncIterable<SessionRequest>, answers: PassThrough): Promise<void> {
+    for await (const { correlationId, kind } of requests) {
+      if (this.silent) continue;
+      const answer = (event: string, name: string, value = {}) => {
+        this.events.push(event);
+        answers.write({ correlationId, kind: { case: name, value } });
+      };
+      if (kind.case === "join") {
+        answer("join", "joined", { memberId: "member" });
+        this.assign([0]);
+      } else if (kind.case === "heartbeat") {
+        answer(kind.value.owned.length ? "owns" : "owns nothing", "heartbeatAck");
+      } else if (kind.case === "commit") {
+        this.committed = kind.value.offsets[0]?.offset;
+        answer(`commit ${this.committed}`, "commitResult", { results: [{}] });
+      } else {
+        answer("leave", "left");
+      }
+    }
+  }
+}
