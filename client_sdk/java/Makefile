@@ -1,0 +1,37 @@
+# The Java SDK. Files in build/ note what is done, so that Maven runs only after a change.
+# Short runs end before the optimising compiler and the parallel collector pay off.
+QUICK := -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData
+MVN := MAVEN_OPTS="$(QUICK) $$MAVEN_OPTS" mvn --batch-mode --quiet -Dstrict
+# With their folders, which change when a file is removed.
+PROTOS := $(shell find ../../protos/millstream/v1)
+SOURCES := $(shell find src examples)
+
+.DELETE_ON_ERROR:
+.PHONY: generate check test driver
+generate: build/generated ## Generate the stubs into target/; every build does that too
+check: build/checked ## Compile with -Xlint and run Checkstyle
+test: build/tested ## Run the unit tests
+driver: build/driver ## Make the program that tests/sdks talks to
+
+build/generated: pom.xml $(PROTOS)
+	@rm -rf target/generated-sources
+	@$(MVN) generate-sources
+	@mkdir -p build && touch $@
+
+build/classpath: build/generated $(SOURCES)
+	@$(MVN) test-compile dependency:build-classpath -DincludeScope=runtime -Dmdep.outputFile=$@
+	@touch $@
+
+build/checked: build/classpath checkstyle.xml
+	@$(MVN) checkstyle:check
+	@touch $@
+
+build/tested: build/classpath
+	@$(MVN) surefire:test
+	@touch $@
+
+build/driver: build/classpath Makefile
+	@printf '%s\n' '#!/bin/sh' 'sdk=$$(dirname "$$0")/..' \
+	  'path=$$sdk/target/classes:$$sdk/target/test-classes:$$(cat "$$sdk/build/classpath")' \
+	  'exec java $(QUICK) -cp "$$path" dev.millstream.driver.Driver' > $@
+	@chmod +x $@

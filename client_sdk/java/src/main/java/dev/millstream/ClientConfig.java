@@ -1,0 +1,71 @@
+package dev.millstream;
+
+import io.grpc.ChannelCredentials;
+import io.grpc.InsecureChannelCredentials;
+import io.grpc.TlsChannelCredentials;
+import io.grpc.netty.shaded.io.grpc.netty.NettyChannelBuilder;
+import java.io.File;
+import java.io.IOException;
+import java.util.List;
+
+/** The keys of all clients. */
+class ClientConfig {
+  final List<String> bootstrapServers;
+  final String clientId;
+  final int requestTimeoutMs;
+  final int backoffMs;
+  final int backoffMaxMs;
+  final int keepaliveTimeMs;
+  final int keepaliveTimeoutMs;
+  final ChannelCredentials credentials;
+
+  ClientConfig(ConfigKeys keys) {
+    bootstrapServers =
+        List.of(keys.text("bootstrap.servers", "127.0.0.1:9092").split("\\s*,\\s*", -1));
+    for (String address : bootstrapServers) {
+      if (!address.matches("([\\w.-]+|\\[[\\p{XDigit}:.]+]):\\d{1,5}")
+          || Integer.parseInt(address.substring(address.lastIndexOf(':') + 1)) > 65_535) {
+        throw ConfigKeys.invalid("bootstrap.servers must list host:port, not '" + address + "'");
+      }
+    }
+    clientId = keys.text("client.id", "millstream-java");
+    requestTimeoutMs = keys.number("request.timeout.ms", 30_000, 1);
+    backoffMs = keys.number("retry.backoff.ms", 100, 0);
+    backoffMaxMs = keys.number("retry.backoff.max.ms", Math.max(250, backoffMs), 0);
+    // grpc-java does not ping more often than every 10 s.
+    keepaliveTimeMs = keys.number("keepalive.time.ms", 10_000, 10_000);
+    keepaliveTimeoutMs = keys.number("keepalive.timeout.ms", 30_000, 100);
+    credentials = credentials(keys);
+  }
+
+  private static ChannelCredentials credentials(ConfigKeys keys) {
+    String authorities = keys.text("ssl.ca.location", "");
+    String certificate = keys.text("ssl.certificate.location", "");
+    String key = keys.text("ssl.key.location", "");
+    if (keys.choice("security.protocol", "PLAINTEXT", "SSL").equals("PLAINTEXT")) {
+      if (!(authorities + certificate + key).isEmpty()) {
+        throw ConfigKeys.invalid("the ssl keys need security.protocol=SSL");
+      }
+      return InsecureChannelCredentials.create();
+    }
+    if (certificate.isEmpty() != key.isEmpty()) {
+      throw ConfigKeys.invalid("ssl.certificate.location and ssl.key.location go together");
+    }
+    try {
+      var tls = TlsChannelCredentials.newBuilder();
+      if (!authorities.isEmpty()) {
+        tls.trustManager(new File(authorities));
+      }
+      if (!key.isEmpty()) {
+        tls.keyManager(new File(certificate), new File(key));
+      }
+      ChannelCredentials credentials = tls.build();
+      // Only a channel builder parses the files. It connects to nothing.
+      NettyChannelBuilder.forTarget("localhost", credentials);
+      return credentials;
+    } catch (IOException | IllegalArgumentException error) {
+      throw ConfigKeys.invalid(
+          "the ssl files must be readable PEM, the key in PKCS #8: " + error.getMessage());
+    }
+  }
+}

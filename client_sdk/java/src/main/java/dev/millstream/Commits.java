@@ -1,0 +1,125 @@
+package dev.millstream;
+
+import dev.millstream.v1.OffsetCommit;
+import dev.millstream.v1.OffsetCommitResult;
+import dev.millstream.v1.SessionCommitResult;
+import java.util.ArrayList;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.function.BooleanSupplier;
+
+/** The commits of a member: one under way at a time, and repeated until it is answered. */
+final class Commits {
+  final Backoff backoff;
+  private final ConsumerConfig config;
+  private final Brokers brokers;
+  private final Ownership ownership;
+  private final Map<PartitionReader, Progress.Mark> underWay = new LinkedHashMap<>();
+  private long sentAtMs;
+  private long autoCommitAtMs;
+
+  Commits(ConsumerConfig config, Brokers brokers, Ownership ownership) {
+    this.config = config;
+    this.brokers = brokers;
+    this.ownership = ownership;
+    backoff = new Backoff(brokers, "commit for group " + config.groupId);
+  }
+
+  /** Commits what is processed, and waits for the outcome. For threads of the application. */
+  void commitAndWait() {
+    List<Progress> all = ownership.inUse().stream().map(reader -> reader.progress).toList();
+    for (Progress progress : all) {
+      progress.commitError = null;
+      progress.commitProcessed();
+    }
+    brokers.loop.wake();
+    try {
+      long deadlineMs = EventLoop.nowMs() + config.apiTimeoutMs;
+      BooleanSupplier answered =
+          () -> all.stream().allMatch(one -> one.toCommit == null || one.commitError != null);
+      if (!brokers.loop.await(answered, deadlineMs)) {
+        throw Errors.timedOut(
+            "the commit took longer than default.api.timeout.ms", backoff.lastError);
+      }
+    } catch (MillstreamException unanswered) {
+      throw unanswered.withIndeterminate(true);
+    }
+    for (Progress progress : all) {
+      if (progress.commitError != null) {
+        throw progress.commitError;
+      }
+    }
+  }
+
+  long answerDueMs() {
+    return underWay.isEmpty() ? EventLoop.NEVER : sentAtMs + config.requestTimeoutMs;
+  }
+
+  /** The offsets to send now, if any. */
+  List<OffsetCommit> next() {
+    if (config.autoCommit && brokers.loop.due(autoCommitAtMs)) {
+      ownership.inUse().forEach(reader -> reader.progress.commitProcessed());
+      autoCommitAtMs = EventLoop.nowMs() + config.autoCommitIntervalMs;
+      brokers.loop.wakeAt(autoCommitAtMs);
+    }
+    if (!underWay.isEmpty() || !backoff.due()) {
+      return List.of();
+    }
+    List<OffsetCommit> offsets = new ArrayList<>();
+    for (PartitionReader reader : ownership.owned()) {
+      Progress.Mark mark = reader.progress.toCommit;
+      if (mark != null) {
+        var offset =
+            OffsetCommit.newBuilder()
+                .setTopic(reader.name.topic())
+                .setTopicId(reader.topicId)
+                .setPartition(reader.name.partition())
+                .setOffset(mark.offset());
+        if (mark.leaderEpoch() != null) {
+          offset.setLeaderEpoch(mark.leaderEpoch());
+        }
+        offsets.add(offset.build());
+        underWay.put(reader, mark);
+      }
+    }
+    sentAtMs = EventLoop.nowMs();
+    return offsets;
+  }
+
+  void answered(SessionCommitResult answer) {
+    MillstreamException retry = null;
+    int index = 0;
+    for (var sent : underWay.entrySet()) {
+      OffsetCommitResult result = answer.getResults(index++);
+      Progress progress = sent.getKey().progress;
+      MillstreamException error = null;
+      if (result.getErrorValue() == 0) {
+        progress.committed = sent.getValue();
+      } else {
+        error = Errors.ofResult(result.getErrorValue(), result.getMessage(), result.getRetry());
+        // The id of a deleted topic never comes back.
+        if (!error.isFinal() && !error.is("UNKNOWN_TOPIC")) {
+          retry = error;
+          continue;
+        }
+        brokers.warnings.rarely("commit " + sent.getKey().name, error);
+      }
+      if (sent.getValue().equals(progress.toCommit)) {
+        progress.toCommit = null;
+        progress.commitError = error;
+      }
+    }
+    underWay.clear();
+    if (retry == null) {
+      backoff.reset();
+    } else {
+      backoff.failed(retry);
+    }
+  }
+
+  /** The next stream repeats the offsets, or sends newer ones: a late repeat cannot undo those. */
+  void streamEnded() {
+    underWay.clear();
+  }
+}

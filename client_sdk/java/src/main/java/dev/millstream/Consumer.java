@@ -1,0 +1,332 @@
+package dev.millstream;
+
+import com.google.protobuf.ByteString;
+import dev.millstream.v1.Topic;
+import java.time.Duration;
+import java.util.Collection;
+import java.util.HashMap;
+import java.util.LinkedHashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.Set;
+import java.util.concurrent.TimeUnit;
+
+/**
+ * Reads topics: alone all their partitions, or with a {@code group.id} its share of them.
+ *
+ * <p>Records count as processed at the next {@link #poll} or {@link #commit}, and only processed
+ * records are ever committed. So one thread polls, processes and commits. Another thread may stop
+ * it by an interrupt or by {@link #close}.
+ */
+public final class Consumer implements AutoCloseable {
+  private final EventLoop loop = new EventLoop();
+  private final ConsumerConfig config;
+  private final List<String> topics;
+  private final RebalanceListener listener;
+  private final Cluster cluster;
+  private final Ownership ownership;
+  private final Map<String, ByteString> topicIds = new HashMap<>();
+  // Null without a group.
+  private final GroupSession session;
+  private boolean polling;
+  // The thread that has called close, or null.
+  private Thread closer;
+
+  /** Builds a consumer. */
+  public static final class Builder extends ClientBuilder<Builder> {
+    private List<String> topics = List.of();
+    private RebalanceListener listener = (consumer, partitions) -> {};
+
+    private Builder() {}
+
+    @Override
+    Builder self() {
+      return this;
+    }
+
+    /** Sets the topics to read. One that does not exist yet is read once it does. */
+    public Builder topics(String... names) {
+      return topics(List.of(names));
+    }
+
+    /** Sets the topics to read. */
+    public Builder topics(Collection<String> names) {
+      topics = List.copyOf(new LinkedHashSet<>(names));
+      return this;
+    }
+
+    /** Sets {@code group.id}. */
+    public Builder groupId(String id) {
+      return set("group.id", id);
+    }
+
+    /** Sets who is told when partitions come and go. */
+    public Builder rebalanceListener(RebalanceListener rebalanceListener) {
+      listener = Objects.requireNonNull(rebalanceListener);
+      return this;
+    }
+
+    /**
+     * Makes the consumer, which connects and joins its group in the background.
+     *
+     * @throws MillstreamException {@code INVALID_CONFIG}
+     */
+    public Consumer build() {
+      if (topics.isEmpty()) {
+        throw ConfigKeys.invalid("a consumer needs at least one topic");
+      }
+      return new Consumer(new ConsumerConfig(new ConfigKeys(keys)), topics, listener);
+    }
+  }
+
+  private Consumer(ConsumerConfig config, List<String> topics, RebalanceListener listener) {
+    this.config = config;
+    this.topics = topics;
+    this.listener = listener;
+    Brokers brokers = new Brokers(loop, config);
+    cluster = new Cluster(brokers, this::topicsChanged);
+    cluster.watch(topics);
+    ownership = new Ownership(config, brokers, cluster);
+    session = config.inGroup() ? new GroupSession(config, brokers, topics, ownership) : null;
+    loop.start("millstream-consumer", this::advance, brokers::close);
+  }
+
+  /** A builder with the default configuration. */
+  public static Builder builder() {
+    return new Builder();
+  }
+
+  /**
+   * Returns up to {@code max.poll.records} records as soon as there are any, or none after the
+   * time-out. Outages are logged and waited out. A poll that throws has taken no records.
+   *
+   * @throws MillstreamException for what a retry cannot mend, {@code INTERRUPTED} or {@code CLOSED}
+   */
+  public List<Record> poll(Duration timeout) {
+    long timeoutMs = Math.min(TimeUnit.MILLISECONDS.convert(timeout), EventLoop.NEVER / 2);
+    long deadlineMs = EventLoop.nowMs() + Math.max(0, timeoutMs);
+    // First, because the interrupt may have cut the processing of the last records short.
+    EventLoop.checkInterrupt();
+    synchronized (loop) {
+      checkOpen();
+      if (polling) {
+        throw new IllegalStateException("another poll is under way");
+      }
+      polling = true;
+      ownership.markProcessed();
+    }
+    try {
+      while (true) {
+        Runnable notice;
+        synchronized (loop) {
+          awaitNews(deadlineMs);
+          notice = nextNotice();
+          if (notice == null) {
+            if (refusal() != null) {
+              throw refusal();
+            }
+            return ownership.takeRecords();
+          }
+        }
+        notice.run();
+      }
+    } finally {
+      synchronized (loop) {
+        polling = false;
+      }
+    }
+  }
+
+  /**
+   * Commits all records that polls have returned, and waits until the group has stored that.
+   *
+   * @throws MillstreamException if it has not, for example {@code UNKNOWN_MEMBER} after the session
+   *     has ended: go on polling, and the records come again, here or at another member
+   */
+  public void commit() {
+    if (session == null) {
+      throw ConfigKeys.invalid("a commit needs a group.id");
+    }
+    synchronized (loop) {
+      loop.checkRunning();
+      session.checkLease();
+      if (!ownership.lost.isEmpty()) {
+        throw new MillstreamException(
+            "UNKNOWN_MEMBER", "the group session has ended since the last poll");
+      }
+      // The listener may commit in a close that an exception has led to.
+      if (Thread.currentThread() != closer) {
+        checkOpen();
+        ownership.markProcessed();
+      }
+      session.commits.commitAndWait();
+    }
+  }
+
+  /**
+   * Sets the offset at which the next poll goes on in a partition. Without a group this works
+   * before the first poll too. A group refuses commits below the offset that it has stored.
+   *
+   * @throws MillstreamException {@code UNKNOWN_PARTITION} if this consumer does not have it
+   */
+  public void seek(TopicPartition partition, long offset) {
+    if (offset < 0) {
+      throw new IllegalArgumentException("an offset cannot be negative: " + offset);
+    }
+    synchronized (loop) {
+      checkOpen();
+      long deadlineMs = EventLoop.nowMs() + config.apiTimeoutMs;
+      if (session == null && !loop.await(() -> !topicIds.isEmpty(), deadlineMs)) {
+        throw Errors.timedOut("no broker answered within default.api.timeout.ms", refusal());
+      }
+      PartitionReader reader = ownership.reader(partition);
+      if (reader == null) {
+        throw new MillstreamException(
+            "UNKNOWN_PARTITION", partition + " is not assigned to this consumer");
+      }
+      reader.seek(offset);
+      loop.wake();
+    }
+  }
+
+  /** The partitions that this consumer reads. Polls add to them. */
+  public Set<TopicPartition> assignment() {
+    synchronized (loop) {
+      checkLease();
+      return Ownership.names(ownership.inUse());
+    }
+  }
+
+  /**
+   * Gives up the partitions, leaves the group and disconnects. The records of the last poll are not
+   * committed, since an exception may have led here: call {@link #commit} first if they are done.
+   */
+  @Override
+  public void close() {
+    List<PartitionReader> inUse;
+    synchronized (loop) {
+      if (closer != null) {
+        return;
+      }
+      closer = Thread.currentThread();
+      loop.notifyAll();
+      checkLease();
+      inUse = ownership.inUse();
+    }
+    boolean interrupted = Thread.interrupted();
+    try {
+      if (!inUse.isEmpty()) {
+        revoke(inUse);
+      }
+    } finally {
+      leave();
+      if (interrupted) {
+        Thread.currentThread().interrupt();
+      }
+    }
+  }
+
+  private void leave() {
+    synchronized (loop) {
+      try {
+        if (session != null) {
+          loop.await(() -> !ownership.releasing(), EventLoop.NEVER);
+          session.leaveAndWait();
+        }
+      } finally {
+        loop.stop();
+      }
+    }
+  }
+
+  private void checkOpen() {
+    loop.checkRunning();
+    if (closer != null) {
+      throw Errors.closed();
+    }
+  }
+
+  private void checkLease() {
+    if (session != null) {
+      session.checkLease();
+    }
+  }
+
+  private MillstreamException refusal() {
+    return session != null && session.refusal != null ? session.refusal : cluster.refusal();
+  }
+
+  private void awaitNews(long deadlineMs) {
+    if (session != null) {
+      session.pollBegan();
+    }
+    try {
+      loop.await(() -> closer != null || refusal() != null || ownership.hasNews(), deadlineMs);
+    } finally {
+      if (session != null) {
+        session.pollEnded();
+      }
+    }
+    checkOpen();
+    checkLease();
+  }
+
+  /** What to tell the listener, outside the monitor, before any more records; null if nothing. */
+  private Runnable nextNotice() {
+    if (!ownership.lost.isEmpty()) {
+      Set<TopicPartition> lost = Set.copyOf(ownership.lost);
+      ownership.lost.clear();
+      return () -> listener.afterLost(this, lost);
+    }
+    List<PartitionReader> leaving = ownership.leaving();
+    if (!leaving.isEmpty()) {
+      return () -> revoke(leaving);
+    }
+    List<PartitionReader> arriving = ownership.arriving();
+    ownership.use(arriving);
+    return arriving.isEmpty()
+        ? null
+        : () -> listener.afterAssigned(this, Ownership.names(arriving));
+  }
+
+  private void revoke(List<PartitionReader> leaving) {
+    boolean finished = false;
+    try {
+      listener.beforeRevoked(this, Ownership.names(leaving));
+      finished = true;
+    } finally {
+      synchronized (loop) {
+        ownership.release(leaving, finished && config.autoCommit);
+      }
+    }
+  }
+
+  private void topicsChanged() {
+    Map<TopicPartition, ByteString> all = new HashMap<>();
+    for (String name : topics) {
+      Topic topic = Objects.requireNonNullElse(cluster.topic(name), Topic.getDefaultInstance());
+      ByteString id = topic.getTopicId();
+      ByteString before = topicIds.put(name, id);
+      if (before == null && id.isEmpty()) {
+        Warnings.always("topic " + name + " does not exist; it is read once it does");
+      } else if (before != null && !before.isEmpty() && !before.equals(id)) {
+        Warnings.always("topic " + name + " was deleted; a new one is read from its start");
+      }
+      for (int number = 0; number < topic.getPartitionsCount(); number++) {
+        all.put(new TopicPartition(name, number), id);
+      }
+    }
+    if (session == null) {
+      ownership.assign(all);
+    }
+  }
+
+  private void advance() {
+    cluster.advance();
+    ownership.advance();
+    if (session != null) {
+      session.advance();
+    }
+  }
+}

@@ -1,0 +1,269 @@
+package dev.millstream;
+
+import com.google.protobuf.ByteString;
+import dev.millstream.v1.BrokerServiceGrpc;
+import dev.millstream.v1.CommittedOffset;
+import dev.millstream.v1.FetchOffsetsRequest;
+import dev.millstream.v1.FetchOffsetsResponse;
+import dev.millstream.v1.GroupCoordinatorServiceGrpc;
+import dev.millstream.v1.ListOffsetsRequest;
+import dev.millstream.v1.ListOffsetsResponse;
+import dev.millstream.v1.OffsetAnswer;
+import dev.millstream.v1.OffsetQuery;
+import dev.millstream.v1.Position;
+import dev.millstream.v1.SubscribeRequest;
+import dev.millstream.v1.SubscribeResponse;
+import dev.millstream.v1.SubscribedRecord;
+import dev.millstream.v1.TopicPartitions;
+import java.util.ArrayDeque;
+import java.util.Deque;
+import java.util.List;
+
+/**
+ * Reads one partition of one topic id into a bounded buffer.
+ *
+ * <p>Subscribe goes by name, and would read a topic that was made again from the old offset. So the
+ * broker is asked for the topic by id before the stream opens, and again after its first message.
+ * Ids never come back: if both succeed, the stream reads the right topic.
+ */
+final class PartitionReader {
+  private static final long UNKNOWN = -1;
+  private static final Position EARLIEST = Position.newBuilder().setEarliest(true).build();
+  private static final Position LATEST = Position.newBuilder().setLatest(true).build();
+  // About what the objects of a record take on the heap, so that tiny records are bounded too.
+  private static final int RECORD_OVERHEAD_BYTES = 128;
+
+  final TopicPartition name;
+  final ByteString topicId;
+  final Progress progress = new Progress();
+  private final ConsumerConfig config;
+  private final Brokers brokers;
+  private final Cluster cluster;
+  private final Backoff backoff;
+  private final Deque<SubscribedRecord> buffer = new ArrayDeque<>();
+  private long bufferedBytes;
+  private long nextOffset = UNKNOWN;
+  private boolean needsCommitted;
+  private Call<?, ?> lookup;
+  private Call<?, ?> stream;
+  private boolean confirmed;
+  private boolean paused;
+  private MillstreamException failure;
+
+  PartitionReader(
+      TopicPartition name,
+      ByteString topicId,
+      ConsumerConfig config,
+      Brokers brokers,
+      Cluster cluster) {
+    this.name = name;
+    this.topicId = topicId;
+    this.config = config;
+    this.brokers = brokers;
+    this.cluster = cluster;
+    backoff = new Backoff(brokers, "read " + name);
+    needsCommitted = config.inGroup();
+  }
+
+  TopicPartitions toWire() {
+    return TopicPartitions.newBuilder()
+        .setTopic(name.topic())
+        .setTopicId(topicId)
+        .addPartitions(name.partition())
+        .build();
+  }
+
+  boolean hasNews() {
+    return !buffer.isEmpty() || failure != null;
+  }
+
+  /** Throws what stopped the reading, after the records before it. Reading then tries again. */
+  void throwFailure() {
+    if (failure != null && buffer.isEmpty()) {
+      MillstreamException error = failure;
+      failure = null;
+      brokers.loop.wake();
+      throw error;
+    }
+  }
+
+  void drainTo(List<Record> records) {
+    SubscribedRecord last = null;
+    while (!buffer.isEmpty() && records.size() < config.pollRecords) {
+      last = buffer.remove();
+      bufferedBytes -= last.getSerializedSize() + RECORD_OVERHEAD_BYTES;
+      records.add(Record.of(name.topic(), last));
+    }
+    if (last != null) {
+      progress.polled = new Progress.Mark(last.getOffset() + 1, last.getLeaderEpoch());
+      brokers.loop.wake();
+    }
+  }
+
+  void seek(long offset) {
+    disconnect();
+    buffer.clear();
+    bufferedBytes = 0;
+    failure = null;
+    needsCommitted = false;
+    nextOffset = offset;
+    progress.moveTo(offset);
+    backoff.reset();
+  }
+
+  void disconnect() {
+    Call.cancel(lookup);
+    Call.cancel(stream);
+    paused = false;
+  }
+
+  void advance(long bufferBytesMax) {
+    if (cluster.misses(stream, name) || !needsCommitted && cluster.misses(lookup, name)) {
+      disconnect();
+    }
+    if (paused && bufferedBytes <= bufferBytesMax) {
+      paused = false;
+      stream.requestNext();
+    }
+    // With an empty buffer, a reset cannot move the position past records that wait for a poll.
+    if (Call.underWay(stream) || Call.underWay(lookup) || hasNews() || !backoff.due()) {
+      return;
+    }
+    if (needsCommitted) {
+      var request =
+          FetchOffsetsRequest.newBuilder().setGroupId(config.groupId).addPartitions(toWire());
+      lookup =
+          brokers.call(
+              brokers.any(),
+              GroupCoordinatorServiceGrpc.getFetchOffsetsMethod(),
+              request.build(),
+              this::resume,
+              this::failed);
+    } else if (nextOffset == UNKNOWN) {
+      reset(
+          new MillstreamException(
+              "NO_COMMITTED_OFFSET",
+              name + " has no committed offset, and auto.offset.reset is none"));
+    } else {
+      listOffset(cluster.route(name), next(), offset -> subscribe());
+    }
+  }
+
+  private Position next() {
+    return Position.newBuilder().setOffset(nextOffset).build();
+  }
+
+  private void resume(FetchOffsetsResponse answer) {
+    needsCommitted = false;
+    for (CommittedOffset stored : answer.getOffsetsList()) {
+      if (stored.getTopicId().equals(topicId)) {
+        seek(stored.getOffset());
+        progress.committed = progress.polled;
+      }
+    }
+  }
+
+  private void reset(MillstreamException cause) {
+    if (config.offsetReset.equals("none")) {
+      backoff.failed(cause);
+      failure = cause;
+      return;
+    }
+    boolean toEnd = config.offsetReset.equals("latest");
+    listOffset(
+        cluster.route(name),
+        toEnd ? LATEST : EARLIEST,
+        offset -> {
+          if (nextOffset != UNKNOWN) {
+            Warnings.always(name + " goes on at offset " + offset + ": " + cause.getMessage());
+          } else if (toEnd && config.autoCommit) {
+            // The next owner would find a later end, and skip what came in between.
+            progress.toCommit = new Progress.Mark(offset, null);
+          }
+          seek(offset);
+          subscribe();
+        });
+  }
+
+  private void listOffset(String address, Position position, Call.Callback<Long> then) {
+    var query =
+        OffsetQuery.newBuilder()
+            .setTopicId(topicId)
+            .setPartition(name.partition())
+            .setPosition(position);
+    Call.Callback<ListOffsetsResponse> answered =
+        response -> {
+          OffsetAnswer answer = response.getAnswers(0);
+          if (answer.getErrorValue() == 0) {
+            then.accept(answer.getOffset());
+          } else {
+            failed(
+                Errors.ofResult(
+                    answer.getErrorValue(), name + ": " + answer.getMessage(), answer.getRetry()));
+          }
+        };
+    lookup =
+        brokers.call(
+            address,
+            BrokerServiceGrpc.getListOffsetsMethod(),
+            ListOffsetsRequest.newBuilder().addQueries(query).build(),
+            answered,
+            this::failed);
+  }
+
+  private void subscribe() {
+    confirmed = false;
+    var request =
+        SubscribeRequest.newBuilder()
+            .setTopic(name.topic())
+            .addPartitions(name.partition())
+            .setStart(next());
+    stream =
+        brokers.call(
+            lookup.address,
+            BrokerServiceGrpc.getSubscribeMethod(),
+            request.build(),
+            this::received,
+            this::streamEnded);
+  }
+
+  private void received(SubscribeResponse message) {
+    if (confirmed) {
+      keep(message);
+    } else {
+      listOffset(stream.address, EARLIEST, offset -> keep(message));
+    }
+  }
+
+  private void keep(SubscribeResponse message) {
+    confirmed = true;
+    for (SubscribedRecord record : message.getRecordsList()) {
+      buffer.add(record);
+      bufferedBytes += record.getSerializedSize() + RECORD_OVERHEAD_BYTES;
+      nextOffset = record.getOffset() + 1;
+    }
+    paused = Call.underWay(stream);
+    backoff.reset();
+  }
+
+  private void streamEnded(MillstreamException error) {
+    paused = false;
+    // A first message may still wait to be confirmed, and the range may be that of another topic
+    // id. In both cases the next attempt finds out.
+    if (Call.underWay(lookup) || error.is("OFFSET_OUT_OF_RANGE")) {
+      backoff.failed(error);
+    } else {
+      failed(error);
+    }
+  }
+
+  private void failed(MillstreamException error) {
+    disconnect();
+    if (error.is("OFFSET_OUT_OF_RANGE")) {
+      reset(error);
+    } else {
+      backoff.failed(error);
+      failure = error.isFinal() ? error : null;
+    }
+  }
+}

@@ -1,0 +1,186 @@
+package dev.millstream;
+
+import dev.millstream.v1.PublishRecord;
+import dev.millstream.v1.Topic;
+import java.util.HashMap;
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+
+/**
+ * Writes records: each once, and in order within its partition. Threads may share a producer. Close
+ * it before the program ends, or records that still wait are not sent.
+ */
+public final class Producer implements AutoCloseable {
+  private final EventLoop loop = new EventLoop();
+  private final ProducerConfig config;
+  private final Brokers brokers;
+  private final Cluster cluster;
+  private final ProducerIds ids;
+  private final SendBuffer buffer;
+  private final Partitioner partitioner;
+  private final Map<String, TopicLookup> lookups = new HashMap<>();
+  private final Map<TopicPartition, PartitionWriter> writers = new HashMap<>();
+  private boolean closing;
+
+  /** Builds a producer. */
+  public static final class Builder extends ClientBuilder<Builder> {
+    private Builder() {}
+
+    @Override
+    Builder self() {
+      return this;
+    }
+
+    /**
+     * Makes the producer, which connects at its first send.
+     *
+     * @throws MillstreamException {@code INVALID_CONFIG}
+     */
+    public Producer build() {
+      return new Producer(new ProducerConfig(new ConfigKeys(keys)));
+    }
+  }
+
+  private Producer(ProducerConfig config) {
+    this.config = config;
+    brokers = new Brokers(loop, config);
+    cluster = new Cluster(brokers, () -> {});
+    ids = new ProducerIds(brokers);
+    buffer = new SendBuffer(loop, config.bufferBytes);
+    partitioner = new Partitioner(config.batchBytes);
+    loop.start("millstream-producer", this::advance, this::stopped);
+  }
+
+  /** A builder with the default configuration. */
+  public static Builder builder() {
+    return new Builder();
+  }
+
+  /**
+   * Queues a record. Waits up to {@code max.block.ms} if its topic is not known yet or the buffer
+   * is full. Every failure comes through the future, as a {@link MillstreamException}.
+   *
+   * <p>Callbacks of the futures share one thread, so they must not wait for other sends. Cancelling
+   * a future does not take its record back.
+   */
+  public CompletableFuture<Receipt> send(ProducerRecord record) {
+    PublishRecord wire = record.stamped();
+    long deadlineMs = EventLoop.nowMs() + config.blockMs;
+    synchronized (loop) {
+      try {
+        checkOpen();
+        checkSize(wire);
+        Topic topic = awaitTopic(record, deadlineMs);
+        int number = record.partition != null ? record.partition : partitioner.choose(topic, wire);
+        buffer.awaitRoom(Batch.memoryOf(wire), deadlineMs);
+        checkOpen(); // the waits let go of the monitor
+        return writers
+            .computeIfAbsent(
+                new TopicPartition(record.topic, number),
+                name -> new PartitionWriter(name, config, brokers, cluster, ids, buffer))
+            .add(wire);
+      } catch (MillstreamException error) {
+        brokers.warnings.rarely("send a record to " + record.topic, error);
+        return CompletableFuture.failedFuture(error);
+      }
+    }
+  }
+
+  /**
+   * Sends what waits, and returns when the futures of all earlier sends are complete. They tell
+   * whether the records are stored.
+   *
+   * @throws MillstreamException {@code INTERRUPTED}; the records stay on their way
+   */
+  public void flush() {
+    refuseInCallback();
+    synchronized (loop) {
+      buffer.flush();
+    }
+  }
+
+  /**
+   * Flushes and disconnects, also on a thread that was interrupted before.
+   *
+   * @throws MillstreamException {@code INTERRUPTED} while it waits; the records that are left fail
+   */
+  @Override
+  public void close() {
+    refuseInCallback();
+    boolean interrupted = Thread.interrupted();
+    synchronized (loop) {
+      try {
+        closing = true;
+        buffer.flush();
+      } finally {
+        loop.stop();
+        if (interrupted) {
+          Thread.currentThread().interrupt();
+        }
+      }
+    }
+  }
+
+  private void refuseInCallback() {
+    if (buffer.inCallback()) {
+      throw new IllegalStateException("flush and close in a callback would wait for themselves");
+    }
+  }
+
+  private void checkOpen() {
+    if (closing) {
+      throw Errors.closed();
+    }
+  }
+
+  private void checkSize(PublishRecord record) {
+    int bytes = record.getSerializedSize();
+    if (bytes > config.recordBytesMax || Batch.memoryOf(record) > config.bufferBytes) {
+      String key = bytes > config.recordBytesMax ? "max.request.size" : "buffer.memory";
+      throw new MillstreamException(
+          "RECORD_TOO_LARGE", "a record of " + bytes + " bytes exceeds " + key);
+    }
+  }
+
+  private boolean knows(ProducerRecord record) {
+    Topic topic = cluster.topic(record.topic);
+    return topic != null
+        && (record.partition == null || record.partition < topic.getPartitionsCount());
+  }
+
+  private Topic awaitTopic(ProducerRecord record, long deadlineMs) {
+    if (knows(record)) {
+      return cluster.topic(record.topic);
+    }
+    TopicLookup lookup =
+        lookups.computeIfAbsent(record.topic, name -> new TopicLookup(brokers, cluster, name));
+    lookup.wantedUntilMs = deadlineMs;
+    loop.wake();
+    loop.await(() -> knows(record) || lookup.refused(), deadlineMs);
+    if (knows(record)) {
+      return cluster.topic(record.topic);
+    }
+    if (lookup.backoff.lastError != null) {
+      throw lookup.backoff.lastError.withIndeterminate(false);
+    }
+    if (cluster.topic(record.topic) != null) {
+      String message = "topic " + record.topic + " has no partition " + record.partition;
+      throw new MillstreamException("UNKNOWN_PARTITION", message, true, false, 0);
+    }
+    throw Errors.timedOut(
+        "topic " + record.topic + " was not found within max.block.ms", cluster.refusal());
+  }
+
+  private void advance() {
+    lookups.values().removeIf(TopicLookup::advance);
+    cluster.advance();
+    writers.values().forEach(PartitionWriter::advance);
+  }
+
+  private void stopped() {
+    closing = true;
+    writers.values().forEach(PartitionWriter::close);
+    buffer.close();
+    brokers.close();
+  }
+}

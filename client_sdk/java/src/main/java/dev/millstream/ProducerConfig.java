@@ -1,0 +1,32 @@
+package dev.millstream;
+
+/** The keys of a producer. */
+final class ProducerConfig extends ClientConfig {
+  // Leaves room below the 8 MiB that brokers accept in a request.
+  private static final int BATCH_BYTES_MAX = 7 << 20;
+
+  final int lingerMs;
+  final int batchBytes;
+  final int recordBytesMax;
+  final int bufferBytes;
+  final int blockMs;
+  final int deliveryTimeoutMs;
+
+  ProducerConfig(ConfigKeys keys) {
+    super(keys);
+    lingerMs = keys.number("linger.ms", 0, 0);
+    batchBytes = keys.number("batch.size", 256 << 10, 1, BATCH_BYTES_MAX);
+    recordBytesMax = keys.number("max.request.size", 1 << 20, 1024, BATCH_BYTES_MAX);
+    bufferBytes = keys.number("buffer.memory", 32 << 20, 16 << 10);
+    blockMs = keys.number("max.block.ms", 60_000, 0);
+    deliveryTimeoutMs = keys.number("delivery.timeout.ms", 120_000, 1);
+    keys.choice("acks", "all", "-1");
+    keys.choice("enable.idempotence", "true");
+    keys.choice("compression.type", "none");
+    keys.choice("partitioner", "consistent_random");
+    keys.refuseUnread("producer");
+    if (lingerMs >= deliveryTimeoutMs) {
+      throw ConfigKeys.invalid("linger.ms must be less than delivery.timeout.ms");
+    }
+  }
+}

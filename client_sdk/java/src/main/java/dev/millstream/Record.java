@@ -1,0 +1,53 @@
+package dev.millstream;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import dev.millstream.v1.SubscribedRecord;
+import java.util.ArrayList;
+import java.util.List;
+
+/**
+ * A record that was read. Import it by name: a wildcard import clashes with {@link
+ * java.lang.Record}.
+ *
+ * @param topic name of the topic
+ * @param partition number of the partition
+ * @param offset its place in the partition
+ * @param timestampMs milliseconds since 1970 UTC
+ * @param key may be null
+ * @param value may be null
+ * @param headers in the order in which they were sent
+ */
+public record Record(
+    String topic,
+    int partition,
+    long offset,
+    long timestampMs,
+    byte[] key,
+    byte[] value,
+    List<Header> headers) {
+  /** The key read as UTF-8, or null. */
+  public String keyText() {
+    return key == null ? null : new String(key, UTF_8);
+  }
+
+  /** The value read as UTF-8, or null. */
+  public String valueText() {
+    return value == null ? null : new String(value, UTF_8);
+  }
+
+  static Record of(String topic, SubscribedRecord wire) {
+    List<Header> headers = new ArrayList<>();
+    for (var one : wire.getHeadersList()) {
+      headers.add(new Header(one.getName(), one.hasValue() ? one.getValue().toByteArray() : null));
+    }
+    return new Record(
+        topic,
+        wire.getPartition(),
+        wire.getOffset(),
+        wire.getTimestampMs(),
+        wire.hasKey() ? wire.getKey().toByteArray() : null,
+        wire.hasValue() ? wire.getValue().toByteArray() : null,
+        List.copyOf(headers));
+  }
+}

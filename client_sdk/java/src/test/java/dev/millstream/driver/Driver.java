@@ -1,0 +1,104 @@
+package dev.millstream.driver;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import com.google.gson.JsonArray;
+import com.google.gson.JsonElement;
+import com.google.gson.JsonObject;
+import com.google.gson.JsonParser;
+import dev.millstream.Consumer;
+import dev.millstream.MillstreamException;
+import dev.millstream.Producer;
+import dev.millstream.Receipt;
+import dev.millstream.TopicPartition;
+import java.io.BufferedReader;
+import java.io.IOException;
+import java.io.InputStreamReader;
+import java.io.PrintStream;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
+
+/** Lets the scenarios of all SDKs use this one. The protocol is in tests/sdks/driver.py. */
+public final class Driver {
+  private final List<CompletableFuture<Receipt>> receipts = new ArrayList<>();
+  private Producer producer;
+  private Consumer consumer;
+
+  private Driver() {}
+
+  /** Answers each line of stdin with one on stdout. */
+  public static void main(String[] arguments) throws IOException {
+    var in = new BufferedReader(new InputStreamReader(System.in, UTF_8));
+    var out = new PrintStream(System.out, true, UTF_8);
+    var driver = new Driver();
+    for (String line = in.readLine(); line != null; line = in.readLine()) {
+      try {
+        out.println(driver.run(JsonParser.parseString(line).getAsJsonObject()));
+      } catch (MillstreamException error) {
+        out.println(Json.of(error));
+      }
+    }
+  }
+
+  private JsonObject run(JsonObject command) {
+    var answer = new JsonObject();
+    switch (command.get("op").getAsString()) {
+      case "producer" -> producer = Producer.builder().config(Json.config(command)).build();
+      case "send" -> {
+        for (JsonElement record : command.getAsJsonArray("records")) {
+          receipts.add(producer.send(Json.producerRecord(record.getAsJsonObject())));
+        }
+      }
+      case "flush" -> answer.add("results", flush());
+      case "consumer" -> {
+        List<String> topics = new ArrayList<>();
+        command.getAsJsonArray("topics").forEach(one -> topics.add(one.getAsString()));
+        consumer = Consumer.builder().config(Json.config(command)).topics(topics).build();
+      }
+      case "poll" -> {
+        var records = new JsonArray();
+        var assignment = new JsonArray();
+        Duration timeout = Duration.ofMillis(command.get("timeout_ms").getAsLong());
+        consumer.poll(timeout).forEach(one -> records.add(Json.of(one)));
+        consumer.assignment().forEach(one -> assignment.add(Json.of(one)));
+        answer.add("records", records);
+        answer.add("assignment", assignment);
+      }
+      case "seek" ->
+          consumer.seek(
+              new TopicPartition(
+                  command.get("topic").getAsString(), command.get("partition").getAsInt()),
+              command.get("offset").getAsLong());
+      case "commit" -> consumer.commit();
+      case "close" -> close();
+      default -> throw new IllegalArgumentException("unknown command: " + command);
+    }
+    return answer;
+  }
+
+  private JsonArray flush() {
+    producer.flush();
+    var results = new JsonArray();
+    for (CompletableFuture<Receipt> receipt : receipts) {
+      try {
+        results.add(Json.of(receipt.getNow(null)));
+      } catch (CompletionException failure) {
+        results.add(Json.of((MillstreamException) failure.getCause()));
+      }
+    }
+    receipts.clear();
+    return results;
+  }
+
+  private void close() {
+    if (producer != null) {
+      producer.close();
+    }
+    if (consumer != null) {
+      consumer.close();
+    }
+  }
+}
