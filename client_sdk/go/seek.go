@@ -13,6 +13,9 @@ const (
 )
 
 // Seek makes Poll go on at an offset, in a partition of [Client.Assignment].
+//
+// A commit never moves a group back. After a seek to before the committed offset, commits of that
+// partition fail with INVALID_COMMIT_OFFSET until Poll is there again.
 func (c *Client) Seek(partition TopicPartition, offset int64) error {
 	switch {
 	case offset == OffsetLatest:

@@ -1,0 +1,124 @@
+package millstream
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+
+	pb "millstream.dev/sdk/go/millstream/v1"
+)
+
+type (
+	produceCall = pb.BrokerService_ProduceServer
+	fetchCall   = pb.BrokerService_FetchServer
+	sessionCall = pb.GroupCoordinatorService_SessionServer
+)
+
+var testTopicID = []byte("0123456789abcdef")
+
+// scriptedBroker leads the topic "t" of two partitions, and hands its streams to the test.
+type scriptedBroker struct {
+	pb.UnimplementedBrokerServiceServer
+	pb.UnimplementedMetadataServiceServer
+	pb.UnimplementedGroupCoordinatorServiceServer
+	address    *net.TCPAddr
+	produces   chan produceCall
+	fetches    chan fetchCall
+	sessions   chan sessionCall
+	producerID atomic.Uint64
+}
+
+func startBroker(t *testing.T, options ...grpc.ServerOption) *scriptedBroker {
+	listener := must(net.Listen("tcp", "127.0.0.1:0"))
+	b := &scriptedBroker{
+		address:  listener.Addr().(*net.TCPAddr),
+		produces: make(chan produceCall, 100),
+		fetches:  make(chan fetchCall, 100),
+		sessions: make(chan sessionCall, 100),
+	}
+	server := grpc.NewServer(options...)
+	pb.RegisterBrokerServiceServer(server, b)
+	pb.RegisterMetadataServiceServer(server, b)
+	pb.RegisterGroupCoordinatorServiceServer(server, b)
+	go server.Serve(listener)
+	t.Cleanup(server.Stop)
+	return b
+}
+
+func (b *scriptedBroker) client(t *testing.T, options ...Option) *Client {
+	c := must(New(t.Context(), []string{b.address.String()}, append(options, WithLogger(slog.New(slog.DiscardHandler)))...))
+	t.Cleanup(func() { c.Close(t.Context()) }) // the context has ended by then
+	return c
+}
+
+func handOver[Call grpc.ServerStream](to chan Call, call Call) error {
+	to <- call
+	<-call.Context().Done()
+	return nil
+}
+
+func (b *scriptedBroker) Produce(call produceCall) error { return handOver(b.produces, call) }
+func (b *scriptedBroker) Fetch(call fetchCall) error     { return handOver(b.fetches, call) }
+func (b *scriptedBroker) Session(call sessionCall) error { return handOver(b.sessions, call) }
+
+func (b *scriptedBroker) WatchCluster(_ *pb.WatchClusterRequest, call pb.MetadataService_WatchClusterServer) error {
+	id := uint32(1)
+	err := call.Send(&pb.WatchClusterResponse{
+		Complete: true,
+		Nodes:    []*pb.Node{{NodeId: id, Host: "127.0.0.1", Port: uint32(b.address.Port), Roles: []pb.NodeRole{pb.NodeRole_NODE_ROLE_BROKER}}},
+		Topics:   []*pb.Topic{{Name: "t", TopicId: testTopicID, Partitions: []*pb.Partition{{LeaderId: &id}, {Partition: 1, LeaderId: &id}}}},
+	})
+	<-call.Context().Done()
+	return err
+}
+
+func (b *scriptedBroker) AllocateProducerId(context.Context, *pb.AllocateProducerIdRequest) (*pb.AllocateProducerIdResponse, error) {
+	return &pb.AllocateProducerIdResponse{ProducerId: b.producerID.Add(1), ProducerEpoch: epochMax - 1}, nil
+}
+
+func (b *scriptedBroker) FetchOffsets(context.Context, *pb.FetchOffsetsRequest) (*pb.FetchOffsetsResponse, error) {
+	return &pb.FetchOffsetsResponse{Offsets: []*pb.CommittedOffset{{TopicId: testTopicID}}}, nil
+}
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
+}
+
+func errorOf[T any](_ T, err error) error { return err }
+
+func equal[T comparable](t *testing.T, got, want T) {
+	t.Helper()
+	if got != want {
+		t.Fatalf("got %v, want %v", got, want)
+	}
+}
+
+func failsWith(t *testing.T, err error, reason string) (e *Error) {
+	t.Helper()
+	if !errors.As(err, &e) || e.Reason != reason {
+		t.Fatalf("got %v, want %s", err, reason)
+	}
+	return e
+}
+
+func inBackground(action func() error) chan error {
+	done := make(chan error, 1)
+	go func() { done <- action() }()
+	return done
+}
+
+// briefly is for calls that would wait for ever.
+func briefly(t *testing.T) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+	t.Cleanup(cancel)
+	return ctx
+}
