@@ -8,6 +8,8 @@ Each run is followed by one of the bare path (see ``bare_path``), so that noise 
 ratios are Millstream's median by that of the bare path. Where the machine is too slow for the rate
 of a latency row, Millstream's producer puts several records into a request (``request_bytes``) and
 the bare path's does not: then the CPU per record says little.
+
+Rows of the Go SDK are compared with those of the Python SDK instead (``ratio_to_python_…``).
 """
 
 import os
@@ -25,8 +27,10 @@ from tests.benchmarks.bare_node import NODES
 from tests.benchmarks.bare_path import BarePath
 from tests.benchmarks.client import LATENCY_WARM_S
 from tests.benchmarks.client_process import run_client
+from tests.benchmarks.go_client import COUNTERPARTS, GO_CONSUME, run_go
 from tests.benchmarks.traffic import Traffic, traffic_of
 from tests.campaigns.figures import cpu_seconds, integer, print_result, progress
+from tests.sdks.languages import build, missing
 
 PARTITIONS = 3
 PRODUCE = ("produce-receipts", "produce-callbacks", "produce-many")
@@ -65,24 +69,34 @@ class Bench:
         """Run a workload ``repeat`` times, each time also on the bare path, and keep the medians.
         To consume is to read what was produced last."""
         runs, floors = [], []
+        produces = workload not in (*CONSUME, GO_CONSUME)
         for attempt in range(repeat):
-            if workload not in CONSUME:
+            if produces:
                 self._topic = self.topic(f"bench-{len(self.rows)}-{attempt}", mode)
             run, traffic = self._run(workload, **parameters)
             runs.append(run)
-            if workload not in CONSUME:
+            if produces:
                 self._produced = traffic
-            if bare is not None:
+            if bare is not None and workload not in COUNTERPARTS:
                 floors.append(_run_bare(bare, workload, self._produced, parameters))
         row = {"system": "millstream", "client": workload, "workload": _name(parameters)}
         ours, floor = _medians(runs), _medians(floors)
-        self.rows.append({**row, "flush_mode": mode, **ours, **_compare(ours, floor)})
+        row |= {"flush_mode": mode, **ours, **_compare(ours, floor)}
+        self.rows.append(row | self._beside_python(row) if workload in COUNTERPARTS else row)
         progress("  ".join(f"{key}={value}" for key, value in self.rows[-1].items()))
+
+    def _beside_python(self, go: dict[str, Any]) -> dict[str, Any]:
+        """The figures of a Go row divided by those of the last Python row of its kind."""
+        client = COUNTERPARTS[go["client"]]
+        python = next(row for row in reversed(self.rows) if row["client"] == client)
+        keys = ("records_per_second", "client_cpu_us_per_record")
+        return {f"ratio_to_python_{key}": round(go[key] / python[key], 2) for key in keys}
 
     def _run(self, workload: str, **parameters: Any) -> tuple[dict[str, Any], Traffic]:
         given = {**parameters, "topic": self._topic, "bootstrap": self._cluster.bootstrap_servers}
         counted, before = traffic_of(self._cluster), broker_cpu(self._cluster)
-        run = run_client("client", workload, given)
+        in_go = workload in COUNTERPARTS
+        run = run_go(workload, given) if in_go else run_client("client", workload, given)
         cpu = broker_cpu(self._cluster) - before
         traffic = traffic_of(self._cluster).since(counted)
         run["broker_cpu_us_per_record"] = round(cpu / _records(parameters) * 1e6, 2)
@@ -136,6 +150,10 @@ def main() -> int:
     modes = (os.environ.get("MODES") or "fsync,page_cache").split(",")
     rates = [int(rate) for rate in (os.environ.get("RATES") or "1000,250").split(",")]
     with_bare = integer("BARE", 1) and replicas == NODES
+    if no_go := missing("go"):
+        progress(f"no rows for Go: {no_go}")
+    else:
+        build("go", "bench")  # now, so that no row counts the brokers' CPU during it
     begin = time.monotonic()
     with tempfile.TemporaryDirectory(prefix="millstream-bench-") as folder:
         progress("starting 3 metadata nodes, 3 brokers, 1 coordinator")
@@ -146,8 +164,10 @@ def main() -> int:
                 path = Path(folder) / f"bare-{mode}"
                 with BarePath(path, mode) if with_bare else nullcontext() as bare:
                     workloads = PRODUCE + CONSUME if mode == modes[-1] else PRODUCE
+                    # Go reads first, so that it gets the topic that Python has read.
+                    in_go = [go for go, python in COUNTERPARTS.items() if python in workloads]
                     for size, count in ((100, records), (1024, records // 5)):
-                        for workload in workloads:
+                        for workload in workloads if no_go else (*workloads, *in_go):
                             bench.measure(workload, mode, repeat, bare, size=size, records=count)
                     for rate in rates:
                         bench.measure(
