@@ -1,0 +1,192 @@
+package dev.millstream;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import dev.millstream.v1.Assignment;
+import dev.millstream.v1.Joined;
+import dev.millstream.v1.OffsetCommitResult;
+import dev.millstream.v1.SessionCommitResult;
+import dev.millstream.v1.SessionRequest;
+import dev.millstream.v1.SessionResponse;
+import dev.millstream.v1.SubscribeResponse;
+import dev.millstream.v1.SubscribedRecord;
+import dev.millstream.v1.TopicPartitions;
+import io.grpc.Status;
+import io.grpc.stub.StreamObserver;
+import java.io.IOException;
+import java.time.Duration;
+import java.util.HashSet;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.Predicate;
+import org.junit.jupiter.api.AutoClose;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+
+@Timeout(60)
+class ConsumerTest {
+  private static final Duration LONG = Duration.ofDays(1);
+  private static final int HOUR_MS = 3_600_000;
+
+  @AutoClose private final ScriptedBroker broker;
+
+  ConsumerTest() throws IOException {
+    broker = new ScriptedBroker();
+  }
+
+  private Consumer.Builder alone() {
+    return Consumer.builder()
+        .bootstrapServers(broker.address())
+        .topics("orders")
+        .set("auto.offset.reset", "earliest");
+  }
+
+  private Consumer.Builder member() {
+    return alone().groupId("billing").set("auto.commit.interval.ms", HOUR_MS);
+  }
+
+  private ScriptedBroker.Asked<SessionRequest, SessionResponse> next(
+      Predicate<SessionRequest> wanted) throws InterruptedException {
+    var asked = broker.session.take();
+    return wanted.test(asked.request()) ? asked : next(wanted);
+  }
+
+  private StreamObserver<SessionResponse> admit(int sessionTimeoutMs) throws InterruptedException {
+    var join = next(SessionRequest::hasJoin);
+    var joined = Joined.newBuilder().setMemberId("m").setSessionTimeoutMs(sessionTimeoutMs);
+    join.answers()
+        .onNext(
+            SessionResponse.newBuilder()
+                .setCorrelationId(join.request().getCorrelationId())
+                .setJoined(joined)
+                .build());
+    return join.answers();
+  }
+
+  private StreamObserver<SessionResponse> admitWithTwoRecords() throws InterruptedException {
+    var session = admit(HOUR_MS);
+    var partition =
+        TopicPartitions.newBuilder()
+            .setTopic("orders")
+            .setTopicId(ScriptedBroker.TOPIC_ID)
+            .addPartitions(0);
+    session.onNext(
+        SessionResponse.newBuilder()
+            .setAssignment(Assignment.newBuilder().addPartitions(partition))
+            .build());
+    next(SessionRequest::hasHeartbeat);
+    pushTwoRecords(broker.subscriptions.take().answers());
+    return session;
+  }
+
+  private static void pushTwoRecords(StreamObserver<SubscribeResponse> stream) {
+    var record = SubscribedRecord.newBuilder();
+    stream.onNext(
+        SubscribeResponse.newBuilder()
+            .addRecords(record.setOffset(0))
+            .addRecords(record.setOffset(1))
+            .build());
+  }
+
+  /** The very next message must be a commit; returns its offset. */
+  private long storeCommit() throws InterruptedException {
+    var commit = broker.session.take();
+    var stored =
+        SessionCommitResult.newBuilder().addResults(OffsetCommitResult.getDefaultInstance());
+    commit.answers().onNext(SessionResponse.newBuilder().setCommitResult(stored).build());
+    return commit.request().getCommit().getOffsets(0).getOffset();
+  }
+
+  private static String reasonOfPoll(Consumer consumer) {
+    return assertThrows(MillstreamException.class, () -> consumer.poll(LONG)).reason();
+  }
+
+  @Test
+  void returnsNothingOfATopicThatWasReplacedWhileTheStreamOpened() throws InterruptedException {
+    try (var consumer = alone().build()) {
+      var stream = broker.subscriptions.take().answers();
+      broker.topicReplaced = true;
+      pushTwoRecords(stream);
+      assertEquals("UNKNOWN_TOPIC", reasonOfPoll(consumer));
+    }
+  }
+
+  @Test
+  void takesNoRecordsInAnInterruptedPoll() throws InterruptedException {
+    try (var consumer = alone().set("max.poll.records", 1).build()) {
+      pushTwoRecords(broker.subscriptions.take().answers());
+      consumer.poll(LONG);
+      Thread.currentThread().interrupt();
+      assertEquals("INTERRUPTED", reasonOfPoll(consumer));
+      assertTrue(Thread.interrupted());
+      assertEquals(1, consumer.poll(LONG).get(0).offset());
+    }
+  }
+
+  @Test
+  void waitsForASeekIfItMayNotChooseAnOffset() throws InterruptedException {
+    try (var consumer = alone().set("auto.offset.reset", "none").build()) {
+      assertEquals("NO_COMMITTED_OFFSET", reasonOfPoll(consumer));
+      consumer.seek(ScriptedBroker.PARTITION, 5);
+      assertEquals(5, broker.subscriptions.take().request().getStart().getOffset());
+    }
+  }
+
+  @Test
+  void tellsTheListenerAndCommitsBeforeItReleases() throws InterruptedException {
+    Set<TopicPartition> revoked = new HashSet<>();
+    try (var consumer = member().rebalanceListener((self, some) -> revoked.addAll(some)).build()) {
+      var session = admitWithTwoRecords();
+      consumer.poll(LONG);
+      session.onNext(
+          SessionResponse.newBuilder().setAssignment(Assignment.getDefaultInstance()).build());
+      while (revoked.isEmpty()) {
+        consumer.poll(Duration.ofMillis(10));
+      }
+      assertEquals(2, storeCommit());
+      assertEquals(0, next(SessionRequest::hasHeartbeat).request().getHeartbeat().getOwnedCount());
+    }
+  }
+
+  @Test
+  void leavesTheLastPollUncommittedAtClose() throws InterruptedException {
+    var builder =
+        member().set("max.poll.records", 1).rebalanceListener((self, some) -> self.commit());
+    try (var consumer = builder.build()) {
+      admitWithTwoRecords();
+      consumer.poll(LONG);
+      consumer.poll(LONG);
+      var closed = CompletableFuture.runAsync(consumer::close);
+      assertEquals(1, storeCommit());
+      closed.join();
+    }
+  }
+
+  @Test
+  void losesItsPartitionsByItsOwnClock() throws InterruptedException {
+    try (var consumer = member().build()) {
+      var session = admitWithTwoRecords();
+      consumer.poll(LONG);
+      session.onError(Status.UNAVAILABLE.asException());
+      admit(30);
+      assertEquals(
+          "UNKNOWN_MEMBER", assertThrows(MillstreamException.class, consumer::commit).reason());
+      assertEquals(Set.of(), consumer.assignment());
+    }
+  }
+
+  @Test
+  void leavesWithoutPollsAndComesBackWithOne() throws InterruptedException {
+    try (var consumer = member().set("max.poll.interval.ms", 1_000).build()) {
+      admit(HOUR_MS);
+      next(SessionRequest::hasLeave);
+      while (broker.session.isEmpty()) {
+        consumer.poll(Duration.ofMillis(10));
+      }
+      next(SessionRequest::hasJoin).refuse("GROUP_FULL", "NEVER");
+      assertEquals("GROUP_FULL", reasonOfPoll(consumer));
+    }
+  }
+}
