@@ -66,7 +66,7 @@ _KEEPALIVE_PING = b"keepaliv"
 _buffers: WeakKeyDictionary[asyncio.AbstractEventLoop, memoryview] = WeakKeyDictionary()
 
 
-def _shared_buffer(loop: asyncio.AbstractEventLoop) -> memoryview:
+def shared_buffer(loop: asyncio.AbstractEventLoop) -> memoryview:
     """Connections of a loop read one after the other, so one buffer serves all."""
     if loop not in _buffers:
         _buffers[loop] = memoryview(bytearray(_READ_BYTES))
@@ -103,7 +103,7 @@ class Connection(asyncio.BufferedProtocol):
         self.ended = ""
         self._reader = FrameReader(FRAME_BYTES_MAX, FIRST_FRAME_MAX)
         self._decoder = FieldDecoder()
-        self._buffer = _shared_buffer(self.loop)
+        self._buffer = shared_buffer(self.loop)
         self._kept = 0
         # Streams that ended here before the peer knew, newest last.
         self._abandoned: dict[int, None] = {}

@@ -117,6 +117,10 @@ class MessageReader:
             else:
                 messages.append(self._end(bytes(taken)))
 
+    def last(self) -> bytes:
+        """The stream ended after ``partial_bytes``: their message. Raises MessageFault."""
+        raise MessageFault.cut_off()
+
     def _begin(self) -> None:
         flag, self._want = _PREFIX.unpack(self._head)
         if self._want > self._bytes_max:
@@ -137,3 +141,27 @@ class MessageReader:
         """Raises MessageFault."""
         assert self._decompress is not None  # else it would have been refused
         return self._decompress(message, self._bytes_max)
+
+
+class BodyReader(MessageReader):
+    """A plain body of HTTP: one message without a prefix, which ends with its stream."""
+
+    __slots__ = ("_body",)
+
+    def __init__(self, bytes_max: int) -> None:
+        super().__init__(bytes_max)
+        self._body = bytearray()
+
+    def feed(self, data: memoryview) -> list[bytes]:
+        """See ``MessageReader``."""
+        self._have += len(data)
+        if self._have > self._bytes_max:
+            self._body.clear()
+            raise too_large(self._have, self._bytes_max)
+        self._body += data
+        return []
+
+    def last(self) -> bytes:
+        """See ``MessageReader``."""
+        body, self._body, self._have = bytes(self._body), bytearray(), 0
+        return body

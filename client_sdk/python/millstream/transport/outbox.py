@@ -113,6 +113,13 @@ class Outbox:
         if stream.bytes == size:
             self._queue(stream)
 
+    def data(self, stream: StreamOutbox, data: bytes) -> None:
+        """Send bytes as they are, without the prefix of a message."""
+        if data:
+            stream.parts.append(data)
+            stream.bytes += len(data)
+            self._queue(stream)
+
     def end(self, stream: StreamOutbox, trailers: bytes = b"") -> None:
         """End the stream after what it has to send: by these frames, or by an empty DATA frame."""
         stream.last = trailers or head(0, DATA, END_STREAM, stream.stream_id)

@@ -7,14 +7,18 @@ import logging
 import socket
 import ssl
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
 from typing import Any
 
 import grpc
 
 from millstream.transport.connection import Limits
+from millstream.transport.exchange import Accepted, Answer, Web
+from millstream.transport.opening import Opening
+from millstream.transport.peers import address_of
 from millstream.transport.resolver import split_address
 from millstream.transport.server_call import Handler
-from millstream.transport.server_connection import ServerConnection, address_of
+from millstream.transport.server_connection import ServerConnection
 from millstream.transport.windows import HeldBytes
 
 _log = logging.getLogger(__name__)
@@ -47,10 +51,13 @@ class Server(grpc.aio.Server):
         streams_max: int = 1_000,
         held_bytes_max: int = 512 * 1024 * 1024,
         on_refused: Callable[[str, str], None] = lambda peer, reason: None,
+        web: Web | None = None,
     ) -> None:
         """``streams_max`` is for each connection, ``held_bytes_max`` for all of them together: what
         may wait in memory to be read. ``on_refused`` is called with the address of a client whose
-        connection was refused or ended for what it sent, and the reason."""
+        connection was refused or ended for what it sent, and the reason. Without ``web``, only
+        gRPC is served."""
+        self._web = web
         self._interceptors = tuple(interceptors)
         self._limits = limits or Limits()
         self._streams_max = streams_max
@@ -62,7 +69,7 @@ class Server(grpc.aio.Server):
         self._accepting: list[asyncio.Task[None]] = []
         # Connections that are not set up yet.
         self._greetings: set[asyncio.Task[None]] = set()
-        self._connections: dict[ServerConnection, None] = {}
+        self._connections: dict[Accepted, None] = {}
         # Set whenever a connection ends.
         self._fewer = asyncio.Event()
         self._stopped = asyncio.Event()
@@ -148,15 +155,7 @@ class Server(grpc.aio.Server):
     async def _greet(self, endpoint: socket.socket, tls: TlsContext | None) -> None:
         """Begin a connection; with TLS that takes a handshake."""
         loop = asyncio.get_running_loop()
-        connection = ServerConnection(
-            self._limits,
-            self._held,
-            self._streams_max,
-            self._find_handler,
-            self._lost,
-            self._on_refused,
-        )
-        self._connections[connection] = None
+        connection = self._new_connection()
         peer = ""
         try:
             peer = address_of(endpoint.getpeername())
@@ -175,7 +174,33 @@ class Server(grpc.aio.Server):
             if isinstance(error, ssl.SSLError | TimeoutError):
                 self._on_refused(peer, f"TLS: {_why(error)}")
 
-    def _lost(self, connection: ServerConnection) -> None:
+    def _new_connection(self) -> Accepted:
+        if self._web is None:
+            return self._http2(None)
+        answer = partial(self._web.answer, self._find_handler)
+        http1, http2 = partial(self._http1, self._web, answer), partial(self._http2, answer)
+        return self._noted(Opening(http1, http2, self._lost))
+
+    def _http1(self, web: Web, answer: Answer) -> Accepted:
+        return self._noted(web.http1_connection(self._limits, self._held, answer, self._lost))
+
+    def _http2(self, answer: Answer | None) -> Accepted:
+        connection = ServerConnection(
+            self._limits,
+            self._held,
+            self._streams_max,
+            self._find_handler,
+            self._lost,
+            self._on_refused,
+            answer,
+        )
+        return self._noted(connection)
+
+    def _noted(self, connection: Accepted) -> Accepted:
+        self._connections[connection] = None
+        return connection
+
+    def _lost(self, connection: Accepted) -> None:
         self._connections.pop(connection, None)
         self._fewer.set()
 
@@ -220,8 +245,7 @@ class Server(grpc.aio.Server):
 
     def _tasks(self) -> set[asyncio.Task[None]]:
         """The handlers that run."""
-        calls = (call for connection in self._connections for call in connection.calls)
-        return {call.task for call in calls if call.task is not None}
+        return {task for connection in self._connections for task in connection.tasks()}
 
     async def wait_for_termination(self, timeout: float | None = None) -> bool:
         """See ``grpc.aio.Server``: True if the time passed first."""

@@ -5,50 +5,43 @@ import contextlib
 import inspect
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
-from typing import Any, NoReturn, Protocol, cast
+from typing import Any, Generic, NoReturn, Protocol, TypeVar, cast
 
 import grpc
 
-from millstream.transport.frames import header_frames
-from millstream.transport.header_fields import (
-    Fields,
-    encode_fields,
-    metadata_fields,
-    metadata_of,
-    status_fields,
-)
+from millstream.transport.header_fields import Fields, metadata_fields, metadata_of
 from millstream.transport.messages import MessageFault
-from millstream.transport.stream import Stream
 
 _log = logging.getLogger(__name__)
 _S = grpc.StatusCode
 _CODES = {code.value[0]: code for code in grpc.StatusCode}
 # A status waits so long for the first message of the client.
 _FIRST_MESSAGE_S = 1.0
-_FIRST_FIELDS: Fields = [
-    (b":status", b"200"),
-    (b"content-type", b"application/grpc"),
-    (b"grpc-accept-encoding", b"identity,deflate,gzip"),
-]
-_FIRST_BLOCK = encode_fields(_FIRST_FIELDS)
-# Most calls end well and without metadata.
-_OK_BLOCK = encode_fields(status_fields(_S.OK, "", []))
 
 Handler = Any
 FindHandler = Callable[[str, Any], Awaitable[Handler | None]]
 
 
-class CallConnection(Protocol):
+class CallStream(Protocol):
+    """The messages of a call."""
+
+    async def wait(self) -> None:
+        """Return once there is a message, or there will be none."""
+
+    async def receive(self) -> bytes | None:
+        """The next message; None if there will be none. Raises MessageFault."""
+
+    async def send(self, message: bytes) -> None:
+        """Send a message; waits while too much is waiting already."""
+
+
+_Stream = TypeVar("_Stream", bound=CallStream)
+
+
+class CallConnection(Protocol[_Stream]):
     """What a call needs of its connection."""
 
     loop: asyncio.AbstractEventLoop
-
-    def send_control(self, frames: bytes) -> None:
-        """Send frames other than DATA."""
-
-    @property
-    def frame_max(self) -> int:
-        """Longest frame that the peer takes."""
 
     @property
     def peer(self) -> str:
@@ -58,20 +51,29 @@ class CallConnection(Protocol):
     def auth_context(self) -> Mapping[str, Iterable[bytes]]:
         """What the peer's certificate says."""
 
-    def end_stream(self, stream: Stream, frames: bytes) -> None:
-        """Send these frames as the last ones of the stream."""
+    def send_headers(self, stream: _Stream, metadata: Fields) -> None:
+        """Send what comes before the first message."""
 
-    def call_ended(self, call: "ServerCall") -> None:
+    def send_status(
+        self, stream: _Stream, code: grpc.StatusCode, details: str, metadata: Fields, alone: bool
+    ) -> None:
+        """End the stream with a status; ``alone`` if no headers were sent."""
+
+    def call_ended(self, call: "ServerCall[_Stream]") -> None:
         """The handler has returned, and the status is sent."""
 
 
-class ServerCall(grpc.aio.ServicerContext[Any, Any]):
+class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
     """Made for each call; see ``grpc.aio.ServicerContext``."""
 
     def __init__(
-        self, connection: CallConnection, method: str, fields: Fields, timeout_s: float | None
+        self,
+        connection: CallConnection[_Stream],
+        method: str,
+        fields: Fields,
+        timeout_s: float | None,
     ) -> None:
-        self.stream: Stream
+        self.stream: _Stream
         self.method = method
         self.task: asyncio.Task[None] | None = None
         self._connection = connection
@@ -232,14 +234,7 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any]):
 
     def _send_headers(self) -> None:
         self._headers_sent = True
-        block = _FIRST_BLOCK
-        if self._first_metadata:
-            block += encode_fields(self._first_metadata)
-        self._connection.send_control(
-            header_frames(
-                self.stream.stream_id, block, self._connection.frame_max, end_stream=False
-            )
-        )
+        self._connection.send_headers(self.stream, self._first_metadata)
 
     def _send_status(self, code: grpc.StatusCode, details: str) -> None:
         if self._over:
@@ -248,17 +243,9 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any]):
             trailing = metadata_fields(tuple(self._trailing))
         except ValueError as error:
             code, details, trailing = _S.INTERNAL, str(error), []
-        if code is _S.OK and not details and not trailing:
-            block = _OK_BLOCK
-        else:
-            block = encode_fields(status_fields(code, details, trailing))
-        if not self._headers_sent:
-            block = _FIRST_BLOCK + block
         self._code, self._details = code, details
-        stream = self.stream
-        frames = header_frames(stream.stream_id, block, self._connection.frame_max, end_stream=True)
         self._end()
-        self._connection.end_stream(stream, frames)
+        self._connection.send_status(self.stream, code, details, trailing, not self._headers_sent)
 
     def _end(self) -> None:
         self._over = True

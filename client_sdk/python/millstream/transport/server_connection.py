@@ -1,12 +1,13 @@
 """The server's end of a connection: accepts streams as calls, and ends them in order."""
 
 import asyncio
+import re
 from collections.abc import Callable, Iterable, Mapping
-from typing import Any
 
 import grpc
 
 from millstream.transport.connection import FRAME_BYTES_MAX, Connection, Limits
+from millstream.transport.exchange import Accepted, Answer, Request
 from millstream.transport.frames import (
     FIRST_FRAME_MAX,
     INITIAL_WINDOW_SIZE,
@@ -32,7 +33,9 @@ from millstream.transport.header_fields import (
     read_timeout,
     status_fields,
 )
+from millstream.transport.http2_exchange import Http2Exchange
 from millstream.transport.messages import MessageReader, gunzip
+from millstream.transport.peers import address_of, identity_of
 from millstream.transport.server_call import FindHandler, ServerCall
 from millstream.transport.stream import Stream
 from millstream.transport.windows import HeldBytes
@@ -46,15 +49,20 @@ _LAST_PING = b"goawaydo"
 _CLOSING_S = 5.0
 # After the status a client gets so long to end its side of a stream.
 _LINGER_S = 5.0
+_GRPC_TYPE = re.compile(rb"application/grpc(?!-web)")
 _ENCODINGS = {b"identity": None, b"gzip": gunzip, b"deflate": gunzip}
-_REFUSED = (
+_FIRST_FIELDS = (
     (b":status", b"200"),
     (b"content-type", b"application/grpc"),
     (b"grpc-accept-encoding", b"identity,deflate,gzip"),
 )
+_FIRST_BLOCK = encode_fields(_FIRST_FIELDS)
+# Most calls end well and without metadata.
+_OK_BLOCK = encode_fields(status_fields(grpc.StatusCode.OK, "", []))
+_NO_DATA = memoryview(b"")
 
 
-class ServerConnection(Connection):
+class ServerConnection(Connection, Accepted):
     """See the module's docstring."""
 
     def __init__(
@@ -65,14 +73,17 @@ class ServerConnection(Connection):
         find_handler: FindHandler,
         on_lost: Callable[["ServerConnection"], None],
         on_refused: Callable[[str, str], None],
+        answer_web: Answer | None = None,
     ) -> None:
         super().__init__(limits, held)
+        self._answer_web = answer_web
+        self._web_tasks: set[asyncio.Task[None]] = set()
         self._streams_max = streams_max
         self._find_handler = find_handler
         self._on_lost = on_lost
         self._on_refused = on_refused
         # Calls whose handler has not returned.
-        self.calls: dict[ServerCall, None] = {}
+        self.calls: dict[ServerCall[Stream], None] = {}
         self._greeted = 0
         self._newest_id = 0
         # Streams beyond this one are refused.
@@ -88,7 +99,7 @@ class ServerConnection(Connection):
         """See ``asyncio.BaseProtocol``."""
         super().connection_made(transport)
         self._peer = address_of(transport.get_extra_info("peername"))
-        self._auth_context = _identity(transport.get_extra_info("peercert"))
+        self._auth_context = identity_of(transport.get_extra_info("peercert"))
         self._timer = self.loop.call_later(_GREETING_S, self._too_late)
 
     def _too_late(self) -> None:
@@ -126,7 +137,7 @@ class ServerConnection(Connection):
                 raise StreamFault(stream_id, ErrorCode.STREAM_CLOSED, "headers after the end")
             if not end_stream:
                 raise StreamFault(stream_id, ErrorCode.PROTOCOL_ERROR, "headers within a request")
-            stream.end_received()  # trailers of a request mean nothing to gRPC
+            stream.data_received(_NO_DATA, 0, True)  # trailers of a request only end it
             return
         if not stream_id & 1:
             raise ConnectionFault(
@@ -144,7 +155,15 @@ class ServerConnection(Connection):
     def _accept(self, stream_id: int, fields: Fields, end_stream: bool) -> None:
         found = _checked(stream_id, fields)
         content_type = found.get(b"content-type", b"")
-        if found[b":method"] != b"POST" or not content_type.startswith(b"application/grpc"):
+        is_grpc = found[b":method"] == b"POST" and _GRPC_TYPE.match(content_type)
+        # A page could name gRPC's content type too, but it cannot leave out its origin.
+        if self._answer_web is not None and (not is_grpc or b"origin" in found):
+            request = Request(
+                found[b":method"], found[b":path"], fields, self._peer, self._auth_context
+            )
+            self._accept_web(stream_id, request, self._answer_web, end_stream)
+            return
+        if not is_grpc:
             status = b"405" if found[b":method"] != b"POST" else b"415"
             self._answer(stream_id, [(b":status", status)], end_stream)
             return
@@ -180,10 +199,20 @@ class ServerConnection(Connection):
         self.calls[call] = None
         call.start(self._find_handler)
 
+    def _accept_web(
+        self, stream_id: int, request: Request, answer: Answer, end_stream: bool
+    ) -> None:
+        exchange = Http2Exchange(stream_id, self, self._end_stream, request, answer)
+        self.streams[stream_id] = exchange.stream
+        self._web_tasks.add(exchange.task)
+        exchange.task.add_done_callback(self._web_tasks.discard)
+        if end_stream:
+            exchange.stream.data_received(_NO_DATA, 0, True)
+
     def _refuse(
         self, stream_id: int, code: grpc.StatusCode, details: str, end_stream: bool
     ) -> None:
-        self._answer(stream_id, [*_REFUSED, *status_fields(code, details, [])], end_stream)
+        self._answer(stream_id, [*_FIRST_FIELDS, *status_fields(code, details, [])], end_stream)
 
     def _answer(self, stream_id: int, fields: Fields, end_stream: bool) -> None:
         block = encode_fields(fields)
@@ -199,15 +228,6 @@ class ServerConnection(Connection):
 
     # ``CallConnection``
 
-    def send_control(self, frames: bytes) -> None:
-        """See ``CallConnection``."""
-        self.outbox.control(frames)
-
-    @property
-    def frame_max(self) -> int:
-        """See ``CallConnection``."""
-        return min(self.outbox.frame_max, FIRST_FRAME_MAX)
-
     @property
     def peer(self) -> str:
         """See ``CallConnection``."""
@@ -218,8 +238,28 @@ class ServerConnection(Connection):
         """See ``CallConnection``."""
         return self._auth_context
 
-    def end_stream(self, stream: Stream, frames: bytes) -> None:
+    def send_headers(self, stream: Stream, metadata: Fields) -> None:
         """See ``CallConnection``."""
+        block = _FIRST_BLOCK + encode_fields(metadata) if metadata else _FIRST_BLOCK
+        self.outbox.control(
+            header_frames(stream.stream_id, block, FIRST_FRAME_MAX, end_stream=False)
+        )
+
+    def send_status(
+        self, stream: Stream, code: grpc.StatusCode, details: str, metadata: Fields, alone: bool
+    ) -> None:
+        """See ``CallConnection``."""
+        if code is grpc.StatusCode.OK and not details and not metadata:
+            block = _OK_BLOCK
+        else:
+            block = encode_fields(status_fields(code, details, metadata))
+        if alone:
+            block = _FIRST_BLOCK + block
+        self._end_stream(
+            stream, header_frames(stream.stream_id, block, FIRST_FRAME_MAX, end_stream=True)
+        )
+
+    def _end_stream(self, stream: Stream, frames: bytes) -> None:
         stream.finish(frames)
         if not stream.peer_ended:
             # Clients end their side when they read the status. grpcio's fail when they are in the
@@ -233,11 +273,15 @@ class ServerConnection(Connection):
             stream.close()
             self._stream_closed()
 
-    def call_ended(self, call: ServerCall) -> None:
+    def call_ended(self, call: ServerCall[Stream]) -> None:
         """See ``CallConnection``."""
         self.calls.pop(call, None)
 
     # The end
+
+    def tasks(self) -> Iterable[asyncio.Task[None]]:
+        """See ``Accepted``."""
+        return [*self._web_tasks, *(call.task for call in self.calls if call.task is not None)]
 
     def close(self, code: ErrorCode = ErrorCode.NO_ERROR, message: str = "") -> None:
         """See ``Connection``."""
@@ -311,33 +355,3 @@ _CONNECTION_FIELDS = frozenset(
 
 def _malformed(stream_id: int, message: str) -> StreamFault:
     return StreamFault(stream_id, ErrorCode.PROTOCOL_ERROR, message)
-
-
-def _identity(certificate: Mapping[str, Any] | None) -> dict[str, list[bytes]]:
-    """What a verified certificate says, under gRPC's names; empty without TLS."""
-    if not certificate:
-        return {}
-    names = certificate.get("subjectAltName", ())
-    found = {
-        "transport_security_type": [b"ssl"],
-        "x509_common_name": [
-            value.encode()
-            for part in certificate.get("subject", ())
-            for key, value in part
-            if key == "commonName"
-        ],
-        "x509_subject_alternative_name": [value.encode() for _, value in names],
-        "peer_dns": [value.encode() for kind, value in names if kind == "DNS"],
-        "peer_ip": [value.encode() for kind, value in names if kind == "IP Address"],
-        "peer_uri": [value.encode() for kind, value in names if kind == "URI"],
-    }
-    return {key: values for key, values in found.items() if values}
-
-
-def address_of(name: Any) -> str:
-    """An address as gRPC writes it."""
-    if not isinstance(name, tuple):
-        return f"unix:{name or ''}"
-    if ":" in name[0]:
-        return f"ipv6:%5B{name[0]}%5D:{name[1]}"
-    return f"ipv4:{name[0]}:{name[1]}"

@@ -89,14 +89,17 @@ class Stream:
                 self.end_received()
             return
         fault: MessageFault | None = None
-        partial = 0
         try:
             messages = self._reader.feed(data) if data else []
             partial = self._reader.partial_bytes
-            if end_stream and partial:
-                fault, partial = MessageFault.cut_off(), 0
         except MessageFault as refused:
-            fault, messages = refused, refused.before
+            fault, messages, partial = refused, refused.before, 0
+        if end_stream and partial:
+            partial = 0
+            try:
+                messages.append(self._reader.last())
+            except MessageFault as refused:
+                fault = refused
         complete = 0
         for message in messages:
             complete += len(message) + PREFIX_BYTES
@@ -160,6 +163,11 @@ class Stream:
         self._outbox.message(self.outbox, message)
         if self._outbox.control_bytes > _AHEAD_BYTES:
             await asyncio.sleep(0)  # it is written at the end of this turn
+        if self.outbox.bytes > _AHEAD_BYTES:
+            await self.drain()
+
+    async def drain(self) -> None:
+        """Wait while too much is waiting to be sent."""
         while self.outbox.bytes > _AHEAD_BYTES and not self._closed:
             self._writing = asyncio.get_running_loop().create_future()
             try:

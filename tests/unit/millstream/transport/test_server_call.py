@@ -6,25 +6,17 @@ from typing import Any
 
 from millstream.transport.frames import ErrorCode
 from millstream.transport.server_call import ServerCall
-from millstream.transport.stream import Stream
 
 
 class Calls:
     """See ``CallConnection``: remembers which calls have ended."""
 
-    frame_max = 16_384
     peer = ""
     auth_context: Mapping[str, Iterable[bytes]] = {}
 
     def __init__(self) -> None:
         self.loop: asyncio.AbstractEventLoop = asyncio.get_running_loop()
         self.ended: list[ServerCall] = []
-
-    def send_control(self, frames: bytes) -> None:
-        pass
-
-    def end_stream(self, stream: Stream, frames: bytes) -> None:
-        pass
 
     def call_ended(self, call: ServerCall) -> None:
         self.ended.append(call)

@@ -1,0 +1,81 @@
+"""An HTTP/2 stream that carries plain bodies instead of messages of gRPC."""
+
+import asyncio
+from collections.abc import Callable
+
+from millstream.transport.connection import Connection
+from millstream.transport.exchange import Answer, Request
+from millstream.transport.frames import FIRST_FRAME_MAX, header_frames
+from millstream.transport.header_fields import Fields, encode_fields
+from millstream.transport.messages import BodyReader, MessageFault
+from millstream.transport.stream import Stream
+
+
+class Http2Exchange:
+    """See ``Exchange``. The body is the one message of its stream, so windows bound it as any."""
+
+    def __init__(
+        self,
+        stream_id: int,
+        connection: Connection,
+        end_stream: Callable[[Stream, bytes], None],
+        request: Request,
+        answer: Answer,
+    ) -> None:
+        self._outbox = connection.outbox
+        self._end_stream = end_stream
+        self._fault: MessageFault | None = None
+        self._lost = False
+        self.stream = Stream(
+            stream_id,
+            self,
+            connection.outbox,
+            connection.peer_stream_window,
+            connection.window,
+            connection.limits.stream_window,
+            BodyReader(connection.limits.message_bytes_max),
+            connection.remove,
+        )
+        self._arrived = asyncio.Event()
+        self.task = connection.loop.create_task(answer(request, self))
+
+    def stream_lost(self, code: int | None, reason: str) -> None:
+        """See ``StreamOwner``."""
+        self._lost = True
+        self.task.cancel()
+
+    def message_refused(self, fault: MessageFault) -> None:
+        """See ``StreamOwner``."""
+        self._fault = fault
+        self._arrived.set()
+
+    def data_ended(self) -> None:
+        """See ``StreamOwner``."""
+        self._arrived.set()
+
+    async def body(self) -> bytes:
+        """See ``Exchange``."""
+        await self._arrived.wait()
+        if self._fault is not None:
+            raise self._fault
+        return await self.stream.receive() or b""
+
+    def respond(self, status: int, fields: Fields) -> None:
+        """See ``Exchange``."""
+        if not self._lost:
+            block = encode_fields([(b":status", b"%d" % status), *fields])
+            self._outbox.control(
+                header_frames(self.stream.stream_id, block, FIRST_FRAME_MAX, end_stream=False)
+            )
+
+    async def write(self, data: bytes) -> None:
+        """See ``Exchange``."""
+        if not self._lost:
+            self._outbox.data(self.stream.outbox, data)
+            await self.stream.drain()
+
+    def end(self, data: bytes) -> None:
+        """See ``Exchange``."""
+        if not self._lost:
+            self._outbox.data(self.stream.outbox, data)
+            self._end_stream(self.stream, b"")

@@ -1,0 +1,80 @@
+"""A connection until its first bytes tell which version of HTTP it speaks."""
+
+import asyncio
+import re
+from collections.abc import Callable, Iterable
+from typing import cast
+
+from millstream.transport.exchange import Accepted
+
+_FIRST_BYTES_S = 10.0
+_READ_BYTES = 1024
+# A method and a path. HTTP/2 begins with "PRI *", and it also gets noise, which it refuses.
+_HTTP1 = re.compile(rb"[A-Z]{3,7} /")
+_UNDECIDED = re.compile(rb"[A-Z]{0,7} ?")
+
+
+class Opening(Accepted):
+    """Hands its transport over, and so costs the connection nothing afterwards."""
+
+    def __init__(
+        self,
+        http1: Callable[[], Accepted],
+        http2: Callable[[], Accepted],
+        on_lost: Callable[[Accepted], None],
+    ) -> None:
+        self._http1 = http1
+        self._http2 = http2
+        self._on_lost = on_lost
+        self._buffer = memoryview(bytearray(_READ_BYTES))
+        self._size = 0
+        self._transport: asyncio.Transport | None = None
+        self._timer: asyncio.TimerHandle | None = None
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """See ``asyncio.BaseProtocol``."""
+        self._transport = cast("asyncio.Transport", transport)
+        # Not reported as refused: browsers open connections in case they need them.
+        self._timer = asyncio.get_running_loop().call_later(_FIRST_BYTES_S, self.close)
+
+    def get_buffer(self, sizehint: int) -> memoryview:
+        """See ``asyncio.BufferedProtocol``."""
+        return self._buffer[self._size :]
+
+    def buffer_updated(self, nbytes: int) -> None:
+        """See ``asyncio.BufferedProtocol``."""
+        self._size += nbytes
+        first = self._buffer[: self._size]
+        transport = self._transport
+        if transport is None or _UNDECIDED.fullmatch(first):
+            return
+        connection = self._http1() if _HTTP1.match(first) else self._http2()
+        self._end()
+        transport.set_protocol(connection)
+        connection.connection_made(transport)
+        memoryview(connection.get_buffer(self._size))[: self._size] = first
+        connection.buffer_updated(self._size)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        """See ``asyncio.BaseProtocol``."""
+        self._end()
+
+    def tasks(self) -> Iterable[asyncio.Task[None]]:
+        """See ``Accepted``."""
+        return ()
+
+    def shut_down(self) -> None:
+        """See ``Accepted``."""
+        self.close()
+
+    def close(self) -> None:
+        """See ``Accepted``."""
+        if self._transport is not None:
+            self._transport.abort()
+        self._end()
+
+    def _end(self) -> None:
+        self._transport = None
+        if self._timer is not None:
+            self._timer.cancel()
+        self._on_lost(self)

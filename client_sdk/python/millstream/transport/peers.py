@@ -1,0 +1,34 @@
+"""Who is at the other end of a connection, in the words of gRPC. Pure."""
+
+from collections.abc import Mapping
+from typing import Any
+
+
+def identity_of(certificate: Mapping[str, Any] | None) -> dict[str, list[bytes]]:
+    """What a verified certificate says, under gRPC's names; empty without TLS."""
+    if not certificate:
+        return {}
+    names = certificate.get("subjectAltName", ())
+    found = {
+        "transport_security_type": [b"ssl"],
+        "x509_common_name": [
+            value.encode()
+            for part in certificate.get("subject", ())
+            for key, value in part
+            if key == "commonName"
+        ],
+        "x509_subject_alternative_name": [value.encode() for _, value in names],
+        "peer_dns": [value.encode() for kind, value in names if kind == "DNS"],
+        "peer_ip": [value.encode() for kind, value in names if kind == "IP Address"],
+        "peer_uri": [value.encode() for kind, value in names if kind == "URI"],
+    }
+    return {key: values for key, values in found.items() if values}
+
+
+def address_of(name: Any) -> str:
+    """An address as gRPC writes it."""
+    if not isinstance(name, tuple):
+        return f"unix:{name or ''}"
+    if ":" in name[0]:
+        return f"ipv6:%5B{name[0]}%5D:{name[1]}"
+    return f"ipv4:{name[0]}:{name[1]}"
