@@ -21,6 +21,7 @@ from tests.fakes.authority import Authority
 
 MIB = 1024 * 1024
 STREAM = "/millstream_server.v1.RaftService/SendMessages"
+NO_HTTP2 = "the client does not speak HTTP/2"
 
 
 @pytest.fixture(scope="module", params=["tls", "plaintext"])
@@ -165,14 +166,18 @@ def test_stock_pysyncobj_gets_no_answer_and_is_disconnected(target: QuorumTarget
 
 
 @pytest.mark.parametrize(
-    "said",
-    [b"\xff" * 65_536, b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n", b"\x80\x04\x95" + bytes(64)],
+    ("said", "plain"),
+    [
+        (b"\xff" * 65_536, NO_HTTP2),
+        (b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n", "which are sent with POST"),
+        (b"\x80\x04\x95" + bytes(64), NO_HTTP2),
+    ],
     ids=["noise", "HTTP/1.1", "pickle"],
 )
-def test_garbage(target: QuorumTarget, said: bytes) -> None:
+def test_garbage(target: QuorumTarget, said: bytes, plain: str) -> None:
     leader = target.leader()
     with (
-        refusal_told(target, leader),
+        refusal_told(target, leader, plain),
         socket.create_connection(("127.0.0.1", leader.port), timeout=10) as connection,
     ):
         try:
@@ -183,7 +188,8 @@ def test_garbage(target: QuorumTarget, said: bytes) -> None:
             pass
 
 
-def refusal_told(target: QuorumTarget, node: NodePlan) -> contextlib.AbstractContextManager[None]:
+def refusal_told(
+    target: QuorumTarget, node: NodePlan, plain: str = NO_HTTP2
+) -> contextlib.AbstractContextManager[None]:
     """The node says why it closes a connection that begins with neither TLS nor HTTP/2."""
-    plain = "the client does not speak HTTP/2"
     return target.told(node, '"reason": "TLS: ' if target.authority is not None else plain)

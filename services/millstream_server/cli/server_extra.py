@@ -12,7 +12,14 @@ if TYPE_CHECKING:
     from millstream_server.node.config_sources import LoadedConfig
 
 
-_LIBRARIES = ("structlog", "pydantic_settings", "pysyncobj", "prometheus_client", "grpc_health")
+_LIBRARIES = (
+    "structlog",
+    "pydantic_settings",
+    "pysyncobj",
+    "prometheus_client",
+    "grpc_health",
+    "h11",
+)
 
 
 def require_server() -> None:

@@ -13,6 +13,7 @@ from pydantic import BaseModel, ConfigDict, Field, field_validator, model_valida
 
 from millstream_server.broker.otlp.templates import check_key_template, check_topic_template
 from millstream_server.runtime.addresses import is_loopback, join_address, split_address
+from millstream_server.runtime.web.cors import checked_origin
 
 Role = Literal["broker", "metadata", "coordinator"]
 FlushMode = Literal["fsync", "page_cache"]
@@ -68,6 +69,12 @@ class NodeConfig(BaseModel):
     )
     reflection_enable: bool = _key(
         "reflection.enable", True, "Serve gRPC reflection, for command-line tools."
+    )
+    cors_allowed_origins: tuple[str, ...] = _key(
+        "cors.allowed.origins",
+        (),
+        "Origins of the web pages that may call the node, each as scheme://host[:port]. They can "
+        "do all that clients can. Empty: no page may.",
     )
     rack: str = _key("broker.rack", "", "Rack or zone of the node. Replicas are spread over racks.")
     controller_quorum_voters: tuple[str, ...] = _key(
@@ -297,7 +304,9 @@ class NodeConfig(BaseModel):
         "log.level", "info", "Least severe log lines written."
     )
 
-    @field_validator("process_roles", "controller_quorum_voters", mode="before")
+    @field_validator(
+        "process_roles", "controller_quorum_voters", "cors_allowed_origins", mode="before"
+    )
     @classmethod
     def _split_list(cls, value: object) -> object:
         if isinstance(value, str):
@@ -313,6 +322,11 @@ class NodeConfig(BaseModel):
 
     _check_otlp_topic = field_validator("otlp_logs_topic")(check_topic_template)
     _check_otlp_key = field_validator("otlp_logs_key")(check_key_template)
+
+    @field_validator("cors_allowed_origins")
+    @classmethod
+    def _check_origins(cls, value: tuple[str, ...]) -> tuple[str, ...]:
+        return tuple(map(checked_origin, value))
 
     @model_validator(mode="after")
     def _check_together(self) -> "NodeConfig":

@@ -212,6 +212,7 @@ class Node:
                 callers=self._callers,
                 topic_names=self._topic_name,
                 tls=tls.server_context if tls is not None else None,
+                origins=self._config.cors_allowed_origins,
             )
         except RuntimeError:
             raise NodeStartError(

@@ -215,12 +215,17 @@ def status_of(error: ServiceError) -> status_pb2.Status:
     return status
 
 
+def code_and_trailers(error: ServiceError) -> tuple[grpc.StatusCode, tuple[tuple[str, bytes]]]:
+    """What ends a call with an error, beside its message."""
+    details = status_of(error).SerializeToString()
+    return _STATUS_BY_REASON[error.reason], (("grpc-status-details-bin", details),)
+
+
 async def abort(context: grpc.aio.ServicerContext[Any, Any], error: ServiceError) -> NoReturn:
     """End a call with the error's status."""
-    context.set_trailing_metadata(
-        (("grpc-status-details-bin", status_of(error).SerializeToString()),)
-    )
-    await context.abort(_STATUS_BY_REASON[error.reason], error.message)
+    code, trailers = code_and_trailers(error)
+    context.set_trailing_metadata(trailers)
+    await context.abort(code, error.message)
 
 
 def error_of(call_error: grpc.RpcError) -> ServiceError:

@@ -1,4 +1,4 @@
-"""The one gRPC port of a node: limits, health, reflection."""
+"""The one gRPC port of a node: limits, health, reflection, browsers."""
 
 from collections.abc import Callable, Sequence
 
@@ -17,6 +17,7 @@ from millstream_server.runtime.malformed import MalformedRequestInterceptor
 from millstream_server.runtime.node_gate import NodeGate, RefusedPeers, is_public
 from millstream_server.runtime.reflection import Reflection
 from millstream_server.runtime.requests import MESSAGE_BYTES_MAX
+from millstream_server.runtime.web.front import WebFront
 
 # A message above ``MESSAGE_BYTES_MAX`` is refused with a reason. The transport, which has none to
 # give, lets it through up to this size.
@@ -39,10 +40,15 @@ LIVE, STARTUP, READY = "", "startup", "ready"
 def make_server(
     interceptors: Sequence[grpc.aio.ServerInterceptor] = (),
     on_refused: Callable[[str, str], None] | None = None,
+    web: WebFront | None = None,
 ) -> Server:
-    """A server with the limits of a node's port. ``on_refused``: see ``Server``."""
+    """A server with the limits of a node's port. ``on_refused`` and ``web``: see ``Server``."""
     return Server(
-        interceptors, _LIMITS, streams_max=STREAMS_MAX, on_refused=on_refused or (lambda *_: None)
+        interceptors,
+        _LIMITS,
+        streams_max=STREAMS_MAX,
+        on_refused=on_refused or (lambda *_: None),
+        web=web,
     )
 
 
@@ -61,12 +67,15 @@ class GrpcServer:
         callers: Callers | None = None,
         topic_names: Names = bytes.hex,
         tls: TlsContext | None = None,
+        origins: Sequence[str] = (),
     ) -> None:
         """``callers`` judges who may call internal methods; by default everybody. ``topic_names``
         turns ids into names for the audit log. ``tls`` gives the context of each new connection;
-        without it the port is plaintext. Raises RuntimeError when the address is in use."""
+        without it the port is plaintext. Pages of ``origins`` may call the public services.
+        Raises RuntimeError when the address is in use."""
         self._reflection = reflection
         refused = RefusedPeers(registry)
+        self._web = WebFront(origins, refused.note_connection)
         self.server = make_server(
             (
                 MetricsInterceptor(GrpcServerMetrics(registry)),
@@ -76,6 +85,7 @@ class GrpcServer:
                 MalformedRequestInterceptor(),
             ),
             refused.note_connection,
+            self._web,
         )
         self._health = HealthServicer()
         health_pb2_grpc.add_HealthServicer_to_server(self._health, self.server)
@@ -104,3 +114,4 @@ class GrpcServer:
         """Refuse new calls, give running ones ``grace_s`` seconds, then end them."""
         self._health.shut_down()
         await self.server.stop(grace_s)
+        self._web.close()

@@ -26,14 +26,27 @@ MESSAGE_BYTES_MAX = 16 * 1024 * 1024
 PUBLIC_PACKAGE = "millstream.v1"
 
 
+def refuses_unknown_fields(method: MethodDescriptor) -> bool:
+    """True for the public methods that change something."""
+    return (
+        method.containing_service.file.package == PUBLIC_PACKAGE
+        and method.GetOptions().idempotency_level != MethodOptions.NO_SIDE_EFFECTS
+    )
+
+
+def unknown_field_sentence(field: int | str, message_name: str) -> str:
+    """Why a request with this field, given by number or by name, is refused."""
+    return (
+        f"this version of the server does not know field {field!r} of {message_name}, which may "
+        "be a condition: nothing was done"
+    )
+
+
 def parser_of(method: MethodDescriptor) -> Callable[[bytes], Any]:
     """A deserialiser for the method's requests. For a request to refuse it returns the ServiceError
     instead of raising it, because gRPC would turn an exception into a status without a reason."""
     message_type: Any = message_factory.GetMessageClass(method.input_type)
-    changes = (
-        method.containing_service.file.package == PUBLIC_PACKAGE
-        and method.GetOptions().idempotency_level != MethodOptions.NO_SIDE_EFFECTS
-    )
+    changes = refuses_unknown_fields(method)
 
     def parse(data: bytes) -> Any:
         if len(data) > MESSAGE_BYTES_MAX:
@@ -74,10 +87,7 @@ def unknown_field_at_top(message: Any) -> str:
     fields: Any = UnknownFieldSet(message)
     for field in fields:
         if field.field_number < HINTS_FROM:
-            return (
-                f"this version of the server does not know field {field.field_number} of "
-                f"{message.DESCRIPTOR.name}, which may be a condition: nothing was done"
-            )
+            return unknown_field_sentence(field.field_number, message.DESCRIPTOR.name)
     return ""
 
 

@@ -151,7 +151,9 @@ def _context(protocol: int, files: TlsFiles) -> ssl.SSLContext:
     context = ssl.SSLContext(protocol)
     context.verify_mode = ssl.CERT_REQUIRED
     context.minimum_version = ssl.TLSVersion.TLSv1_2
-    context.set_alpn_protocols(["h2"])
+    context.set_alpn_protocols(
+        ["h2", "http/1.1"] if protocol == ssl.PROTOCOL_TLS_SERVER else ["h2"]
+    )
     try:
         # Without an empty password, OpenSSL would ask for one at the terminal.
         context.load_cert_chain(files.certificate, files.key, password=lambda: b"")

@@ -1,0 +1,41 @@
+"""Origins of web pages (RFC 6454), and the fields that let them call (Fetch Standard). Pure."""
+
+import re
+from collections.abc import Mapping
+
+_ORIGIN = re.compile(r"(https?)://([a-z0-9_.-]+|\[[0-9a-f:]+\])(?::([1-9][0-9]{0,4}))?")
+_USUAL_PORTS = {"http": "80", "https": "443"}
+_PORT_MAX = 65_535
+_NAMES = re.compile(rb"[\w.-]+(?:, ?[\w.-]+)*")
+
+
+def checked_origin(text: str) -> str:
+    """A configured origin as browsers write it. Raises ValueError."""
+    match = _ORIGIN.fullmatch(text.lower())
+    if match is None or int(match[3] or 0) > _PORT_MAX:
+        raise ValueError(
+            f"{text!r} is not an origin such as https://app.example.com or http://localhost:8000: "
+            "it has no wildcard, no path and no slash at its end"
+        )
+    scheme, host, port = match.groups()
+    return f"{scheme}://{host}" if port == _USUAL_PORTS[scheme] else match[0]
+
+
+def response_fields(origin: bytes) -> list[tuple[bytes, bytes]]:
+    """Let a page of a listed origin read a response."""
+    return [
+        (b"access-control-allow-origin", origin),
+        # The certificate that a port with TLS asks for counts as a credential.
+        (b"access-control-allow-credentials", b"true"),
+        (b"vary", b"origin"),
+    ]
+
+
+def preflight_fields(asked: Mapping[bytes, bytes]) -> list[tuple[bytes, bytes]]:
+    """Let a page of a listed origin send calls, with any metadata, as every client may."""
+    # Browsers may remember this for long, because the origin of each call is checked again.
+    fields = [(b"access-control-allow-methods", b"POST"), (b"access-control-max-age", b"7200")]
+    names = asked.get(b"access-control-request-headers", b"")
+    if _NAMES.fullmatch(names):
+        fields.append((b"access-control-allow-headers", names))
+    return fields

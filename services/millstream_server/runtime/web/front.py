@@ -1,0 +1,133 @@
+"""Decides what becomes of a request that is not gRPC: a refusal, a preflight's answer, a call."""
+
+import re
+from collections.abc import Callable, Iterable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+
+from google.protobuf import descriptor_pool
+from google.protobuf.descriptor import MethodDescriptor
+
+from millstream.transport import Limits
+from millstream.transport.exchange import Accepted, Answer, Exchange, Request
+from millstream.transport.header_fields import HEADER_LIST_BYTES_MAX, Fields, list_bytes
+from millstream.transport.server_call import FindHandler
+from millstream.transport.windows import HeldBytes
+from millstream_server.runtime.errors import ServiceError
+from millstream_server.runtime.node_gate import is_public
+from millstream_server.runtime.web import cors
+from millstream_server.runtime.web.call import WebCall
+from millstream_server.runtime.web.http1 import Http1Connection
+from millstream_server.runtime.web.protocols import WebProtocol
+from millstream_server.runtime.web.response import JSON, Response, respond_whole
+from millstream_server.runtime.web.statuses import Status
+
+_PATH = re.compile(r"/([\w.]+)/(\w+)", re.ASCII)
+_ONLY_POST = "this port takes calls of gRPC, gRPC-Web and Connect, which are sent with POST"
+_CONTENT_TYPES = (
+    "content-type must be application/json or application/proto for a unary method, "
+    "application/connect+json or application/connect+proto for a stream, or "
+    "application/grpc-web or application/grpc-web-text for either"
+)
+
+
+class _NoCall(Exception):
+    """A request that is refused with a status of HTTP, before a protocol applies."""
+
+    def __init__(self, http_status: int, reason: str, message: str) -> None:
+        self.http_status = http_status
+        self.error = ServiceError(reason, message)
+
+
+class WebFront:
+    """See ``Web``."""
+
+    def __init__(
+        self,
+        origins: Iterable[str],
+        on_refused: Callable[[str, str], None],
+        patience_s: float = 60.0,
+    ) -> None:
+        """``on_refused`` is called with the address of a client that sent no call, or may not, and
+        the reason. Clients get ``patience_s`` for the head of a request, and again for its body."""
+        self._origins = frozenset(origin.encode() for origin in origins)
+        self._on_refused = on_refused
+        self._patience_s = patience_s
+        # One thread: more would only take more of the interpreter from the event loop.
+        self._converter = ThreadPoolExecutor(1, "web-converter")
+
+    def close(self) -> None:
+        """End the thread, after the server has stopped."""
+        self._converter.shutdown(wait=False)
+
+    def http1_connection(
+        self, limits: Limits, held: HeldBytes, answer: Answer, on_lost: Callable[[Accepted], None]
+    ) -> Accepted:
+        """See ``Web``."""
+        return Http1Connection(limits, held, self._patience_s, answer, on_lost, self._on_refused)
+
+    async def answer(self, find_handler: FindHandler, request: Request, exchange: Exchange) -> None:
+        """See ``Web``."""
+        fields: Fields = []
+        try:
+            fields = self._admit(request)
+            if list_bytes(request.fields) > HEADER_LIST_BYTES_MAX:
+                message = f"the headers take more than {HEADER_LIST_BYTES_MAX} bytes"
+                raise _NoCall(431, "REQUEST_TOO_LARGE", message)
+            if request.method == b"POST":
+                await self._call(find_handler, request, exchange, fields)
+            elif request.method == b"OPTIONS":
+                exchange.respond(204, fields + cors.preflight_fields(dict(request.fields)))
+                exchange.end(b"")
+            else:
+                # Not even Connect's GET: pages can send that without their origin.
+                fields.append((b"allow", b"OPTIONS, POST"))
+                raise _NoCall(405, "UNSUPPORTED", _ONLY_POST)
+        except _NoCall as refusal:
+            self._on_refused(request.peer, refusal.error.message)
+            body = b"" if request.method == b"HEAD" else Status.of(refusal.error).connect_error()
+            respond_whole(exchange, refusal.http_status, fields, JSON, body)
+
+    def _admit(self, request: Request) -> Fields:
+        """The fields that every response to this caller has. The port's own origin is no
+        exception: by DNS rebinding, any page can have that."""
+        origins = [value for name, value in request.fields if name == b"origin"]
+        for origin in origins:
+            if origin not in self._origins:
+                message = f"the origin {origin.decode('latin-1')!r} is not in cors.allowed.origins"
+                raise _NoCall(403, "PERMISSION_DENIED", message)
+        return cors.response_fields(origins[0]) if origins else []
+
+    async def _call(
+        self, find_handler: FindHandler, request: Request, exchange: Exchange, fields: Fields
+    ) -> None:
+        protocol = WebProtocol.of(dict(request.fields))
+        if protocol is None:
+            raise _NoCall(415, "INVALID_REQUEST", _CONTENT_TYPES)
+        response = Response(exchange, protocol, fields)
+        try:
+            method = _method_at(request.path.decode("latin-1"))
+        except ServiceError as error:
+            response.end(Status.of(error))
+            return
+        if not protocol.carries(stream=method.server_streaming):
+            raise _NoCall(415, "INVALID_REQUEST", _CONTENT_TYPES)
+        call = WebCall(request, method, protocol, response, self._converter)
+        await call.run(exchange, find_handler, self._patience_s)
+
+
+def _method_at(path: str) -> MethodDescriptor:
+    """Raises ServiceError unless the method is public and takes one request."""
+    method: MethodDescriptor | None = None
+    if is_public(path) and (match := _PATH.fullmatch(path)):
+        with suppress(KeyError):
+            method = descriptor_pool.Default().FindServiceByName(match[1]).methods_by_name[match[2]]
+    if method is None:
+        raise ServiceError("UNSUPPORTED", f"there is no public method {path!r}")
+    if method.client_streaming:
+        raise ServiceError(
+            "UNSUPPORTED",
+            f"{method.name} takes a stream of requests, which needs gRPC: gRPC-Web and Connect "
+            "serve methods with one request, such as Publish and Subscribe",
+        )
+    return method

@@ -1,0 +1,274 @@
+"""The server's end of an HTTP/1.1 connection: one request at a time, parsed by h11."""
+
+import asyncio
+import math
+import socket
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from http.client import responses
+from typing import cast
+
+import grpc
+import h11
+
+from millstream.transport.connection import Limits, shared_buffer
+from millstream.transport.exchange import Accepted, Answer, Request
+from millstream.transport.header_fields import HEADER_LIST_BYTES_MAX, Fields
+from millstream.transport.messages import BodyReader, MessageFault
+from millstream.transport.peers import address_of, identity_of
+from millstream.transport.windows import HeldBytes
+from millstream_server.runtime.shortening import shortened
+
+# Parsed in one turn of the loop, so that a body in tiny chunks holds up nobody else.
+_EVENTS_MAX = 100
+_KEEPALIVE_PROBES = 3
+
+
+class Http1Connection(Accepted):
+    """Also the ``Exchange`` of its current request."""
+
+    def __init__(
+        self,
+        limits: Limits,
+        held: HeldBytes,
+        patience_s: float,
+        answer: Answer,
+        on_lost: Callable[[Accepted], None],
+        on_refused: Callable[[str, str], None],
+    ) -> None:
+        """The connection is closed after ``patience_s`` without a request."""
+        self._limits = limits
+        self._held = held
+        self._patience_s = patience_s
+        self._answer = answer
+        self._on_lost = on_lost
+        self._on_refused = on_refused
+        self._loop = asyncio.get_running_loop()
+        self._buffer = shared_buffer(self._loop)
+        self._http = h11.Connection(h11.SERVER, HEADER_LIST_BYTES_MAX)
+        self._transport: asyncio.Transport
+        self._peer = ""
+        self._idle: asyncio.TimerHandle
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._writable = asyncio.Event()
+        self._writable.set()
+        # The body of the current request, and how much of it counts as held.
+        self._body = BodyReader(limits.message_bytes_max)
+        self._body_bytes = 0
+        self._arrived = asyncio.Event()
+        self._fault: MessageFault | None = None
+        # True if no request is served after the current one.
+        self._last = False
+        # True once input is dropped. It is still read, to notice when the client goes.
+        self._deaf = False
+
+    # asyncio's side
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """See ``asyncio.BaseProtocol``."""
+        self._transport = cast("asyncio.Transport", transport)
+        self._peer = address_of(transport.get_extra_info("peername"))
+        self._begin_idling()
+        _set_options(transport.get_extra_info("socket"), self._limits)
+
+    def get_buffer(self, sizehint: int) -> memoryview:
+        """See ``asyncio.BufferedProtocol``."""
+        return self._buffer
+
+    def buffer_updated(self, nbytes: int) -> None:
+        """See ``asyncio.BufferedProtocol``."""
+        if not self._deaf:
+            self._http.receive_data(bytes(self._buffer[:nbytes]))
+            self._parse()
+
+    def pause_writing(self) -> None:
+        """See ``asyncio.BaseProtocol``."""
+        self._writable.clear()
+
+    def resume_writing(self) -> None:
+        """See ``asyncio.BaseProtocol``."""
+        self._writable.set()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        """See ``asyncio.BaseProtocol``."""
+        self._idle.cancel()
+        self._abandon()
+        self._on_lost(self)
+
+    # Requests
+
+    def _parse(self) -> None:
+        for _ in range(_EVENTS_MAX):
+            if self._deaf:
+                return
+            try:
+                event = self._http.next_event()
+            except h11.RemoteProtocolError as error:
+                self._refuse(error.error_status_hint, str(error))
+                return
+            if isinstance(event, h11.Request):
+                self._begin(event)
+            elif isinstance(event, h11.Data):
+                self._hold(event.data)
+            elif isinstance(event, h11.EndOfMessage):
+                self._arrived.set()
+            elif event is h11.PAUSED:
+                # Browsers do not pipeline, and others send again (RFC 9112, section 9.3.2).
+                self._deaf = True
+            else:
+                return
+        self._transport.pause_reading()
+        self._loop.call_soon(self._parse_on)
+
+    def _parse_on(self) -> None:
+        if not self._transport.is_closing():
+            self._transport.resume_reading()
+            self._parse()
+
+    def _begin(self, head: h11.Request) -> None:
+        fields = list(head.headers)
+        if {b"content-length", b"transfer-encoding"} <= dict(fields).keys():
+            # A proxy might see another end of the body (RFC 9112, section 6.1).
+            self._refuse(400, "the request has both content-length and transfer-encoding")
+            return
+        self._idle.cancel()
+        self._arrived.clear()
+        # Whoever sends no call is not waited for again.
+        self._last |= head.method not in (b"POST", b"OPTIONS")
+        identity = identity_of(self._transport.get_extra_info("peercert"))
+        request = Request(head.method, head.target, fields, self._peer, identity)
+        task = self._loop.create_task(self._serve(request))
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    async def _serve(self, request: Request) -> None:
+        await self._writable.wait()  # responses that are not read must not pile up
+        await self._answer(request, self)
+
+    def _hold(self, data: bytes) -> None:
+        try:
+            if self._held.too_many:
+                raise MessageFault(
+                    grpc.StatusCode.UNAVAILABLE, "too many requests are arriving: try again"
+                )
+            self._body.feed(memoryview(data))
+        except MessageFault as fault:
+            self._fault, self._deaf = fault, True
+            self._arrived.set()
+        else:
+            self._body_bytes += len(data)
+            self._held.add(len(data))
+
+    def _take_body(self) -> bytes:
+        self._held.add(-self._body_bytes)
+        self._body_bytes = 0
+        return self._body.last()
+
+    def _refuse(self, status: int, why: str) -> None:
+        reason = shortened(f"HTTP/1.1: {why}")
+        self._on_refused(self._peer, reason)
+        self._abandon()
+        if self._http.our_state in (h11.IDLE, h11.SEND_RESPONSE):
+            self.respond(status, [(b"content-length", b"0")])
+            self.end(b"")
+        else:
+            self.close()
+
+    # ``Exchange``
+
+    async def body(self) -> bytes:
+        """See ``Exchange``."""
+        if self._http.they_are_waiting_for_100_continue:
+            self._send(h11.InformationalResponse(status_code=100, headers=[], reason="Continue"))
+        await self._arrived.wait()
+        if self._fault is not None:
+            raise self._fault
+        return self._take_body()
+
+    def respond(self, status: int, fields: Fields) -> None:
+        """See ``Exchange``."""
+        if self._last or self._deaf or self._http.their_state is not h11.DONE:
+            fields = [*fields, (b"connection", b"close")]
+        reason = responses.get(status, "")
+        self._send(h11.Response(status_code=status, headers=fields, reason=reason))
+
+    async def write(self, data: bytes) -> None:
+        """See ``Exchange``."""
+        self._send(h11.Data(data))
+        await self._writable.wait()
+
+    def end(self, data: bytes) -> None:
+        """See ``Exchange``."""
+        if data:
+            self._send(h11.Data(data))
+        self._send(h11.EndOfMessage())
+        if self._transport.is_closing():
+            return
+        self._take_body()
+        self._idle.cancel()
+        self._begin_idling()
+        if self._deaf or self._http.their_state is h11.SEND_BODY:
+            # To close while the client sends would reset the connection before it has read why.
+            self._deaf = True
+            if self._transport.can_write_eof():
+                with suppress(OSError):  # the client is gone
+                    self._transport.write_eof()
+        elif self._last or self._http.our_state is not h11.DONE:
+            self._hang_up()
+        else:
+            self._http.start_next_cycle()
+
+    def _send(self, event: h11.Event) -> None:
+        if not self._transport.is_closing() and (data := self._http.send(event)):
+            self._transport.write(data)
+
+    # The end
+
+    def _begin_idling(self) -> None:
+        unsent = self._transport.get_write_buffer_size()
+        self._idle = self._loop.call_later(self._patience_s, self._idled, unsent)
+
+    def _idled(self, unsent_before: int) -> None:
+        if self._transport.get_write_buffer_size() < unsent_before:
+            self._begin_idling()  # a slow link still takes the last response
+        else:
+            self.close()
+
+    def tasks(self) -> Iterable[asyncio.Task[None]]:
+        """See ``Accepted``."""
+        return self._tasks
+
+    def shut_down(self) -> None:
+        """See ``Accepted``."""
+        self._last = True
+        if self._http.our_state not in (h11.SEND_RESPONSE, h11.SEND_BODY):
+            self._hang_up()
+
+    def _hang_up(self) -> None:
+        """Close once everything is sent."""
+        self._deaf = True
+        if not self._transport.is_closing():
+            self._transport.close()
+
+    def close(self) -> None:
+        """See ``Accepted``."""
+        self._transport.abort()
+
+    def _abandon(self) -> None:
+        self._deaf = True
+        self._take_body()
+        for task in self._tasks:
+            task.cancel()
+
+
+def _set_options(endpoint: socket.socket, limits: Limits) -> None:
+    endpoint.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    # HTTP/1.1 has no pings, and a host that vanished would keep a quiet stream for ever.
+    endpoint.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    if limits.keepalive_s and hasattr(socket, "TCP_KEEPIDLE"):
+        for option, value in (
+            (socket.TCP_KEEPIDLE, limits.keepalive_s),
+            (socket.TCP_KEEPINTVL, limits.keepalive_timeout_s / _KEEPALIVE_PROBES),
+            (socket.TCP_KEEPCNT, _KEEPALIVE_PROBES),
+        ):
+            endpoint.setsockopt(socket.IPPROTO_TCP, option, math.ceil(value))

@@ -1,0 +1,91 @@
+"""Turns requests from JSON into Protobuf, and responses back. Pure.
+
+Unknown fields follow the rule of ``requests``. A name does not tell whether its field may be
+ignored, so calls that change something refuse them all.
+"""
+
+import json
+import re
+from functools import cache
+from typing import Any
+
+from google.protobuf import json_format, message_factory
+from google.protobuf.descriptor import FieldDescriptor, MethodDescriptor
+
+from millstream_server.runtime.errors import ServiceError
+from millstream_server.runtime.requests import refuses_unknown_fields, unknown_field_sentence
+
+# Less than for Protobuf: parsed JSON takes up to thirty times its size in memory.
+JSON_BYTES_MAX = 4 * 1024 * 1024
+_BASE64 = re.compile(r"[A-Za-z0-9+/_-]*+={0,2}")
+
+
+def request_from_json(method: MethodDescriptor, text: bytes) -> bytes:
+    """The serialised request. Raises ServiceError."""
+    if len(text) > JSON_BYTES_MAX:
+        raise ServiceError(
+            "REQUEST_TOO_LARGE",
+            f"the message has {len(text)} bytes, at most {JSON_BYTES_MAX} are accepted as JSON",
+        )
+    strict = refuses_unknown_fields(method)
+    message = message_factory.GetMessageClass(method.input_type)()
+    try:
+        document = json.loads(text.decode(), object_pairs_hook=_object)
+        # JSON allows halves of surrogate pairs, on which the library breaks.
+        json.dumps(document, ensure_ascii=False).encode()
+        _check(document, method.input_type, strict)
+        json_format.ParseDict(document, message, ignore_unknown_fields=not strict)
+    except (ValueError, OverflowError, RecursionError, json_format.ParseError) as error:
+        raise ServiceError(
+            "INVALID_REQUEST", f"the body is not a {method.input_type.name} in JSON: {error}"
+        ) from None
+    return message.SerializeToString()
+
+
+def response_to_json(method: MethodDescriptor, data: bytes) -> bytes:
+    """A serialised response as JSON."""
+    message = message_factory.GetMessageClass(method.output_type).FromString(data)
+    return json.dumps(json_format.MessageToDict(message), ensure_ascii=False).encode()
+
+
+def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    found = dict(pairs)
+    if len(found) != len(pairs):
+        raise ValueError("an object has the same name twice")
+    return found
+
+
+def _check(document: Any, message_type: Any, strict: bool) -> None:
+    """Refuse what the library would lose without a word: text in the place of a message, the
+    characters of bytes that are not base64, and a field under both of its names."""
+    if not isinstance(document, dict):
+        raise ValueError(f"a {message_type.name} must be an object")
+    fields = _fields_of(message_type)
+    for name, value in document.items():
+        field = fields.get(name)
+        if field is None:
+            if strict:
+                raise ServiceError("UNSUPPORTED", unknown_field_sentence(name, message_type.name))
+        elif name != field.name and field.name in document:
+            raise ValueError(f"{name} and {field.name} are the same field")
+        elif value is not None:
+            _check_field(value, field, strict)
+
+
+def _check_field(value: Any, field: Any, strict: bool) -> None:
+    values = value if field.is_repeated and isinstance(value, list) else [value]
+    if field.message_type and field.message_type.GetOptions().map_entry:
+        values = list(value.values()) if isinstance(value, dict) else []
+        field = field.message_type.fields_by_name["value"]
+    for one in values:
+        if field.message_type:
+            _check(one, field.message_type, strict)
+        elif field.type == FieldDescriptor.TYPE_BYTES and not (
+            isinstance(one, str) and _BASE64.fullmatch(one)
+        ):
+            raise ValueError(f"{field.json_name} must be base64")
+
+
+@cache
+def _fields_of(message_type: Any) -> dict[str, Any]:
+    return {name: field for field in message_type.fields for name in (field.name, field.json_name)}

@@ -1,0 +1,66 @@
+"""Writes the response to one call of gRPC-Web or Connect."""
+
+import asyncio
+
+import grpc
+
+from millstream.transport.exchange import Exchange
+from millstream.transport.header_fields import Fields
+from millstream_server.runtime.web.protocols import Framing, WebProtocol
+from millstream_server.runtime.web.statuses import Status
+
+JSON = b"application/json"
+
+
+def respond_whole(
+    exchange: Exchange, status: int, fields: Fields, content_type: bytes, body: bytes
+) -> None:
+    """Send a response whose length is known."""
+    length = b"%d" % len(body)
+    exchange.respond(
+        status, [*fields, (b"content-type", content_type), (b"content-length", length)]
+    )
+    exchange.end(body)
+
+
+class Response:
+    """Envelopes go out as they come. A unary call of Connect has its status in the head, so its
+    message waits for that."""
+
+    def __init__(self, exchange: Exchange, protocol: WebProtocol, fields: Fields) -> None:
+        self._exchange = exchange
+        self._protocol = protocol
+        self._fields = fields
+        self._in_envelopes = protocol.framing is not Framing.CONNECT_UNARY
+        self._begun = False
+        self._message = b""
+
+    def begin(self) -> None:
+        """Send the head if it is known. Browsers and proxies would not wait for it for as long as
+        a topic can be quiet."""
+        if self._in_envelopes and not self._begun:
+            self._begun = True
+            content_type = (b"content-type", self._protocol.content_type)
+            self._exchange.respond(200, [*self._fields, content_type])
+
+    async def send(self, message: bytes) -> None:
+        """Send a message, after ``begin``; waits while the client does not read."""
+        if self._in_envelopes:
+            await self._exchange.write(self._protocol.envelope(message))
+            # Writing never waits for a client that is fast, or gone; others need the loop too.
+            await asyncio.sleep(0)
+        else:
+            self._message = message
+
+    def end(self, status: Status) -> None:
+        """Send the rest."""
+        if self._in_envelopes:
+            self.begin()
+            self._exchange.end(self._protocol.last_envelope(status))
+            return
+        fields = self._fields + [(b"trailer-" + name, value) for name, value in status.metadata]
+        if status.code is grpc.StatusCode.OK:
+            content_type, body = self._protocol.content_type, self._message
+        else:
+            content_type, body = JSON, status.connect_error()
+        respond_whole(self._exchange, status.http_status, fields, content_type, body)

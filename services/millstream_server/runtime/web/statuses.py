@@ -1,0 +1,92 @@
+"""How a call ended, as gRPC-Web and Connect write it. Pure."""
+
+import base64
+import json
+from dataclasses import dataclass
+from typing import Any
+
+import grpc
+from google.protobuf import json_format
+from google.rpc import error_details_pb2, status_pb2
+
+from millstream.transport.header_fields import Fields, metadata_fields, status_fields
+from millstream_server.runtime.errors import ServiceError, code_and_trailers
+
+_S = grpc.StatusCode
+_DETAILS = b"grpc-status-details-bin"
+# Connect's table of error codes.
+_HTTP_STATUS = {
+    _S.OK: 200,
+    _S.CANCELLED: 499,
+    _S.UNKNOWN: 500,
+    _S.INVALID_ARGUMENT: 400,
+    _S.DEADLINE_EXCEEDED: 504,
+    _S.NOT_FOUND: 404,
+    _S.ALREADY_EXISTS: 409,
+    _S.PERMISSION_DENIED: 403,
+    _S.RESOURCE_EXHAUSTED: 429,
+    _S.FAILED_PRECONDITION: 400,
+    _S.ABORTED: 409,
+    _S.OUT_OF_RANGE: 400,
+    _S.UNIMPLEMENTED: 501,
+    _S.INTERNAL: 500,
+    _S.UNAVAILABLE: 503,
+    _S.DATA_LOSS: 500,
+    _S.UNAUTHENTICATED: 401,
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Status:
+    """The end of a call."""
+
+    code: grpc.StatusCode
+    message: str
+    trailers: Fields
+
+    @classmethod
+    def of(cls, error: ServiceError) -> "Status":
+        """The same that a handler would end its call with."""
+        code, trailers = code_and_trailers(error)
+        return cls(code, error.message, metadata_fields(trailers))
+
+    @property
+    def http_status(self) -> int:
+        """Of a unary call with Connect."""
+        return _HTTP_STATUS[self.code]
+
+    @property
+    def metadata(self) -> Fields:
+        """The trailers without the details, which Connect has a place of its own for."""
+        return [field for field in self.trailers if field[0] != _DETAILS]
+
+    def grpc_web_trailers(self) -> bytes:
+        """The last message of a response with gRPC-Web."""
+        fields = status_fields(self.code, self.message, self.trailers)
+        return b"".join(b"%s: %s\r\n" % field for field in fields)
+
+    def connect_error(self) -> bytes:
+        """The body of a unary call with Connect that failed."""
+        return json.dumps(self._error()).encode()
+
+    def connect_end(self) -> bytes:
+        """The last message of a stream with Connect."""
+        end: dict[str, Any] = {} if self.code is _S.OK else {"error": self._error()}
+        for name, value in self.metadata:
+            end.setdefault("metadata", {}).setdefault(name.decode(), []).append(value.decode())
+        return json.dumps(end).encode()
+
+    def _error(self) -> dict[str, Any]:
+        code = "canceled" if self.code is _S.CANCELLED else self.code.name.lower()
+        packed = base64.b64decode(dict(self.trailers).get(_DETAILS, b"") + b"==")
+        details = [_detail(one) for one in status_pb2.Status.FromString(packed).details]
+        return {"code": code, "message": self.message, "details": details}
+
+
+def _detail(packed: Any) -> dict[str, Any]:
+    value = base64.b64encode(packed.value).rstrip(b"=").decode()
+    detail = {"type": packed.TypeName(), "value": value}
+    info = error_details_pb2.ErrorInfo()
+    if packed.Unpack(info):  # for callers without a library for Protobuf
+        detail["debug"] = json_format.MessageToDict(info)
+    return detail
