@@ -1,9 +1,7 @@
 """A Prometheus on loopback that scrapes a local cluster by the configuration that we ship."""
 
 import json
-import os
 import re
-import shutil
 import time
 import urllib.parse
 import urllib.request
@@ -17,6 +15,7 @@ import yaml
 from millstream_server.local_cluster.plan import ClusterPlan
 from millstream_server.local_cluster.ports import ReservedPorts
 from millstream_server.local_cluster.process import NodeProcess
+from tests.cluster.programs import installed
 
 DEPLOY = Path(__file__).resolve().parents[2] / "deploy"
 INTERVAL_S = 0.5
@@ -24,13 +23,8 @@ _PATIENCE_S = 90.0
 
 
 def program(name: str) -> str:
-    """The path of a program of Debian's package ``prometheus``. Where it is missing, CI fails and
-    others see the test skipped with the reason."""
-    found = shutil.which(name)
-    if found is None:
-        give_up = pytest.fail if os.environ.get("CI") else pytest.skip
-        give_up(f"{name} is not installed (Debian: apt-get install prometheus)")
-    return found
+    """The path of a program of Debian's package ``prometheus``."""
+    return installed(name, "prometheus")
 
 
 class Prometheus:

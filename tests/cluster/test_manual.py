@@ -33,13 +33,14 @@ NOT_RUN = {
 }
 WITH_ONE_NODE = (
     "README.md",
+    "docs/browsers.md",
     "docs/clients.md",
     "docs/configuration.md",
     "docs/grpc-cli.md",
     "docs/opentelemetry.md",
 )
 # Programs that pip does not install, by page.
-PROGRAMS = {"docs/grpc-cli.md": ("grpcurl", "ghz", "jq")}
+PROGRAMS = {"docs/browsers.md": ("curl",), "docs/grpc-cli.md": ("grpcurl", "ghz", "jq")}
 # It asks before it does it, and nobody is at the terminal here.
 ASKING = re.compile(r"millstream broker decommission \d+")
 UP = Example(
@@ -74,7 +75,7 @@ def test_a_page_for_one_node(page: str, terminal: Terminal) -> None:
     if missing := [one for one in PROGRAMS.get(page, ()) if not shutil.which(one)]:
         (pytest.fail if os.environ.get("CI") else pytest.skip)(f"{page} needs {', '.join(missing)}")
     found = [one for one in examples(ROOT / page) if is_run(one)]
-    if not any(one.code == UP.code for one in found):
+    if not any(one.code.startswith("millstream up") for one in found):
         terminal.start(UP)
     for example in found:
         terminal.check(example)
