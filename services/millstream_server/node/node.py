@@ -3,6 +3,7 @@
 import asyncio
 import random
 from collections.abc import Awaitable
+from functools import partial
 from importlib import metadata
 from typing import Any, TypeVar
 
@@ -35,6 +36,7 @@ from millstream_server.runtime.loop_lag import LoopLag
 from millstream_server.runtime.ports import Clock, Files
 from millstream_server.runtime.tls import TlsError
 from millstream_server.runtime.tls_renewal import RenewedTls
+from millstream_server.runtime.web.front import WebFront
 from millstream_server.storage.errors import StorageError
 
 _log = structlog.get_logger()
@@ -212,7 +214,7 @@ class Node:
                 callers=self._callers,
                 topic_names=self._topic_name,
                 tls=tls.server_context if tls is not None else None,
-                origins=self._config.cors_allowed_origins,
+                web=partial(WebFront, self._config.cors_allowed_origins),
             )
         except RuntimeError:
             raise NodeStartError(

@@ -7,6 +7,7 @@ from grpc_health.v1 import health_pb2_grpc
 from prometheus_client import CollectorRegistry
 
 from millstream.transport import Limits, Server, TlsContext
+from millstream.transport.exchange import Web
 from millstream_server.runtime.answer_size import AnswerSizeInterceptor
 from millstream_server.runtime.audit import AuditInterceptor, Names
 from millstream_server.runtime.callers import Callers, UnknownCallers
@@ -17,7 +18,6 @@ from millstream_server.runtime.malformed import MalformedRequestInterceptor
 from millstream_server.runtime.node_gate import NodeGate, RefusedPeers, is_public
 from millstream_server.runtime.reflection import Reflection
 from millstream_server.runtime.requests import MESSAGE_BYTES_MAX
-from millstream_server.runtime.web.front import WebFront
 
 # A message above ``MESSAGE_BYTES_MAX`` is refused with a reason. The transport, which has none to
 # give, lets it through up to this size.
@@ -40,7 +40,7 @@ LIVE, STARTUP, READY = "", "startup", "ready"
 def make_server(
     interceptors: Sequence[grpc.aio.ServerInterceptor] = (),
     on_refused: Callable[[str, str], None] | None = None,
-    web: WebFront | None = None,
+    web: Web | None = None,
 ) -> Server:
     """A server with the limits of a node's port. ``on_refused`` and ``web``: see ``Server``."""
     return Server(
@@ -67,15 +67,14 @@ class GrpcServer:
         callers: Callers | None = None,
         topic_names: Names = bytes.hex,
         tls: TlsContext | None = None,
-        origins: Sequence[str] = (),
+        web: Callable[[Callable[[str, str], None]], Web] | None = None,
     ) -> None:
         """``callers`` judges who may call internal methods; by default everybody. ``topic_names``
         turns ids into names for the audit log. ``tls`` gives the context of each new connection;
-        without it the port is plaintext. Pages of ``origins`` may call the public services.
-        Raises RuntimeError when the address is in use."""
+        without it the port is plaintext. ``web`` makes what serves browsers, given where to report
+        refusals. Raises RuntimeError when the address is in use."""
         self._reflection = reflection
         refused = RefusedPeers(registry)
-        self._web = WebFront(origins, refused.note_connection)
         self.server = make_server(
             (
                 MetricsInterceptor(GrpcServerMetrics(registry)),
@@ -85,7 +84,7 @@ class GrpcServer:
                 MalformedRequestInterceptor(),
             ),
             refused.note_connection,
-            self._web,
+            web(refused.note_connection) if web is not None else None,
         )
         self._health = HealthServicer()
         health_pb2_grpc.add_HealthServicer_to_server(self._health, self.server)
@@ -114,4 +113,3 @@ class GrpcServer:
         """Refuse new calls, give running ones ``grace_s`` seconds, then end them."""
         self._health.shut_down()
         await self.server.stop(grace_s)
-        self._web.close()

@@ -70,3 +70,6 @@ class Web(Protocol):
         self, limits: Limits, held: HeldBytes, answer: Answer, on_lost: Callable[[Accepted], None]
     ) -> Accepted:
         """The server's end of a connection that speaks HTTP/1.1."""
+
+    def close(self) -> None:
+        """The server has stopped."""

@@ -1,4 +1,4 @@
-"""A connection until its first bytes tell which version of HTTP it speaks."""
+"""A connection until TLS, or else its first bytes, tell which version of HTTP it speaks."""
 
 import asyncio
 import re
@@ -34,6 +34,10 @@ class Opening(Accepted):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """See ``asyncio.BaseProtocol``."""
         self._transport = cast("asyncio.Transport", transport)
+        tls = transport.get_extra_info("ssl_object")
+        if tls is not None and tls.selected_alpn_protocol() == "h2":
+            self._hand_over(transport, self._http2())
+            return
         # Not reported as refused: browsers open connections in case they need them.
         self._timer = asyncio.get_running_loop().call_later(_FIRST_BYTES_S, self.close)
 
@@ -49,11 +53,14 @@ class Opening(Accepted):
         if transport is None or _UNDECIDED.fullmatch(first):
             return
         connection = self._http1() if _HTTP1.match(first) else self._http2()
+        self._hand_over(transport, connection)
+        memoryview(connection.get_buffer(self._size))[: self._size] = first
+        connection.buffer_updated(self._size)
+
+    def _hand_over(self, transport: asyncio.BaseTransport, connection: Accepted) -> None:
         self._end()
         transport.set_protocol(connection)
         connection.connection_made(transport)
-        memoryview(connection.get_buffer(self._size))[: self._size] = first
-        connection.buffer_updated(self._size)
 
     def connection_lost(self, exc: Exception | None) -> None:
         """See ``asyncio.BaseProtocol``."""

@@ -241,6 +241,8 @@ class Server(grpc.aio.Server):
             connection.close()
         if tasks:
             await asyncio.wait(tasks)
+        if self._web is not None:
+            self._web.close()
         self._stopped.set()
 
     def _tasks(self) -> set[asyncio.Task[None]]:

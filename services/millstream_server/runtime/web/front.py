@@ -57,7 +57,7 @@ class WebFront:
         self._converter = ThreadPoolExecutor(1, "web-converter")
 
     def close(self) -> None:
-        """End the thread, after the server has stopped."""
+        """See ``Web``."""
         self._converter.shutdown(wait=False)
 
     def http1_connection(

@@ -89,7 +89,6 @@ async def serving(
         yield broker
     finally:
         await server.stop(None)
-        front.close()
     assert not failures
 
 
@@ -268,6 +267,8 @@ async def test_over_tls_handlers_know_the_caller(version: int, tmp_path: Path) -
     node.verify_mode = ssl.CERT_REQUIRED
     client = ssl.create_default_context(cafile=authority.ca)
     client.load_cert_chain(*authority.issue("ada"))
+    for context in (node, client):
+        context.set_alpn_protocols(["h2" if version == 2 else "http/1.1"])
     async with serving(tls=node) as broker:
         reader, writer = await asyncio.open_connection("127.0.0.1", broker.port, ssl=client)
         writer.write(request(version, body=b"{}".center(9_000)))
