@@ -22,7 +22,7 @@ from millstream_server.broker.appender import Appender
 from millstream_server.broker.fetch_stream import FetchStream
 from millstream_server.broker.log_dirs import describe_log_dirs
 from millstream_server.broker.offsets import Offsets
-from millstream_server.broker.otlp.exporting import EXPORT, export
+from millstream_server.broker.otlp_export import EXPORT, export
 from millstream_server.broker.produce_stream import ProduceStream
 from millstream_server.broker.publishing import Publishing
 from millstream_server.broker.replicas.refusal import Refusal

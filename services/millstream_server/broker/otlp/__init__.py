@@ -1,1 +1,1 @@
-"""Takes the logs of OpenTelemetry's SDKs and collectors: `LogsService` of OTLP."""
+"""How the logs of OpenTelemetry become records. Pure; ``otlp_export.py`` publishes them."""

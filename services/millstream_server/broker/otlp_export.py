@@ -1,4 +1,4 @@
-"""`Export`: publishes log records, and answers in the three ways that OTLP knows.
+"""OTLP's `Export`: publishes log records, and answers in the three ways that OTLP knows.
 
 Records that can never be stored are counted in a partial success, and the others are stored. What
 may work later fails as UNAVAILABLE, the status that every exporter tries again; records that were
