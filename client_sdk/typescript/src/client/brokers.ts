@@ -34,6 +34,7 @@ export class Brokers {
   }
 
   learn(nodes: Node[]): void {
+    const gone = new Set(this.#byId.values());
     const live = nodes.filter((node) => node.roles.includes(NodeRole.BROKER) && !node.fenced);
     this.#byId = new Map(
       live.map(({ nodeId, host, port }) => [
@@ -41,11 +42,15 @@ export class Brokers {
         `${host.includes(":") ? `[${host}]` : host}:${port}`,
       ]),
     );
+    for (const address of this.#byId.values()) gone.delete(address);
     const known = [...this.#bootstrap, ...this.#byId.values()];
-    const kept = [...this.#candidates].filter((address) => known.includes(address));
+    const kept = [...this.#candidates].filter(
+      (address) => known.includes(address) && !gone.has(address),
+    );
     this.#candidates = new Set([...kept, ...known]);
     for (const one of this.#connections) {
-      if (!one.calls.size && !known.includes(one.address)) this.#drop(one);
+      // Calls to a broker that the cluster has given up need not wait for a ping to fail.
+      if (gone.has(one.address)) this.#drop(one);
     }
   }
 
@@ -81,6 +86,8 @@ export class Brokers {
       const error = cause instanceof ConnectError ? callError(cause, address) : asError(cause);
       const suspect = isTransient(error) && error.reason !== "UNKNOWN_TOPIC";
       if (suspect && this.#candidates.delete(address)) this.#candidates.add(address);
+      // Until the next look-up others forward its calls: they learn of a new leader before we do.
+      if (error.reason === "UNAVAILABLE" || error.reason === "TIMED_OUT") this.#byId.delete(nodeId);
       throwIfAborted(signal);
       throw error;
     } finally {

@@ -42,7 +42,12 @@ export function callError(status: ConnectError, address: string): MillstreamErro
       retryAfterMs: Number(metadata.get("retry_after_ms")) || 0,
     });
   }
-  const message = `${address}: ${status.rawMessage.trim() || "the connection failed"}`;
+  // A broker that wants TLS, or a certificate, hangs up without a word.
+  const what =
+    status.code === Code.Canceled
+      ? "the connection was closed; if it always is, check the option tls"
+      : status.rawMessage.trim() || "the connection failed";
+  const message = `${address}: ${what}`;
   const refusal = REFUSALS.get(status.code);
   // Connect reports an answer that was cut off under all kinds of codes.
   if (refusal && !status.rawMessage.startsWith("protocol error")) {
