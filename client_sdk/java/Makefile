@@ -1,7 +1,7 @@
 # The Java SDK. Files in build/ note what is done, so that Maven runs only after a change.
-# Short runs end before the optimising compiler and the parallel collector pay off.
-QUICK := -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData
-MVN := MAVEN_OPTS="$(QUICK) $$MAVEN_OPTS" mvn --batch-mode --quiet -Dstrict
+# Flags for runs that end before the optimising compiler pays off. Maven reads them by itself.
+QUICK := $(shell cat .mvn/jvm.config)
+MVN := mvn --batch-mode --quiet -Dstrict
 # With their folders, which change when a file is removed.
 PROTOS := $(shell find ../../protos/millstream/v1)
 SOURCES := $(shell find src examples)
