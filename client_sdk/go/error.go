@@ -123,5 +123,10 @@ func callError(address string, err error) *Error {
 			return e.advised(pb.RetryAdvice(pb.RetryAdvice_value["RETRY_ADVICE_"+info.Metadata["retry"]]))
 		}
 	}
-	return newError(cmp.Or(reasonsByCode[s.Code()], "UNAVAILABLE"), "%s: %s", address, s.Message())
+	e := newError(cmp.Or(reasonsByCode[s.Code()], "UNAVAILABLE"), "%s: %s", address, s.Message())
+	// A broker with TLS just hangs up on a client that it does not accept.
+	if strings.Contains(e.Message, "server preface") {
+		e.Message += "; if the broker uses TLS, check WithTLS and the client's certificate"
+	}
+	return e
 }
