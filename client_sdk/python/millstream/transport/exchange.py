@@ -61,7 +61,7 @@ class Accepted(asyncio.BufferedProtocol):
 
 
 class Web(Protocol):
-    """Gets every request that is not gRPC, or has the field ``origin``."""
+    """Gets every request that is not gRPC."""
 
     async def answer(self, find_handler: FindHandler, request: Request, exchange: Exchange) -> None:
         """See ``Answer``. ``find_handler`` leads through the server's interceptors."""

@@ -156,8 +156,9 @@ class ServerConnection(Connection, Accepted):
         found = _checked(stream_id, fields)
         content_type = found.get(b"content-type", b"")
         is_grpc = found[b":method"] == b"POST" and _GRPC_TYPE.match(content_type)
-        # A page could name gRPC's content type too, but it cannot leave out its origin.
-        if self._answer_web is not None and (not is_grpc or b"origin" in found):
+        # gRPC may have any origin, as behind a proxy for gRPC-Web. A page gets here only over
+        # TLS, which rules out DNS rebinding, and with this content type only after a preflight.
+        if self._answer_web is not None and not is_grpc:
             request = Request(
                 found[b":method"], found[b":path"], fields, self._peer, self._auth_context
             )

@@ -1,8 +1,6 @@
 """Runs a call of gRPC-Web or Connect through the handlers of gRPC."""
 
 import asyncio
-from collections.abc import Callable
-from concurrent.futures import Executor
 from functools import partial
 from typing import Any
 
@@ -15,13 +13,11 @@ from millstream.transport.messages import MessageFault
 from millstream.transport.server_call import FindHandler, Handler, ServerCall
 from millstream_server.runtime.errors import ServiceError
 from millstream_server.runtime.method_handlers import behaviour_of, rebuild
+from millstream_server.runtime.web.converter import Converter
 from millstream_server.runtime.web.json_messages import request_from_json, response_to_json
 from millstream_server.runtime.web.protocols import WebProtocol
 from millstream_server.runtime.web.response import Response
 from millstream_server.runtime.web.statuses import Status
-
-# Larger messages are converted on a thread: JSON takes long, and heartbeats must not wait for it.
-_ON_LOOP_BYTES_MAX = 4 * 1024
 
 
 class WebCall:
@@ -33,7 +29,7 @@ class WebCall:
         method: MethodDescriptor,
         protocol: WebProtocol,
         response: Response,
-        converter: Executor,
+        converter: Converter,
     ) -> None:
         self.loop = asyncio.get_running_loop()
         self.peer = request.peer
@@ -80,15 +76,10 @@ class WebCall:
     async def _read(self, exchange: Exchange, patience_s: float) -> bytes:
         async with asyncio.timeout(patience_s):
             data = await exchange.body()
-        data = await self._convert(self._protocol.request, data)
+        data = await self._converter.request(self._protocol.request, data)
         if self._protocol.is_json:
-            data = await self._convert(partial(request_from_json, self._method), data)
+            data = await self._converter.request(partial(request_from_json, self._method), data)
         return data
-
-    async def _convert(self, convert: Callable[[bytes], bytes], data: bytes) -> bytes:
-        if len(data) <= _ON_LOOP_BYTES_MAX:
-            return convert(data)
-        return await self.loop.run_in_executor(self._converter, convert, data)
 
     async def wait(self) -> None:
         """See ``CallStream``: the request is there from the beginning."""
@@ -101,7 +92,7 @@ class WebCall:
     async def send(self, message: bytes) -> None:
         """See ``CallStream``."""
         if self._protocol.is_json:
-            message = await self._convert(partial(response_to_json, self._method), message)
+            message = await self._converter.run(partial(response_to_json, self._method), message)
         await self._response.send(message)
 
     def send_headers(self, stream: "WebCall", metadata: Fields) -> None:

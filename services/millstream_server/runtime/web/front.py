@@ -2,7 +2,6 @@
 
 import re
 from collections.abc import Callable, Iterable
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
 from google.protobuf import descriptor_pool
@@ -17,6 +16,7 @@ from millstream_server.runtime.errors import ServiceError
 from millstream_server.runtime.node_gate import is_public
 from millstream_server.runtime.web import cors
 from millstream_server.runtime.web.call import WebCall
+from millstream_server.runtime.web.converter import Converter
 from millstream_server.runtime.web.http1 import Http1Connection
 from millstream_server.runtime.web.protocols import WebProtocol
 from millstream_server.runtime.web.response import JSON, Response, respond_whole
@@ -53,12 +53,11 @@ class WebFront:
         self._origins = frozenset(origin.encode() for origin in origins)
         self._on_refused = on_refused
         self._patience_s = patience_s
-        # One thread: more would only take more of the interpreter from the event loop.
-        self._converter = ThreadPoolExecutor(1, "web-converter")
+        self._converter = Converter()
 
     def close(self) -> None:
         """See ``Web``."""
-        self._converter.shutdown(wait=False)
+        self._converter.close()
 
     def http1_connection(
         self, limits: Limits, held: HeldBytes, answer: Answer, on_lost: Callable[[Accepted], None]

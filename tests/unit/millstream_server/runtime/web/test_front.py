@@ -12,7 +12,7 @@ from typing import Any
 import grpc
 import pytest
 
-from millstream.transport import Limits, Server
+from millstream.transport import Channel, Limits, Server
 from millstream.transport.frames import (
     DATA,
     END_STREAM,
@@ -145,6 +145,15 @@ async def ask(broker: Broker, version: int, **parts: Any) -> tuple[int, dict[byt
         return await response(version, client.reader)
 
 
+async def test_grpc_may_name_any_origin_but_not_over_http1(broker: Broker) -> None:
+    """Proxies for gRPC-Web pass the origin on. Without TLS, pages have only HTTP/1.1."""
+    status, _, _ = await ask(broker, 1, origin="http://node", kind="application/grpc")
+    assert (status, broker.calls) == (403, [])
+    async with Channel(f"127.0.0.1:{broker.port}") as channel:
+        await channel.unary_unary(f"/{SERVICE}/Publish")(b"", metadata=[("origin", "http://node")])
+    assert len(broker.calls) == 1
+
+
 @both_versions
 async def test_what_is_refused_reaches_no_handler(broker: Broker, version: int) -> None:
     internal = next(iter(controller_service_pb2.DESCRIPTOR.services_by_name.values()))
@@ -152,7 +161,7 @@ async def test_what_is_refused_reaches_no_handler(broker: Broker, version: int) 
         ({"origin": "null"}, 403, "cors.allowed.origins"),
         ({"origin": ""}, 403, "cors.allowed.origins"),
         ({"origin": f"{ORIGIN}.test", "method": "OPTIONS"}, 403, "cors.allowed.origins"),
-        ({"origin": "http://node", "kind": "application/grpc"}, 403, "cors.allowed.origins"),
+        ({"origin": "http://node"}, 403, "cors.allowed.origins"),
         ({"kind": "text/plain"}, 415, "content-type must be"),
         ({"path": f"/{SERVICE}/Subscribe"}, 415, "for a stream"),
         ({"method": "GET"}, 405, "POST"),

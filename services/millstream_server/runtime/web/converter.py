@@ -1,0 +1,40 @@
+"""Converts large messages on a thread: JSON takes long, and heartbeats must not wait for it."""
+
+import asyncio
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+
+from millstream_server.runtime.errors import ServiceError
+
+_ON_LOOP_BYTES_MAX = 4 * 1024
+
+
+class Converter:
+    """One thread: more would only take more of the interpreter from the event loop."""
+
+    def __init__(self, waiting_bytes_max: int = 64 * 1024 * 1024) -> None:
+        self._thread = ThreadPoolExecutor(1, "web-converter")
+        # Messages wait here, not in the thread's queue, which would keep those of cancelled calls.
+        self._turn = asyncio.Lock()
+        self._free_bytes = waiting_bytes_max
+
+    async def request(self, convert: Callable[[bytes], bytes], data: bytes) -> bytes:
+        """Convert a request. Raises ServiceError THROTTLED while too many wait (invariant 40)."""
+        if len(data) > max(self._free_bytes, _ON_LOOP_BYTES_MAX):
+            raise ServiceError("THROTTLED", "too many large requests are waiting: try again")
+        return await self.run(convert, data)
+
+    async def run(self, convert: Callable[[bytes], bytes], data: bytes) -> bytes:
+        """Convert a message, however many wait."""
+        if len(data) <= _ON_LOOP_BYTES_MAX:
+            return convert(data)
+        self._free_bytes -= len(data)
+        try:
+            async with self._turn:
+                return await asyncio.get_running_loop().run_in_executor(self._thread, convert, data)
+        finally:
+            self._free_bytes += len(data)
+
+    def close(self) -> None:
+        """Let the thread end."""
+        self._thread.shutdown(wait=False)
