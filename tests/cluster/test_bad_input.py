@@ -67,7 +67,7 @@ BAD_BATCHES = {
     "the payload is missing": ("CORRUPT_BATCH", without_field("payload")),
     "a field of brokers is set": ("CORRUPT_BATCH", with_field(base_offset=7)),
     "the payload is no message": ("CORRUPT_BATCH", encode([b""], payload=b"\xff\xff\xff")),
-    "the codec is gzip": ("UNSUPPORTED_CODEC", encode([b"v"], attributes=1)),
+    "it claims to be gzip": ("CORRUPT_BATCH", encode([b"v"], attributes=1)),
     "the codec is none of Kafka's": ("UNSUPPORTED_CODEC", encode([b"v"], attributes=7)),
     "an attribute is unknown": ("UNSUPPORTED", encode([b"v"], attributes=1 << 9)),
     "it is transactional": ("UNSUPPORTED", encode([b"v"], attributes=0x10)),
