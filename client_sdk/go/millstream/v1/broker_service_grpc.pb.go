@@ -61,6 +61,7 @@ type BrokerServiceClient interface {
 	//     stored, and when the producer gives up a batch that has a number. The producer adds one to its epoch by itself, no server is
 	//     asked, and numbers every partition from 0 again. It does so once it knows the fate of every batch in flight: one that may
 	//     have been appended is never sent under another epoch, or it could be stored twice. After epoch 32767 it gets a new id.
+	//     Each partition keeps the epoch for itself, so a producer may also take a new one only in the partition that needs it.
 	Produce(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ProduceRequest, ProduceResponse], error)
 	// Reads record batches. The client adds, moves and removes partitions and grants byte credit; the broker pushes batches as
 	// they become readable, never beyond the credit, but for one batch larger than the credit when nothing is outstanding.
@@ -204,6 +205,7 @@ type BrokerServiceServer interface {
 	//     stored, and when the producer gives up a batch that has a number. The producer adds one to its epoch by itself, no server is
 	//     asked, and numbers every partition from 0 again. It does so once it knows the fate of every batch in flight: one that may
 	//     have been appended is never sent under another epoch, or it could be stored twice. After epoch 32767 it gets a new id.
+	//     Each partition keeps the epoch for itself, so a producer may also take a new one only in the partition that needs it.
 	Produce(grpc.BidiStreamingServer[ProduceRequest, ProduceResponse]) error
 	// Reads record batches. The client adds, moves and removes partitions and grants byte credit; the broker pushes batches as
 	// they become readable, never beyond the credit, but for one batch larger than the credit when nothing is outstanding.

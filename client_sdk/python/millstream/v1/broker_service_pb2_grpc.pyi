@@ -60,6 +60,7 @@ class BrokerServiceStub:
       stored, and when the producer gives up a batch that has a number. The producer adds one to its epoch by itself, no server is
       asked, and numbers every partition from 0 again. It does so once it knows the fate of every batch in flight: one that may
       have been appended is never sent under another epoch, or it could be stored twice. After epoch 32767 it gets a new id.
+      Each partition keeps the epoch for itself, so a producer may also take a new one only in the partition that needs it.
     """
     Fetch: _grpc.StreamStreamMultiCallable[_broker_service_pb2.FetchRequest, _broker_service_pb2.FetchResponse]
     """Reads record batches. The client adds, moves and removes partitions and grants byte credit; the broker pushes batches as
@@ -113,6 +114,7 @@ class BrokerServiceAsyncStub(BrokerServiceStub):
       stored, and when the producer gives up a batch that has a number. The producer adds one to its epoch by itself, no server is
       asked, and numbers every partition from 0 again. It does so once it knows the fate of every batch in flight: one that may
       have been appended is never sent under another epoch, or it could be stored twice. After epoch 32767 it gets a new id.
+      Each partition keeps the epoch for itself, so a producer may also take a new one only in the partition that needs it.
     """
     Fetch: _aio.StreamStreamMultiCallable[_broker_service_pb2.FetchRequest, _broker_service_pb2.FetchResponse]  # type: ignore[assignment]
     """Reads record batches. The client adds, moves and removes partitions and grants byte credit; the broker pushes batches as
@@ -169,6 +171,7 @@ class BrokerServiceServicer(metaclass=_abc_1.ABCMeta):
           stored, and when the producer gives up a batch that has a number. The producer adds one to its epoch by itself, no server is
           asked, and numbers every partition from 0 again. It does so once it knows the fate of every batch in flight: one that may
           have been appended is never sent under another epoch, or it could be stored twice. After epoch 32767 it gets a new id.
+          Each partition keeps the epoch for itself, so a producer may also take a new one only in the partition that needs it.
         """
 
     @_abc_1.abstractmethod

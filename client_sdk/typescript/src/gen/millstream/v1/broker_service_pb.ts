@@ -1654,6 +1654,7 @@ export const BrokerService: GenService<{
    *   stored, and when the producer gives up a batch that has a number. The producer adds one to its epoch by itself, no server is
    *   asked, and numbers every partition from 0 again. It does so once it knows the fate of every batch in flight: one that may
    *   have been appended is never sent under another epoch, or it could be stored twice. After epoch 32767 it gets a new id.
+   *   Each partition keeps the epoch for itself, so a producer may also take a new one only in the partition that needs it.
    *
    * @generated from rpc millstream.v1.BrokerService.Produce
    */
