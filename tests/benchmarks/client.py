@@ -28,7 +28,7 @@ Parameters = dict[str, Any]
 Row = dict[str, Any]
 
 
-def _rate(count: int, size: int, seconds: float, cpu: float) -> Row:
+def rate_row(count: int, size: int, seconds: float, cpu: float) -> Row:
     return {
         "records_per_second": round(count / seconds),
         "mb_per_second": round(count * size / seconds / 1e6, 1),
@@ -72,7 +72,7 @@ async def produce_receipts(parameters: Parameters) -> Row:
             await producer.flush()
         assert all(receipt.done() for receipt in receipts)
         assert receipts[-1].result().offset >= 0
-    return _rate(count, size, measured.seconds, measured.cpu)
+    return rate_row(count, size, measured.seconds, measured.cpu)
 
 
 async def produce_many(parameters: Parameters) -> Row:
@@ -87,7 +87,7 @@ async def produce_many(parameters: Parameters) -> Row:
                 end = begin + 5000
                 await producer.send_many(topic, values[begin:end], keys=keys[begin:end])
             await producer.flush()
-    return _rate(count, size, measured.seconds, measured.cpu)
+    return rate_row(count, size, measured.seconds, measured.cpu)
 
 
 def produce_callbacks(parameters: Parameters) -> Row:
@@ -114,7 +114,7 @@ def produce_callbacks(parameters: Parameters) -> Row:
                         producer.poll(0.01)
             producer.flush()
     assert delivered == count, f"{delivered} of {count} delivered"
-    return _rate(count, size, measured.seconds, measured.cpu)
+    return rate_row(count, size, measured.seconds, measured.cpu)
 
 
 async def consume_batches(parameters: Parameters) -> Row:
@@ -131,7 +131,7 @@ async def consume_batches(parameters: Parameters) -> Row:
                 if not batches:
                     raise RuntimeError(f"only {got} of {wanted} records came")
                 got += sum(map(len, batches.values()))
-    return _rate(got, size, measured.seconds, measured.cpu)
+    return rate_row(got, size, measured.seconds, measured.cpu)
 
 
 async def consume_iterate(parameters: Parameters) -> Row:
@@ -147,7 +147,7 @@ async def consume_iterate(parameters: Parameters) -> Row:
                 got += 1
                 if got >= wanted:
                     break
-    return _rate(got, size, measured.seconds, measured.cpu)
+    return rate_row(got, size, measured.seconds, measured.cpu)
 
 
 def percentiles(latencies_s: list[float]) -> Row:

@@ -4,7 +4,7 @@ import json
 import subprocess
 from base64 import b64encode
 
-from tests.benchmarks.client import Parameters, Row, _rate
+from tests.benchmarks.client import Parameters, Row, rate_row
 from tests.benchmarks.records import make_records
 from tests.sdks.languages import build
 
@@ -27,7 +27,7 @@ def run_go(workload: str, parameters: Parameters) -> Row:
     )
     if done.returncode:
         raise RuntimeError(f"{workload} failed:\n{done.stderr[-4000:]}")
-    return _rate(size=parameters["size"], **json.loads(done.stdout))
+    return rate_row(size=parameters["size"], **json.loads(done.stdout))
 
 
 def _records(parameters: Parameters) -> Parameters:
