@@ -92,7 +92,7 @@ _KEYS = (
         "compression.type",
         "producer",
         "Codec of stored batches. producer: as the producer compressed them, which costs brokers "
-        "nothing; any other: brokers compress what comes with another codec anew.",
+        "nothing; any other: brokers compress what comes with another codec again.",
         words=("producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"),
     ),
     _number(

@@ -5,7 +5,7 @@ A mutant is a diff in ``tests/simulation/mutants``. It is applied to a copy of t
 if the quiet schedules pass with it, for a bug that any test would see proves little. The code as it
 is must pass the same seeds.
 
-Each diff names the seed that showed its bug last. Where that shows it no more, because the code or
+Each diff names the seed that showed its bug last. If that no longer shows it, because the code or
 the simulator has changed, as many others are tried as SEEDS says, and the one that does is to be
 noted in the diff.
 

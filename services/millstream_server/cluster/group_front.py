@@ -137,7 +137,7 @@ class GroupFront:
 
     async def _answer(self, method: str, request: Any, context: _Context) -> Any:
         # Without shards, no group was ever used. But a node that has just started may not know the
-        # cluster yet: then a reader would be told that its group has no offsets, and begin anew.
+        # cluster yet: then a reader would be told that its group has no offsets, and start over.
         image = self._plane.image
         if not image.shards:
             image = await self._plane.read_barrier()

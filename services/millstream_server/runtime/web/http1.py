@@ -263,7 +263,7 @@ class Http1Connection(Accepted):
 
 def _set_options(endpoint: socket.socket, limits: Limits) -> None:
     endpoint.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    # HTTP/1.1 has no pings, and a host that vanished would keep a quiet stream for ever.
+    # HTTP/1.1 has no pings, and a host that vanished would keep a quiet stream open.
     endpoint.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     if limits.keepalive_s and hasattr(socket, "TCP_KEEPIDLE"):
         for option, value in (
