@@ -215,6 +215,7 @@ class OneLog:
         self._log = SimpleNamespace(
             path="/log",
             failure=None,
+            config=SimpleNamespace(compacted=False),
             files=SimpleNamespace(generation=0),
             written_end_offset=0,
             start_offset=0,
