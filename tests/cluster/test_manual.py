@@ -1,6 +1,5 @@
 """Every command of the manual is run, and prints what the manual says."""
 
-import os
 import re
 import shutil
 from collections.abc import Iterator
@@ -11,6 +10,7 @@ import pytest
 
 from millstream_server.local_cluster import ReservedPorts
 from tests.cluster.manual import PAGES, ROOT, SETTINGS, Example, Terminal, examples
+from tests.cluster.programs import give_up
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
@@ -73,7 +73,7 @@ def terminal(tmp_path: Path, port: int) -> Iterator[Terminal]:
 @pytest.mark.parametrize("page", WITH_ONE_NODE)
 def test_a_page_for_one_node(page: str, terminal: Terminal) -> None:
     if missing := [one for one in PROGRAMS.get(page, ()) if not shutil.which(one)]:
-        (pytest.fail if os.environ.get("CI") else pytest.skip)(f"{page} needs {', '.join(missing)}")
+        give_up(f"{page} needs {', '.join(missing)}")
     found = [one for one in examples(ROOT / page) if is_run(one)]
     if not any(one.code.startswith("millstream up") for one in found):
         terminal.start(UP)

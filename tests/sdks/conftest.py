@@ -1,6 +1,5 @@
 """Clusters and drivers for the scenarios, and their table at the end of a run."""
 
-import os
 import re
 import uuid
 
@@ -9,6 +8,7 @@ import pytest
 from millstream import Admin, NewTopic
 from millstream_server.local_cluster.supervisor import LocalCluster
 from tests.campaigns.embedded import EmbeddedNode
+from tests.cluster.programs import give_up
 from tests.sdks.driver import Driver
 from tests.sdks.languages import LANGUAGES, driver_command, missing
 from tests.sdks.relay import Relay
@@ -35,7 +35,7 @@ def pytest_terminal_summary(terminalreporter):
 @pytest.fixture(params=LANGUAGES)
 def language(request):
     if reason := missing(request.param):
-        (pytest.fail if os.environ.get("CI") else pytest.skip)(reason)
+        give_up(reason)
     return request.param
 
 

@@ -19,7 +19,7 @@ from millstream.transport.peers import address_of, identity_of
 from millstream.transport.windows import HeldBytes
 from millstream_server.runtime.shortening import shortened
 
-# Parsed in one turn of the loop, so that a body in tiny chunks holds up nobody else.
+# Parsed in one turn of the loop, so that a body in tiny chunks does not delay other clients.
 _EVENTS_MAX = 100
 _KEEPALIVE_PROBES = 3
 
@@ -133,7 +133,7 @@ class Http1Connection(Accepted):
             return
         self._idle.cancel()
         self._arrived.clear()
-        # Whoever sends no call is not waited for again.
+        # The connection ends after a request that is neither a call nor a preflight.
         self._last |= head.method not in (b"POST", b"OPTIONS")
         identity = identity_of(self._transport.get_extra_info("peercert"))
         request = Request(head.method, head.target, fields, self._peer, identity)
