@@ -32,6 +32,10 @@ proto: setup ## Generate the Python code of the protos
 sdks: proto ## Generate the code of the protos for every SDK
 	@tests/check/sdks $(BIN) generate
 
+.PHONY: kafka-messages
+kafka-messages: setup ## Generate the readers and writers of Kafka's messages
+	@$(BIN)/python -m tests.check.kafka_messages
+
 .PHONY: release-protos
 release-protos: setup ## Part of a release: keep its protos, for `make check` to compare later ones with
 	@$(BIN)/buf build --exclude-source-info --output tests/check/released_protos.binpb

@@ -3,6 +3,7 @@
 Variables: RECORDS (of 100 B; a fifth of it for 1 KiB), REPEAT (medians are printed, with the lowest
 and the highest run), SECONDS (of each latency run), ONLY (a choice of systems, such as
 ``millstream,kafka``), PROGRAMS (a folder that keeps the programs of the others for the next time).
+``ONLY=millstream-kafka,kafka`` runs the same clients with the same settings on both.
 
 The systems take turns, each alone on the machine and with fresh servers. Everything is installed
 into a temporary folder, which is removed in the end. A system that cannot be had is left out.
@@ -17,8 +18,8 @@ from pathlib import Path
 
 from tests.benchmarks.peers.install import NotInstalledError, python_packages
 from tests.benchmarks.peers.servers.peer import StartError
-from tests.benchmarks.peers.systems import SYSTEMS
-from tests.benchmarks.peers.table import table
+from tests.benchmarks.peers.systems import KAFKA_LIBRARIES, SYSTEMS
+from tests.benchmarks.peers.table import Figures, advantages, table
 from tests.benchmarks.peers.turn import Turn
 from tests.campaigns.figures import integer, print_result, progress
 
@@ -72,6 +73,15 @@ class Comparison:
                 runs = self.figures[f"{system.name}, {library}"].setdefault(measure, [])
                 runs.append(value)
 
+    def against_kafka(self) -> dict[str, Figures]:
+        """Millstream's advantages, for each library that was measured on both."""
+        return {
+            library.name: advantages(ours, theirs)
+            for library in KAFKA_LIBRARIES
+            if (ours := self.figures.get(f"Millstream, {library.name}"))
+            and (theirs := self.figures.get(f"Kafka, {library.name}"))
+        }
+
     def _packages(self, key: str) -> Path:
         return self._programs / f"{key}-python"
 
@@ -95,6 +105,9 @@ def main() -> int:
             for key in comparison.versions:
                 comparison.take_turn(key)
     print(table(comparison.figures))
+    if against_kafka := comparison.against_kafka():
+        print("\nThe same clients on both; above 1, Millstream is better than Kafka:\n")
+        print(table(against_kafka))
     print("\n" + "; ".join(comparison.versions.values()))
     for note in comparison.notes:
         print(note)
@@ -105,6 +118,7 @@ def main() -> int:
             "versions": comparison.versions,
             "notes": comparison.notes,
             "figures": comparison.figures,
+            "against_kafka": against_kafka,
             "seconds": round(time.monotonic() - begin, 1),
         }
     )

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from tests.benchmarks.peers.servers.kafka import KafkaServers
-from tests.benchmarks.peers.servers.millstream import MillstreamServers
+from tests.benchmarks.peers.servers.millstream import MillstreamKafkaServers, MillstreamServers
 from tests.benchmarks.peers.servers.nats import NatsServers
 from tests.benchmarks.peers.servers.peer import Servers
 from tests.benchmarks.peers.servers.rabbitmq import RabbitmqServers
@@ -30,6 +30,10 @@ class System:
     libraries: tuple[Library, ...]
 
 
+KAFKA_LIBRARIES = (
+    Library("confluent-kafka", "kafka_confluent", bulk=True),
+    Library("aiokafka", "kafka_aiokafka"),
+)
 SYSTEMS = {
     "millstream": System(
         "Millstream",
@@ -39,14 +43,8 @@ SYSTEMS = {
             Library("blocking", "millstream_blocking", bulk=True, columns=True),
         ),
     ),
-    "kafka": System(
-        "Kafka",
-        KafkaServers,
-        (
-            Library("confluent-kafka", "kafka_confluent", bulk=True),
-            Library("aiokafka", "kafka_aiokafka"),
-        ),
-    ),
+    "millstream-kafka": System("Millstream", MillstreamKafkaServers, KAFKA_LIBRARIES),
+    "kafka": System("Kafka", KafkaServers, KAFKA_LIBRARIES),
     "rabbitmq": System(
         "RabbitMQ", RabbitmqServers, (Library("rstream", "rabbitmq_rstream", bulk=True),)
     ),

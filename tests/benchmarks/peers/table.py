@@ -42,6 +42,15 @@ def cell(values: Sequence[float]) -> str:
     return f"{median} ({number(min(values))}–{number(max(values))})"
 
 
+def advantages(ours: Figures, theirs: Figures) -> Figures:
+    """By what factor our medians are better: higher for rates, lower for all else."""
+    factors = {}
+    for measure in ours.keys() & theirs.keys():
+        ratio = statistics.median(ours[measure]) / statistics.median(theirs[measure])
+        factors[measure] = [ratio if measure.endswith("_per_s") else 1 / ratio]
+    return factors
+
+
 def table(columns: Mapping[str, Figures]) -> str:
     """Markdown. ``columns`` has the runs of each measure by client library."""
     rows = [["", *columns]]

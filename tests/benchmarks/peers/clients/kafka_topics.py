@@ -1,4 +1,4 @@
-"""Topics of Kafka, for both of its clients."""
+"""Topics by Kafka's protocol, for both of its clients."""
 
 import time
 
@@ -21,9 +21,7 @@ class KafkaClient(Client):
         # A node that has just started may not have joined the others yet.
         while len(admin.list_topics(timeout=_TIMEOUT_S).brokers) < NODES:
             time.sleep(_POLL_S)
-        configs = {"min.insync.replicas": "2"}
-        if self.connection.get("sync"):
-            configs["flush.messages"] = "1"
+        configs = {"min.insync.replicas": "2", **self.connection.get("topic_configs", {})}
         while True:
             made = admin.create_topics([NewTopic(topic, PARTITIONS, NODES, config=configs)])
             try:

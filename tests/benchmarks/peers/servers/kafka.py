@@ -65,6 +65,9 @@ class KafkaServers(Servers):
             self.wait_for_port(str(node), port)
         self.connection["bootstrap"] = ",".join(f"127.0.0.1:{port}" for port in brokers)
 
+    def sync_writes(self) -> None:
+        self.connection["topic_configs"] = {"flush.messages": "1"}
+
     def _config(self, node: int) -> Path:
         return self.folder / f"{node}.properties"
 

@@ -3,6 +3,7 @@
 from pathlib import Path
 
 from millstream_server.local_cluster.supervisor import LocalCluster
+from tests.benchmarks.peers.servers.kafka import KafkaServers
 from tests.benchmarks.peers.servers.peer import Servers
 from tests.campaigns.figures import commit
 
@@ -34,3 +35,17 @@ class MillstreamServers(Servers):
     def stop(self) -> None:
         self._cluster.kill_all()
         super().stop()
+
+
+class MillstreamKafkaServers(MillstreamServers):
+    """The same, for clients that speak Kafka's protocol."""
+
+    packages = KafkaServers.packages
+
+    def start(self) -> None:
+        super().start()
+        self.connection["bootstrap"] = self._cluster.kafka_bootstrap
+        self.connection["topic_configs"] = {"flush.mode": "page_cache"}
+
+    def sync_writes(self) -> None:
+        self.connection["topic_configs"] = {"flush.mode": "fsync"}
