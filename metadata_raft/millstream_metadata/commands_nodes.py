@@ -53,6 +53,8 @@ def apply_register_node(builder: ImageBuilder, command: pb.RegisterNode) -> None
         roles=frozenset(command.roles),
         host=command.host,
         port=command.port,
+        kafka_host=command.kafka_host,
+        kafka_port=command.kafka_port,
         rack=command.rack,
         version=command.version,
         directory_id=command.directory_id,

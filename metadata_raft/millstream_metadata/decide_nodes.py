@@ -58,6 +58,8 @@ def decide_registration(
                 ),
                 host=registration.host,
                 port=registration.port,
+                kafka_host=registration.kafka_host,
+                kafka_port=registration.kafka_port,
                 rack=registration.rack,
                 version=registration.version,
                 directory_id=registration.directory_id,

@@ -53,6 +53,9 @@ class NodeState:
     session_timeout_ms: int = 0
     # The broker gets no new replicas, and its replicas are moved away.
     decommissioning: bool = False
+    # The address that Kafka clients connect to; port 0: the node has no Kafka listener.
+    kafka_host: str = ""
+    kafka_port: int = 0
 
     @property
     def address(self) -> str:

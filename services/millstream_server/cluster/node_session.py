@@ -274,6 +274,8 @@ class NodeSessionClient:
             roles=role_numbers(self._identity.roles),
             host=self._identity.host,
             port=self._identity.port,
+            kafka_host=self._identity.kafka_host,
+            kafka_port=self._identity.kafka_port,
             rack=self._identity.rack,
             version=self._identity.version,
             directory_id=self._registration.directory_id,

@@ -12,7 +12,7 @@ from typing import Any, Literal
 from pydantic import BaseModel, ConfigDict, Field, field_validator, model_validator
 
 from millstream_server.broker.otlp.templates import check_key_template, check_topic_template
-from millstream_server.runtime.addresses import is_loopback, join_address, split_address
+from millstream_server.runtime.addresses import EVERYWHERE, is_loopback, join_address, split_address
 from millstream_server.runtime.web.cors import checked_origin
 
 Role = Literal["broker", "metadata", "coordinator"]
@@ -41,6 +41,27 @@ class NodeConfig(BaseModel):
         "",
         "host:port that clients and other nodes connect to; empty: as listeners.",
     )
+    kafka_listener: str = _key(
+        "kafka.listener",
+        "",
+        "host:port at which a broker or coordinator speaks Kafka's protocol; empty: none; port 0: "
+        "any free port. Set it on all of them. Nodes with neither role ignore kafka.*.",
+    )
+    kafka_advertised_listener: str = _key(
+        "kafka.advertised.listener",
+        "",
+        "host:port that Kafka clients connect to; empty: as kafka.listener, but with the host of "
+        "advertised.listeners if both ports listen on the same host, or this one on all.",
+    )
+    kafka_max_connections: int = _key(
+        "kafka.max.connections", 10_000, "Most connections to the Kafka port.", ge=1
+    )
+    kafka_connections_max_idle_ms: int = _key(
+        "kafka.connections.max.idle.ms",
+        600_000,
+        "A connection to the Kafka port is closed if it is not used for this long.",
+        ge=1,
+    )
     admin_listener: str = _key(
         "admin.listener",
         "127.0.0.1:9644",
@@ -50,13 +71,14 @@ class NodeConfig(BaseModel):
         "plaintext.allow",
         False,
         "Allow plaintext on addresses other than loopback: for the admin port, and without tls.* "
-        "for the gRPC port, where anyone can then read and write.",
+        "for the gRPC and Kafka ports, where anyone can then read and write.",
     )
     tls_certificate_file: str = _key(
         "tls.certificate.file",
         "",
-        "The node's certificate chain, PEM. With all three tls.* keys set, the gRPC port and all "
-        "connections between nodes use mutual TLS, and clients need a certificate too.",
+        "The node's certificate chain, PEM. With all three tls.* keys set, the gRPC port, the "
+        "Kafka port and all connections between nodes use mutual TLS, and clients need a "
+        "certificate too.",
     )
     tls_key_file: str = _key(
         "tls.key.file", "", "The certificate's private key, PEM without a password."
@@ -313,7 +335,13 @@ class NodeConfig(BaseModel):
             return tuple(part.strip() for part in value.split(",") if part.strip())
         return value
 
-    @field_validator("listeners", "advertised_listeners", "admin_listener")
+    @field_validator(
+        "listeners",
+        "advertised_listeners",
+        "admin_listener",
+        "kafka_listener",
+        "kafka_advertised_listener",
+    )
     @classmethod
     def _check_address(cls, value: str) -> str:
         if value:
@@ -360,11 +388,15 @@ class NodeConfig(BaseModel):
             )
         if self.plaintext_allow:
             return
-        if not self.has_tls and not is_loopback(split_address(self.listeners)[0]):
-            raise ValueError(
-                f"listeners {self.listeners} is not a loopback address: set tls.*, or "
-                "plaintext.allow=true if everyone in that network may read and write"
-            )
+        listeners = {"listeners": self.listeners}
+        if self.speaks_kafka:
+            listeners["kafka.listener"] = self.kafka_listener
+        for key, address in listeners.items():
+            if not self.has_tls and not is_loopback(split_address(address)[0]):
+                raise ValueError(
+                    f"{key} {address} is not a loopback address: set tls.*, or "
+                    "plaintext.allow=true if everyone in that network may read and write"
+                )
         if self.admin_listener and not is_loopback(split_address(self.admin_listener)[0]):
             raise ValueError(
                 f"admin.listener {self.admin_listener} is not a loopback address, and is always "
@@ -375,6 +407,21 @@ class NodeConfig(BaseModel):
     def has_tls(self) -> bool:
         """True if connections to the node use TLS."""
         return bool(self.tls_certificate_file)
+
+    @property
+    def speaks_kafka(self) -> bool:
+        """True if the node opens ``kafka.listener``."""
+        return bool(self.kafka_listener) and set(self.process_roles) != {"metadata"}
+
+    def kafka_address(self, bound_port: int) -> tuple[str, int]:
+        """Host and port that Kafka clients connect to, given the port that the listener got."""
+        if self.kafka_advertised_listener:
+            host, port = split_address(self.kafka_advertised_listener)
+            return host, port or bound_port
+        host, _ = split_address(self.kafka_listener)
+        if self.advertised_listeners and host in {*EVERYWHERE, split_address(self.listeners)[0]}:
+            host, _ = split_address(self.advertised_listeners)
+        return host, bound_port
 
     @property
     def voters(self) -> Mapping[int, str]:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Iterator
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import grpc
 import structlog
@@ -17,7 +17,7 @@ from google.protobuf import descriptor_pool, message_factory
 from google.protobuf.message import Message
 
 from millstream.v1 import metadata_service_pb2 as metadata
-from millstream_server.runtime.errors import error_of, reason_name
+from millstream_server.runtime.errors import ServiceError, error_of, reason_name
 from millstream_server.runtime.method_handlers import behaviour_of, rebuild
 
 if TYPE_CHECKING:
@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from millstream_server.runtime.method_handlers import Handler
 
 _log = structlog.get_logger("audit")
+_Response = TypeVar("_Response")
 # The name of a topic id, or the id in hex.
 Names = Callable[[bytes], str]
 
@@ -190,27 +191,20 @@ class AuditInterceptor(grpc.aio.ServerInterceptor):
         async def call(request: Any, context: Context) -> Any:
             if self._is_forwarded(request, context):
                 return await behaviour(request, context)
-            # Before the call, because a deleted topic no longer has a name.
-            details = self._details(method, request)
+            # The names in the caller's certificate; none on a plaintext port.
+            who = next(iter(context.peer_identities() or ()), b"").decode(errors="replace")
+            line = _Line(method, request, who, context.peer(), self._names)
             try:
                 response = await behaviour(request, context)
             except asyncio.CancelledError:
-                _write(
-                    context, method, details, "unknown", "the client cancelled before the response"
-                )
+                line.cancelled()
                 raise
             except BaseException:
-                error = error_of(context)  # type: ignore[arg-type]  # it has the same methods
-                if error.reason not in _ELSEWHERE:
-                    result = "unknown" if error.reason in _UNKNOWN else "refused"
-                    _write(context, method, details, result, _clipped(str(error)))
+                line.failed(error_of(context))  # type: ignore[arg-type]  # it has the same methods
                 raise
-            answer = response_type.FromString(response) if type(response) is bytes else response
-            refused = self._refusals(answer)
-            result = "partly refused" if refused else "done"
-            if refused and len(refused) == len(answer.results):
-                result = "refused"
-            _write(context, method, details, result, "; ".join(_listed(refused)))
+            line.answered(
+                response_type.FromString(response) if type(response) is bytes else response
+            )
             return response
 
         return call
@@ -219,35 +213,71 @@ class AuditInterceptor(grpc.aio.ServerInterceptor):
         marked = any(key == _FORWARDED for key, _ in context.invocation_metadata() or ())
         return (marked or getattr(request, "forwarded", False)) and self._callers.is_a_node(context)
 
-    def _details(self, method: str, request: Any) -> dict[str, Any]:
-        if not isinstance(request, Message):  # an error, because the request could not be parsed
-            return {}
-        return {
-            "dry_run": bool(getattr(request, "validate_only", False)),
-            **DETAILS[method](request, lambda topic_id: _clipped(self._names(topic_id))),
-        }
 
-    def _refusals(self, response: Any) -> list[str]:
-        """The refused partitions of a call that returns one result per partition."""
-        return [
+async def audited(
+    method: str,
+    request: Message,
+    work: Awaitable[_Response],
+    *,
+    who: str,
+    address: str,
+    names: Names,
+) -> _Response:
+    """Await the work of a call that came by another protocol, and log it as the gRPC call
+    ``method`` with ``request``. The work refuses by raising ServiceError. ``who``: the name in the
+    caller's certificate, if any."""
+    line = _Line(method, request, who, address, names)
+    try:
+        response = await work
+    except asyncio.CancelledError:
+        line.cancelled()
+        raise
+    except ServiceError as error:
+        line.failed(error)
+        raise
+    line.answered(response)
+    return response
+
+
+class _Line:
+    """The line of one call. Made before the call, because a deleted topic no longer has a name."""
+
+    def __init__(self, method: str, request: Any, who: str, address: str, names: Names) -> None:
+        self._method = method
+        self._who = who or address
+        self._address = address
+        self._names = names
+        self._details: dict[str, Any] = {"dry_run": bool(getattr(request, "validate_only", False))}
+        if isinstance(request, Message):  # else an error, because the request could not be parsed
+            self._details |= DETAILS[method](request, lambda topic_id: _clipped(names(topic_id)))
+
+    def cancelled(self) -> None:
+        self._write("unknown", "the client cancelled before the response")
+
+    def failed(self, error: ServiceError) -> None:
+        if error.reason not in _ELSEWHERE:
+            self._write("unknown" if error.reason in _UNKNOWN else "refused", _clipped(str(error)))
+
+    def answered(self, response: Any) -> None:
+        # Some calls return one result per partition.
+        refused = [
             f"{getattr(one, 'topic', '') or self._names(one.topic_id)}-{one.partition} "
             f"{reason_name(one.error)}: {one.message}"
             for one in getattr(response, "results", ())
             if one.error
         ]
+        result = "partly refused" if refused else "done"
+        if refused and len(refused) == len(response.results):
+            result = "refused"
+        self._write(result, "; ".join(_listed(refused)))
 
-
-def _write(
-    context: Context, method: str, details: dict[str, Any], result: str, reason: str
-) -> None:
-    # The names in the caller's certificate; none on a plaintext port.
-    identities = [one.decode(errors="replace") for one in context.peer_identities() or ()]
-    _log.info(
-        "audit",
-        action=method,
-        who=identities[0] if identities else context.peer(),
-        address=context.peer(),
-        result=result,
-        reason=reason,
-        **{"dry_run": False, **details},
-    )
+    def _write(self, result: str, reason: str) -> None:
+        _log.info(
+            "audit",
+            action=self._method,
+            who=self._who,
+            address=self._address,
+            result=result,
+            reason=reason,
+            **self._details,
+        )

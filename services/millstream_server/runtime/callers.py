@@ -4,10 +4,12 @@
 stream, a registration) check that the caller is that node.
 """
 
+from collections.abc import Mapping
 from typing import Any, Protocol
 
 import grpc
 
+from millstream.transport.peers import identity_of
 from millstream_server.runtime.node_name import NodeName, named_node
 
 Context = grpc.aio.ServicerContext[Any, Any]
@@ -50,6 +52,13 @@ class CertifiedCallers:
     def is_node(self, context: Context, node_id: int) -> bool:
         """See ``Callers``."""
         return _name_of(context) == NodeName(self._cluster_id, node_id)
+
+
+def certified_name(certificate: Mapping[str, Any] | None) -> str:
+    """Who the holder of a verified certificate is in the audit log; empty without TLS."""
+    identity = identity_of(certificate)
+    names = identity.get("x509_subject_alternative_name") or identity.get("x509_common_name")
+    return names[0].decode(errors="replace") if names else ""
 
 
 def _name_of(context: Context) -> NodeName | None:

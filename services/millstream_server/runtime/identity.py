@@ -24,6 +24,9 @@ class NodeIdentity:
     roles: frozenset[str]
     # Version of the software.
     version: str
+    # The address that Kafka clients connect to; port 0: the node has no Kafka listener.
+    kafka_host: str = ""
+    kafka_port: int = 0
 
     @property
     def address(self) -> str:
@@ -41,5 +44,6 @@ class NodeIdentity:
             raise ValueError("incarnation_id is not 16 bytes long")
         if not self.roles or not self.roles <= ROLES:
             raise ValueError(f"roles {sorted(self.roles)} is not a subset of {sorted(ROLES)}")
-        if not 0 <= self.port < 65536:
-            raise ValueError(f"port {self.port} is not between 0 and 65535")
+        for port in (self.port, self.kafka_port):
+            if not 0 <= port < 65536:
+                raise ValueError(f"port {port} is not between 0 and 65535")

@@ -52,7 +52,7 @@ class RenewedTls:
         self._use(self._tls)
 
     def server_context(self) -> ssl.SSLContext:
-        """For the next connection to the node's port."""
+        """For the next connection to the gRPC or Kafka port. Clients need not offer ALPN."""
         return self._tls.server_context
 
     def dial(self, node_id: int, address: str, options: ChannelOptions) -> grpc.aio.Channel:

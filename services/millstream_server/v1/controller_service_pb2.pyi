@@ -103,6 +103,8 @@ class Registration(_message.Message):
     CLEAN_SHUTDOWN_FIELD_NUMBER: _builtins.int
     SESSION_TIMEOUT_MS_FIELD_NUMBER: _builtins.int
     CUT_LOGS_FIELD_NUMBER: _builtins.int
+    KAFKA_HOST_FIELD_NUMBER: _builtins.int
+    KAFKA_PORT_FIELD_NUMBER: _builtins.int
     cluster_id: _builtins.str
     """Id of the cluster that the node's folder belongs to."""
     node_id: _builtins.int
@@ -125,6 +127,10 @@ class Registration(_message.Message):
     """True if the log directory was closed cleanly under `previous_epoch`."""
     session_timeout_ms: _builtins.int
     """Session time-out wanted, milliseconds."""
+    kafka_host: _builtins.str
+    """Host that Kafka clients connect to."""
+    kafka_port: _builtins.int
+    """Port that Kafka clients connect to. Zero: the node has none."""
     @_builtins.property
     def roles(self) -> _containers.RepeatedScalarFieldContainer[_metadata_service_pb2.NodeRole.ValueType]:
         """Broker, coordinator or both."""
@@ -149,10 +155,12 @@ class Registration(_message.Message):
         clean_shutdown: _builtins.bool = ...,
         session_timeout_ms: _builtins.int = ...,
         cut_logs: _abc.Iterable[_metadata_command_pb2.PartitionId] | None = ...,
+        kafka_host: _builtins.str = ...,
+        kafka_port: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["clean_shutdown", b"clean_shutdown", "cluster_id", b"cluster_id", "cut_logs", b"cut_logs", "directory_id", b"directory_id", "host", b"host", "incarnation_id", b"incarnation_id", "node_id", b"node_id", "port", b"port", "previous_epoch", b"previous_epoch", "rack", b"rack", "roles", b"roles", "session_timeout_ms", b"session_timeout_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["clean_shutdown", b"clean_shutdown", "cluster_id", b"cluster_id", "cut_logs", b"cut_logs", "directory_id", b"directory_id", "host", b"host", "incarnation_id", b"incarnation_id", "kafka_host", b"kafka_host", "kafka_port", b"kafka_port", "node_id", b"node_id", "port", b"port", "previous_epoch", b"previous_epoch", "rack", b"rack", "roles", b"roles", "session_timeout_ms", b"session_timeout_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -301,6 +301,8 @@ class RegisterNode(_message.Message):
     CLEAN_SHUTDOWN_FIELD_NUMBER: _builtins.int
     SESSION_TIMEOUT_MS_FIELD_NUMBER: _builtins.int
     CUT_LOGS_FIELD_NUMBER: _builtins.int
+    KAFKA_HOST_FIELD_NUMBER: _builtins.int
+    KAFKA_PORT_FIELD_NUMBER: _builtins.int
     node_id: _builtins.int
     """Id of the node."""
     incarnation_id: _builtins.bytes
@@ -321,6 +323,10 @@ class RegisterNode(_message.Message):
     """True if the log directory was closed cleanly under `previous_epoch`."""
     session_timeout_ms: _builtins.int
     """Session time-out granted, milliseconds."""
+    kafka_host: _builtins.str
+    """Host that Kafka clients connect to."""
+    kafka_port: _builtins.int
+    """Port that Kafka clients connect to. Zero: the node has none."""
     @_builtins.property
     def roles(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """What the node does: "broker", "coordinator"."""
@@ -344,10 +350,12 @@ class RegisterNode(_message.Message):
         clean_shutdown: _builtins.bool = ...,
         session_timeout_ms: _builtins.int = ...,
         cut_logs: _abc.Iterable[Global___PartitionId] | None = ...,
+        kafka_host: _builtins.str = ...,
+        kafka_port: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["clean_shutdown", b"clean_shutdown", "cut_logs", b"cut_logs", "directory_id", b"directory_id", "host", b"host", "incarnation_id", b"incarnation_id", "node_id", b"node_id", "port", b"port", "previous_epoch", b"previous_epoch", "rack", b"rack", "roles", b"roles", "session_timeout_ms", b"session_timeout_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["clean_shutdown", b"clean_shutdown", "cut_logs", b"cut_logs", "directory_id", b"directory_id", "host", b"host", "incarnation_id", b"incarnation_id", "kafka_host", b"kafka_host", "kafka_port", b"kafka_port", "node_id", b"node_id", "port", b"port", "previous_epoch", b"previous_epoch", "rack", b"rack", "roles", b"roles", "session_timeout_ms", b"session_timeout_ms", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1266,6 +1274,8 @@ class NodeRecord(_message.Message):
     REGISTERED_VERSION_FIELD_NUMBER: _builtins.int
     SESSION_TIMEOUT_MS_FIELD_NUMBER: _builtins.int
     DECOMMISSIONING_FIELD_NUMBER: _builtins.int
+    KAFKA_HOST_FIELD_NUMBER: _builtins.int
+    KAFKA_PORT_FIELD_NUMBER: _builtins.int
     node_id: _builtins.int
     """Id of the node."""
     epoch: _builtins.int
@@ -1298,6 +1308,10 @@ class NodeRecord(_message.Message):
     """Session time-out granted, milliseconds; every later controller grants as much."""
     decommissioning: _builtins.bool
     """True once the broker is to lose all its replicas."""
+    kafka_host: _builtins.str
+    """Host that Kafka clients connect to."""
+    kafka_port: _builtins.int
+    """Port that Kafka clients connect to. Zero: the node has none."""
     @_builtins.property
     def roles(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """What the node does, sorted."""
@@ -1322,10 +1336,12 @@ class NodeRecord(_message.Message):
         registered_version: _builtins.int = ...,
         session_timeout_ms: _builtins.int = ...,
         decommissioning: _builtins.bool = ...,
+        kafka_host: _builtins.str = ...,
+        kafka_port: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["clean_shutdown", b"clean_shutdown", "decommissioning", b"decommissioning", "directory_id", b"directory_id", "epoch", b"epoch", "fenced", b"fenced", "host", b"host", "incarnation_id", b"incarnation_id", "log_dir_offline", b"log_dir_offline", "node_id", b"node_id", "port", b"port", "rack", b"rack", "registered_version", b"registered_version", "roles", b"roles", "served_epoch", b"served_epoch", "session_timeout_ms", b"session_timeout_ms", "shutting_down", b"shutting_down", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["clean_shutdown", b"clean_shutdown", "decommissioning", b"decommissioning", "directory_id", b"directory_id", "epoch", b"epoch", "fenced", b"fenced", "host", b"host", "incarnation_id", b"incarnation_id", "kafka_host", b"kafka_host", "kafka_port", b"kafka_port", "log_dir_offline", b"log_dir_offline", "node_id", b"node_id", "port", b"port", "rack", b"rack", "registered_version", b"registered_version", "roles", b"roles", "served_epoch", b"served_epoch", "session_timeout_ms", b"session_timeout_ms", "shutting_down", b"shutting_down", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
