@@ -1,0 +1,1 @@
+"""The requests that write and read the partitions of this broker."""

@@ -1,0 +1,1 @@
+"""Kafka's messages and errors as bytes and as objects. Pure."""

@@ -1,0 +1,85 @@
+"""A kind of request: its versions, how it is read and answered, and who answers it."""
+
+import struct
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass
+from typing import Any, Generic, TypeVar
+
+from millstream_server.kafka.protocol.wire import (
+    ELEMENTS_MAX,
+    MalformedRequestError,
+    Pieces,
+    Room,
+    read_bytes,
+    skip_tagged_fields,
+)
+
+Request = TypeVar("Request")
+Response = TypeVar("Response")
+
+# What every request begins with: API key, version, correlation id, length of the client's id.
+REQUEST_HEAD = struct.Struct(">hhih")
+_RESPONSE_HEAD = struct.Struct(">ii")
+# Its response has the old header in every version, for clients that do not know the versions yet.
+_API_VERSIONS_KEY = 18
+
+
+@dataclass(frozen=True, slots=True)
+class Api(Generic[Request, Response]):
+    """Readers and writers by version."""
+
+    key: int
+    name: str
+    first_flexible_version: int
+    readers: Mapping[int, Callable[[memoryview, int, Room], tuple[Request, int]]]
+    writers: Mapping[int, Callable[[Pieces, Response], None]]
+
+    def read_request(self, data: memoryview) -> tuple[str, Request]:
+        """The client's id and the request, from all that follows the request's size. Its version
+        must be among ``readers``. Raises MalformedRequestError."""
+        room = [ELEMENTS_MAX]
+        try:
+            _, version, _, size = REQUEST_HEAD.unpack_from(data)
+            at, client_id = REQUEST_HEAD.size, ""
+            if size != -1:
+                client_id = str(read_bytes(data, at, size), "utf-8", "replace")
+                at += size
+            if version >= self.first_flexible_version:
+                at = skip_tagged_fields(data, at, room) if data[at] else at + 1
+            # Bytes behind the request are ignored, as by Kafka: librdkafka sends some.
+            return client_id, self.readers[version](data, at, room)[0]
+        except (struct.error, IndexError):
+            raise MalformedRequestError("it is cut off") from None
+        except UnicodeDecodeError:
+            raise MalformedRequestError("a string is not UTF-8") from None
+
+    def write_response(self, version: int, correlation_id: int, response: Response) -> Pieces:
+        """The response as it is sent, with its size."""
+        flexible = version >= self.first_flexible_version and self.key != _API_VERSIONS_KEY
+        out: Pieces = [b"", b"\0"] if flexible else [b""]
+        self.writers[version](out, response)
+        out[0] = _RESPONSE_HEAD.pack(4 + sum(map(len, out)), correlation_id)
+        return out
+
+
+@dataclass(slots=True)
+class Call:
+    """What is known of a request beside its fields."""
+
+    version: int
+    client_id: str
+    # The client's address, without the port.
+    host: str
+    # The name in the client's certificate; empty without TLS.
+    caller: str
+
+
+class Route:
+    """A kind of request and its handler. A connection runs one handler at a time, and cancels it
+    when it closes."""
+
+    def __init__(
+        self, api: Api[Request, Response], handler: Callable[[Request, Call], Awaitable[Response]]
+    ) -> None:
+        self.api: Api[Any, Any] = api
+        self.handler: Callable[[Any, Call], Awaitable[Any]] = handler

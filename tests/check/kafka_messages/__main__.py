@@ -1,0 +1,5 @@
+"""``make kafka-messages``."""
+
+from tests.check.kafka_messages.files import PACKAGE, generate
+
+generate(PACKAGE)
