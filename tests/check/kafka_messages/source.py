@@ -5,6 +5,7 @@ Each structure becomes one dataclass for all versions, and one function for each
 
 import re
 import struct
+from graphlib import TopologicalSorter
 
 from tests.check.kafka_messages.schemas import FIXED, KEYS, fields_of, runs_of, versions
 
@@ -29,6 +30,7 @@ class Module:
         self._api = api
         # By name of the class and of the field: (type, may be None, default).
         self._classes = {}
+        self._order = TopologicalSorter()
         self._layouts = {}
         # Names of the functions, by their signatures and bodies.
         self._functions = {}
@@ -44,11 +46,11 @@ class Module:
         flexible = min((n for n in known if known[n][0].__flexible__), default=max(known) + 1)
         lines = [f'"""{name}, versions {min(known)} to {max(known)}. {NOTE}"""', _IMPORTS]
         lines += [f'{one} = struct.Struct(">{form}")' for form, one in self._layouts.items()]
-        for title, fields in self._classes.items():
+        for title in self._order.static_order():
             lines += ["@dataclasses.dataclass(slots=True)", f"class {title}:"]
             lines += [
                 f"    {field}: {hint}{' | None' if nullable else ''} = {default}"
-                for field, (hint, nullable, default) in fields.items()
+                for field, (hint, nullable, default) in self._classes[title].items()
             ]
         for (signature, *body), function in self._functions.items():
             lines += [f"def {function}{signature}:", *_indented(body)]
@@ -63,8 +65,9 @@ class Module:
         for field in fields:
             if field.structure is not None:
                 self._note_class(field.structure, read)
-        # Taken out and put back, so that it stands behind the classes that it names.
-        noted = self._classes[structure.__name__] = self._classes.pop(structure.__name__, {})
+                self._order.add(structure.__name__, field.structure.__name__)
+        self._order.add(structure.__name__)
+        noted = self._classes.setdefault(structure.__name__, {})
         for field in fields:
             hint = _type(field, read)
             hint = f"Sequence[{hint}]" if field.array else hint

@@ -76,7 +76,7 @@ class Call:
 
 class Route:
     """A kind of request and its handler. A connection runs one handler at a time, and cancels it
-    when it closes."""
+    when it closes. To send a client to another node, raise ConnectionAbortedError."""
 
     def __init__(
         self, api: Api[Request, Response], handler: Callable[[Request, Call], Awaitable[Response]]

@@ -20,19 +20,6 @@ class AlterableConfig:
 
 
 @dataclasses.dataclass(slots=True)
-class AlterConfigsResource:
-    resource_type: int = 0
-    resource_name: str = ""
-    configs: Sequence[AlterableConfig] = ()
-
-
-@dataclasses.dataclass(slots=True)
-class AlterConfigsRequest:
-    resources: Sequence[AlterConfigsResource] = ()
-    validate_only: bool = False
-
-
-@dataclasses.dataclass(slots=True)
 class AlterConfigsResourceResponse:
     error_code: int = 0
     error_message: str | None = None
@@ -41,9 +28,22 @@ class AlterConfigsResourceResponse:
 
 
 @dataclasses.dataclass(slots=True)
+class AlterConfigsResource:
+    resource_type: int = 0
+    resource_name: str = ""
+    configs: Sequence[AlterableConfig] = ()
+
+
+@dataclasses.dataclass(slots=True)
 class AlterConfigsResponse:
     throttle_time_ms: int = 0
     responses: Sequence[AlterConfigsResourceResponse] = ()
+
+
+@dataclasses.dataclass(slots=True)
+class AlterConfigsRequest:
+    resources: Sequence[AlterConfigsResource] = ()
+    validate_only: bool = False
 
 
 def _read_alterable_config_v0(

@@ -20,19 +20,6 @@ class ReassignablePartition:
 
 
 @dataclasses.dataclass(slots=True)
-class ReassignableTopic:
-    name: str = ""
-    partitions: Sequence[ReassignablePartition] = ()
-
-
-@dataclasses.dataclass(slots=True)
-class AlterPartitionReassignmentsRequest:
-    timeout_ms: int = 60000
-    allow_replication_factor_change: bool = True
-    topics: Sequence[ReassignableTopic] = ()
-
-
-@dataclasses.dataclass(slots=True)
 class ReassignablePartitionResponse:
     partition_index: int = 0
     error_code: int = 0
@@ -40,9 +27,22 @@ class ReassignablePartitionResponse:
 
 
 @dataclasses.dataclass(slots=True)
+class ReassignableTopic:
+    name: str = ""
+    partitions: Sequence[ReassignablePartition] = ()
+
+
+@dataclasses.dataclass(slots=True)
 class ReassignableTopicResponse:
     name: str = ""
     partitions: Sequence[ReassignablePartitionResponse] = ()
+
+
+@dataclasses.dataclass(slots=True)
+class AlterPartitionReassignmentsRequest:
+    timeout_ms: int = 60000
+    allow_replication_factor_change: bool = True
+    topics: Sequence[ReassignableTopic] = ()
 
 
 @dataclasses.dataclass(slots=True)

@@ -16,6 +16,19 @@ _LAYOUT_5 = struct.Struct(">?")
 
 
 @dataclasses.dataclass(slots=True)
+class ApiVersionsRequest:
+    client_software_name: str = ""
+    client_software_version: str = ""
+
+
+@dataclasses.dataclass(slots=True)
+class ApiVersion:
+    api_key: int = 0
+    min_version: int = 0
+    max_version: int = 0
+
+
+@dataclasses.dataclass(slots=True)
 class SupportedFeatureKey:
     name: str = ""
     min_version: int = 0
@@ -27,19 +40,6 @@ class FinalizedFeatureKey:
     name: str = ""
     max_version_level: int = 0
     min_version_level: int = 0
-
-
-@dataclasses.dataclass(slots=True)
-class ApiVersionsRequest:
-    client_software_name: str = ""
-    client_software_version: str = ""
-
-
-@dataclasses.dataclass(slots=True)
-class ApiVersion:
-    api_key: int = 0
-    min_version: int = 0
-    max_version: int = 0
 
 
 @dataclasses.dataclass(slots=True)

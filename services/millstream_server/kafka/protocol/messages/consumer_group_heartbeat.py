@@ -14,6 +14,12 @@ _LAYOUT_3 = struct.Struct(">ii")
 
 
 @dataclasses.dataclass(slots=True)
+class TopicPartitions:
+    topic_id: bytes = wire.NO_UUID
+    partitions: Sequence[int] = ()
+
+
+@dataclasses.dataclass(slots=True)
 class ConsumerGroupHeartbeatRequest:
     group_id: str = ""
     member_id: str = ""
@@ -25,12 +31,6 @@ class ConsumerGroupHeartbeatRequest:
     subscribed_topic_regex: str | None = None
     server_assignor: str | None = None
     topic_partitions: Sequence[TopicPartitions] | None = ()
-
-
-@dataclasses.dataclass(slots=True)
-class TopicPartitions:
-    topic_id: bytes = wire.NO_UUID
-    partitions: Sequence[int] = ()
 
 
 @dataclasses.dataclass(slots=True)

@@ -18,20 +18,6 @@ class CreatePartitionsAssignment:
 
 
 @dataclasses.dataclass(slots=True)
-class CreatePartitionsTopic:
-    name: str = ""
-    count: int = 0
-    assignments: Sequence[CreatePartitionsAssignment] | None = ()
-
-
-@dataclasses.dataclass(slots=True)
-class CreatePartitionsRequest:
-    topics: Sequence[CreatePartitionsTopic] = ()
-    timeout_ms: int = 0
-    validate_only: bool = False
-
-
-@dataclasses.dataclass(slots=True)
 class CreatePartitionsTopicResult:
     name: str = ""
     error_code: int = 0
@@ -39,9 +25,23 @@ class CreatePartitionsTopicResult:
 
 
 @dataclasses.dataclass(slots=True)
+class CreatePartitionsTopic:
+    name: str = ""
+    count: int = 0
+    assignments: Sequence[CreatePartitionsAssignment] | None = ()
+
+
+@dataclasses.dataclass(slots=True)
 class CreatePartitionsResponse:
     throttle_time_ms: int = 0
     results: Sequence[CreatePartitionsTopicResult] = ()
+
+
+@dataclasses.dataclass(slots=True)
+class CreatePartitionsRequest:
+    topics: Sequence[CreatePartitionsTopic] = ()
+    timeout_ms: int = 0
+    validate_only: bool = False
 
 
 def _read_create_partitions_assignment_v0(

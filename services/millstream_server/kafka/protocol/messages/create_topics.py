@@ -16,15 +16,6 @@ _LAYOUT_5 = struct.Struct(">16sh")
 
 
 @dataclasses.dataclass(slots=True)
-class CreatableTopicConfigs:
-    name: str = ""
-    value: str | None = None
-    read_only: bool = False
-    config_source: int = -1
-    is_sensitive: bool = False
-
-
-@dataclasses.dataclass(slots=True)
 class CreatableReplicaAssignment:
     partition_index: int = 0
     broker_ids: Sequence[int] = ()
@@ -37,19 +28,21 @@ class CreatableTopicConfig:
 
 
 @dataclasses.dataclass(slots=True)
+class CreatableTopicConfigs:
+    name: str = ""
+    value: str | None = None
+    read_only: bool = False
+    config_source: int = -1
+    is_sensitive: bool = False
+
+
+@dataclasses.dataclass(slots=True)
 class CreatableTopic:
     name: str = ""
     num_partitions: int = 0
     replication_factor: int = 0
     assignments: Sequence[CreatableReplicaAssignment] = ()
     configs: Sequence[CreatableTopicConfig] = ()
-
-
-@dataclasses.dataclass(slots=True)
-class CreateTopicsRequest:
-    topics: Sequence[CreatableTopic] = ()
-    timeout_ms: int = 60000
-    validate_only: bool = False
 
 
 @dataclasses.dataclass(slots=True)
@@ -62,6 +55,13 @@ class CreatableTopicResult:
     num_partitions: int = -1
     replication_factor: int = -1
     configs: Sequence[CreatableTopicConfigs] | None = ()
+
+
+@dataclasses.dataclass(slots=True)
+class CreateTopicsRequest:
+    topics: Sequence[CreatableTopic] = ()
+    timeout_ms: int = 60000
+    validate_only: bool = False
 
 
 @dataclasses.dataclass(slots=True)

@@ -19,18 +19,6 @@ class DeleteRecordsPartition:
 
 
 @dataclasses.dataclass(slots=True)
-class DeleteRecordsTopic:
-    name: str = ""
-    partitions: Sequence[DeleteRecordsPartition] = ()
-
-
-@dataclasses.dataclass(slots=True)
-class DeleteRecordsRequest:
-    topics: Sequence[DeleteRecordsTopic] = ()
-    timeout_ms: int = 0
-
-
-@dataclasses.dataclass(slots=True)
 class DeleteRecordsPartitionResult:
     partition_index: int = 0
     low_watermark: int = 0
@@ -38,9 +26,21 @@ class DeleteRecordsPartitionResult:
 
 
 @dataclasses.dataclass(slots=True)
+class DeleteRecordsTopic:
+    name: str = ""
+    partitions: Sequence[DeleteRecordsPartition] = ()
+
+
+@dataclasses.dataclass(slots=True)
 class DeleteRecordsTopicResult:
     name: str = ""
     partitions: Sequence[DeleteRecordsPartitionResult] = ()
+
+
+@dataclasses.dataclass(slots=True)
+class DeleteRecordsRequest:
+    topics: Sequence[DeleteRecordsTopic] = ()
+    timeout_ms: int = 0
 
 
 @dataclasses.dataclass(slots=True)

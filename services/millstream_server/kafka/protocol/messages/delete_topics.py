@@ -20,18 +20,18 @@ class DeleteTopicState:
 
 
 @dataclasses.dataclass(slots=True)
-class DeleteTopicsRequest:
-    topics: Sequence[DeleteTopicState] = ()
-    timeout_ms: int = 0
-    topic_names: Sequence[str] = ()
-
-
-@dataclasses.dataclass(slots=True)
 class DeletableTopicResult:
     name: str | None = None
     topic_id: bytes = wire.NO_UUID
     error_code: int = 0
     error_message: str | None = None
+
+
+@dataclasses.dataclass(slots=True)
+class DeleteTopicsRequest:
+    topics: Sequence[DeleteTopicState] = ()
+    timeout_ms: int = 0
+    topic_names: Sequence[str] = ()
 
 
 @dataclasses.dataclass(slots=True)

@@ -23,17 +23,17 @@ class DescribeConfigsResource:
 
 
 @dataclasses.dataclass(slots=True)
-class DescribeConfigsRequest:
-    resources: Sequence[DescribeConfigsResource] = ()
-    include_synonyms: bool = False
-    include_documentation: bool = False
-
-
-@dataclasses.dataclass(slots=True)
 class DescribeConfigsSynonym:
     name: str = ""
     value: str | None = None
     source: int = 0
+
+
+@dataclasses.dataclass(slots=True)
+class DescribeConfigsRequest:
+    resources: Sequence[DescribeConfigsResource] = ()
+    include_synonyms: bool = False
+    include_documentation: bool = False
 
 
 @dataclasses.dataclass(slots=True)

@@ -21,16 +21,16 @@ class DescribableLogDirTopic:
 
 
 @dataclasses.dataclass(slots=True)
-class DescribeLogDirsRequest:
-    topics: Sequence[DescribableLogDirTopic] | None = ()
-
-
-@dataclasses.dataclass(slots=True)
 class DescribeLogDirsPartition:
     partition_index: int = 0
     partition_size: int = 0
     offset_lag: int = 0
     is_future_key: bool = False
+
+
+@dataclasses.dataclass(slots=True)
+class DescribeLogDirsRequest:
+    topics: Sequence[DescribableLogDirTopic] | None = ()
 
 
 @dataclasses.dataclass(slots=True)

@@ -19,17 +19,17 @@ class TopicPartitions:
 
 
 @dataclasses.dataclass(slots=True)
-class ElectLeadersRequest:
-    election_type: int = 0
-    topic_partitions: Sequence[TopicPartitions] | None = ()
-    timeout_ms: int = 60000
-
-
-@dataclasses.dataclass(slots=True)
 class PartitionResult:
     partition_id: int = 0
     error_code: int = 0
     error_message: str | None = None
+
+
+@dataclasses.dataclass(slots=True)
+class ElectLeadersRequest:
+    election_type: int = 0
+    topic_partitions: Sequence[TopicPartitions] | None = ()
+    timeout_ms: int = 60000
 
 
 @dataclasses.dataclass(slots=True)

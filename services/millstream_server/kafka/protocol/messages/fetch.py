@@ -26,11 +26,20 @@ _LAYOUT_15 = struct.Struct(">qi")
 
 
 @dataclasses.dataclass(slots=True)
-class NodeEndpoint:
-    node_id: int = 0
-    host: str = ""
-    port: int = 0
-    rack: str | None = None
+class FetchPartition:
+    partition: int = 0
+    current_leader_epoch: int = -1
+    fetch_offset: int = 0
+    last_fetched_epoch: int = -1
+    log_start_offset: int = -1
+    partition_max_bytes: int = 0
+
+
+@dataclasses.dataclass(slots=True)
+class ForgottenTopic:
+    topic_id: bytes = wire.NO_UUID
+    partitions: Sequence[int] = ()
+    topic: str = ""
 
 
 @dataclasses.dataclass(slots=True)
@@ -52,20 +61,17 @@ class SnapshotId:
 
 
 @dataclasses.dataclass(slots=True)
-class ForgottenTopic:
-    topic_id: bytes = wire.NO_UUID
-    partitions: Sequence[int] = ()
-    topic: str = ""
+class AbortedTransaction:
+    producer_id: int = 0
+    first_offset: int = 0
 
 
 @dataclasses.dataclass(slots=True)
-class FetchPartition:
-    partition: int = 0
-    current_leader_epoch: int = -1
-    fetch_offset: int = 0
-    last_fetched_epoch: int = -1
-    log_start_offset: int = -1
-    partition_max_bytes: int = 0
+class NodeEndpoint:
+    node_id: int = 0
+    host: str = ""
+    port: int = 0
+    rack: str | None = None
 
 
 @dataclasses.dataclass(slots=True)
@@ -73,26 +79,6 @@ class FetchTopic:
     topic_id: bytes = wire.NO_UUID
     partitions: Sequence[FetchPartition] = ()
     topic: str = ""
-
-
-@dataclasses.dataclass(slots=True)
-class FetchRequest:
-    max_wait_ms: int = 0
-    min_bytes: int = 0
-    max_bytes: int = 2147483647
-    isolation_level: int = 0
-    session_id: int = 0
-    session_epoch: int = -1
-    topics: Sequence[FetchTopic] = ()
-    forgotten_topics_data: Sequence[ForgottenTopic] = ()
-    rack_id: str = ""
-    replica_id: int = -1
-
-
-@dataclasses.dataclass(slots=True)
-class AbortedTransaction:
-    producer_id: int = 0
-    first_offset: int = 0
 
 
 @dataclasses.dataclass(slots=True)
@@ -108,6 +94,20 @@ class PartitionData:
     aborted_transactions: Sequence[AbortedTransaction] | None = ()
     preferred_read_replica: int = -1
     records: Sequence[bytes | memoryview] | None = None
+
+
+@dataclasses.dataclass(slots=True)
+class FetchRequest:
+    max_wait_ms: int = 0
+    min_bytes: int = 0
+    max_bytes: int = 2147483647
+    isolation_level: int = 0
+    session_id: int = 0
+    session_epoch: int = -1
+    topics: Sequence[FetchTopic] = ()
+    forgotten_topics_data: Sequence[ForgottenTopic] = ()
+    rack_id: str = ""
+    replica_id: int = -1
 
 
 @dataclasses.dataclass(slots=True)

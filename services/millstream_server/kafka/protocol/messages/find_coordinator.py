@@ -14,6 +14,13 @@ _LAYOUT_3 = struct.Struct(">ih")
 
 
 @dataclasses.dataclass(slots=True)
+class FindCoordinatorRequest:
+    key_type: int = 0
+    coordinator_keys: Sequence[str] = ()
+    key: str = ""
+
+
+@dataclasses.dataclass(slots=True)
 class Coordinator:
     key: str = ""
     node_id: int = 0
@@ -21,13 +28,6 @@ class Coordinator:
     port: int = 0
     error_code: int = 0
     error_message: str | None = None
-
-
-@dataclasses.dataclass(slots=True)
-class FindCoordinatorRequest:
-    key_type: int = 0
-    coordinator_keys: Sequence[str] = ()
-    key: str = ""
 
 
 @dataclasses.dataclass(slots=True)

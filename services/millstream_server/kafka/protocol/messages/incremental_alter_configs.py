@@ -21,19 +21,6 @@ class AlterableConfig:
 
 
 @dataclasses.dataclass(slots=True)
-class AlterConfigsResource:
-    resource_type: int = 0
-    resource_name: str = ""
-    configs: Sequence[AlterableConfig] = ()
-
-
-@dataclasses.dataclass(slots=True)
-class IncrementalAlterConfigsRequest:
-    resources: Sequence[AlterConfigsResource] = ()
-    validate_only: bool = False
-
-
-@dataclasses.dataclass(slots=True)
 class AlterConfigsResourceResponse:
     error_code: int = 0
     error_message: str | None = None
@@ -42,9 +29,22 @@ class AlterConfigsResourceResponse:
 
 
 @dataclasses.dataclass(slots=True)
+class AlterConfigsResource:
+    resource_type: int = 0
+    resource_name: str = ""
+    configs: Sequence[AlterableConfig] = ()
+
+
+@dataclasses.dataclass(slots=True)
 class IncrementalAlterConfigsResponse:
     throttle_time_ms: int = 0
     responses: Sequence[AlterConfigsResourceResponse] = ()
+
+
+@dataclasses.dataclass(slots=True)
+class IncrementalAlterConfigsRequest:
+    resources: Sequence[AlterConfigsResource] = ()
+    validate_only: bool = False
 
 
 def _read_alterable_config_v0(

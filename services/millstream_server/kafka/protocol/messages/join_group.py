@@ -21,6 +21,13 @@ class JoinGroupRequestProtocol:
 
 
 @dataclasses.dataclass(slots=True)
+class JoinGroupResponseMember:
+    member_id: str = ""
+    group_instance_id: str | None = None
+    metadata: bytes = b""
+
+
+@dataclasses.dataclass(slots=True)
 class JoinGroupRequest:
     group_id: str = ""
     session_timeout_ms: int = 0
@@ -30,13 +37,6 @@ class JoinGroupRequest:
     protocol_type: str = ""
     protocols: Sequence[JoinGroupRequestProtocol] = ()
     reason: str | None = None
-
-
-@dataclasses.dataclass(slots=True)
-class JoinGroupResponseMember:
-    member_id: str = ""
-    group_instance_id: str | None = None
-    metadata: bytes = b""
 
 
 @dataclasses.dataclass(slots=True)

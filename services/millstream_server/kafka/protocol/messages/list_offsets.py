@@ -23,20 +23,6 @@ class ListOffsetsPartition:
 
 
 @dataclasses.dataclass(slots=True)
-class ListOffsetsTopic:
-    name: str = ""
-    partitions: Sequence[ListOffsetsPartition] = ()
-
-
-@dataclasses.dataclass(slots=True)
-class ListOffsetsRequest:
-    replica_id: int = 0
-    isolation_level: int = 0
-    topics: Sequence[ListOffsetsTopic] = ()
-    timeout_ms: int = 0
-
-
-@dataclasses.dataclass(slots=True)
 class ListOffsetsPartitionResponse:
     partition_index: int = 0
     error_code: int = 0
@@ -46,9 +32,23 @@ class ListOffsetsPartitionResponse:
 
 
 @dataclasses.dataclass(slots=True)
+class ListOffsetsTopic:
+    name: str = ""
+    partitions: Sequence[ListOffsetsPartition] = ()
+
+
+@dataclasses.dataclass(slots=True)
 class ListOffsetsTopicResponse:
     name: str = ""
     partitions: Sequence[ListOffsetsPartitionResponse] = ()
+
+
+@dataclasses.dataclass(slots=True)
+class ListOffsetsRequest:
+    replica_id: int = 0
+    isolation_level: int = 0
+    topics: Sequence[ListOffsetsTopic] = ()
+    timeout_ms: int = 0
 
 
 @dataclasses.dataclass(slots=True)

@@ -18,17 +18,17 @@ class ListPartitionReassignmentsTopics:
 
 
 @dataclasses.dataclass(slots=True)
-class ListPartitionReassignmentsRequest:
-    timeout_ms: int = 60000
-    topics: Sequence[ListPartitionReassignmentsTopics] | None = ()
-
-
-@dataclasses.dataclass(slots=True)
 class OngoingPartitionReassignment:
     partition_index: int = 0
     replicas: Sequence[int] = ()
     adding_replicas: Sequence[int] = ()
     removing_replicas: Sequence[int] = ()
+
+
+@dataclasses.dataclass(slots=True)
+class ListPartitionReassignmentsRequest:
+    timeout_ms: int = 60000
+    topics: Sequence[ListPartitionReassignmentsTopics] | None = ()
 
 
 @dataclasses.dataclass(slots=True)

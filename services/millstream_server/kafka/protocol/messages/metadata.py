@@ -25,14 +25,6 @@ class MetadataRequestTopic:
 
 
 @dataclasses.dataclass(slots=True)
-class MetadataRequest:
-    topics: Sequence[MetadataRequestTopic] | None = ()
-    allow_auto_topic_creation: bool = True
-    include_topic_authorized_operations: bool = False
-    include_cluster_authorized_operations: bool = False
-
-
-@dataclasses.dataclass(slots=True)
 class MetadataResponseBroker:
     node_id: int = 0
     host: str = ""
@@ -49,6 +41,14 @@ class MetadataResponsePartition:
     replica_nodes: Sequence[int] = ()
     isr_nodes: Sequence[int] = ()
     offline_replicas: Sequence[int] = ()
+
+
+@dataclasses.dataclass(slots=True)
+class MetadataRequest:
+    topics: Sequence[MetadataRequestTopic] | None = ()
+    allow_auto_topic_creation: bool = True
+    include_topic_authorized_operations: bool = False
+    include_cluster_authorized_operations: bool = False
 
 
 @dataclasses.dataclass(slots=True)

@@ -23,9 +23,21 @@ class OffsetCommitRequestPartition:
 
 
 @dataclasses.dataclass(slots=True)
+class OffsetCommitResponsePartition:
+    partition_index: int = 0
+    error_code: int = 0
+
+
+@dataclasses.dataclass(slots=True)
 class OffsetCommitRequestTopic:
     name: str = ""
     partitions: Sequence[OffsetCommitRequestPartition] = ()
+
+
+@dataclasses.dataclass(slots=True)
+class OffsetCommitResponseTopic:
+    name: str = ""
+    partitions: Sequence[OffsetCommitResponsePartition] = ()
 
 
 @dataclasses.dataclass(slots=True)
@@ -36,18 +48,6 @@ class OffsetCommitRequest:
     group_instance_id: str | None = None
     topics: Sequence[OffsetCommitRequestTopic] = ()
     retention_time_ms: int = -1
-
-
-@dataclasses.dataclass(slots=True)
-class OffsetCommitResponsePartition:
-    partition_index: int = 0
-    error_code: int = 0
-
-
-@dataclasses.dataclass(slots=True)
-class OffsetCommitResponseTopic:
-    name: str = ""
-    partitions: Sequence[OffsetCommitResponsePartition] = ()
 
 
 @dataclasses.dataclass(slots=True)

@@ -18,27 +18,27 @@ class OffsetDeleteRequestPartition:
 
 
 @dataclasses.dataclass(slots=True)
-class OffsetDeleteRequestTopic:
-    name: str = ""
-    partitions: Sequence[OffsetDeleteRequestPartition] = ()
-
-
-@dataclasses.dataclass(slots=True)
-class OffsetDeleteRequest:
-    group_id: str = ""
-    topics: Sequence[OffsetDeleteRequestTopic] = ()
-
-
-@dataclasses.dataclass(slots=True)
 class OffsetDeleteResponsePartition:
     partition_index: int = 0
     error_code: int = 0
 
 
 @dataclasses.dataclass(slots=True)
+class OffsetDeleteRequestTopic:
+    name: str = ""
+    partitions: Sequence[OffsetDeleteRequestPartition] = ()
+
+
+@dataclasses.dataclass(slots=True)
 class OffsetDeleteResponseTopic:
     name: str = ""
     partitions: Sequence[OffsetDeleteResponsePartition] = ()
+
+
+@dataclasses.dataclass(slots=True)
+class OffsetDeleteRequest:
+    group_id: str = ""
+    topics: Sequence[OffsetDeleteRequestTopic] = ()
 
 
 @dataclasses.dataclass(slots=True)

@@ -21,14 +21,6 @@ class OffsetFetchRequestTopics:
 
 
 @dataclasses.dataclass(slots=True)
-class OffsetFetchRequestGroup:
-    group_id: str = ""
-    member_id: str | None = None
-    member_epoch: int = -1
-    topics: Sequence[OffsetFetchRequestTopics] | None = ()
-
-
-@dataclasses.dataclass(slots=True)
 class OffsetFetchResponsePartitions:
     partition_index: int = 0
     committed_offset: int = 0
@@ -38,30 +30,9 @@ class OffsetFetchResponsePartitions:
 
 
 @dataclasses.dataclass(slots=True)
-class OffsetFetchResponseTopics:
-    name: str = ""
-    partitions: Sequence[OffsetFetchResponsePartitions] = ()
-
-
-@dataclasses.dataclass(slots=True)
-class OffsetFetchResponseGroup:
-    group_id: str = ""
-    topics: Sequence[OffsetFetchResponseTopics] = ()
-    error_code: int = 0
-
-
-@dataclasses.dataclass(slots=True)
 class OffsetFetchRequestTopic:
     name: str = ""
     partition_indexes: Sequence[int] = ()
-
-
-@dataclasses.dataclass(slots=True)
-class OffsetFetchRequest:
-    groups: Sequence[OffsetFetchRequestGroup] = ()
-    require_stable: bool = False
-    group_id: str = ""
-    topics: Sequence[OffsetFetchRequestTopic] | None = ()
 
 
 @dataclasses.dataclass(slots=True)
@@ -74,9 +45,38 @@ class OffsetFetchResponsePartition:
 
 
 @dataclasses.dataclass(slots=True)
+class OffsetFetchRequestGroup:
+    group_id: str = ""
+    member_id: str | None = None
+    member_epoch: int = -1
+    topics: Sequence[OffsetFetchRequestTopics] | None = ()
+
+
+@dataclasses.dataclass(slots=True)
+class OffsetFetchResponseTopics:
+    name: str = ""
+    partitions: Sequence[OffsetFetchResponsePartitions] = ()
+
+
+@dataclasses.dataclass(slots=True)
 class OffsetFetchResponseTopic:
     name: str = ""
     partitions: Sequence[OffsetFetchResponsePartition] = ()
+
+
+@dataclasses.dataclass(slots=True)
+class OffsetFetchRequest:
+    groups: Sequence[OffsetFetchRequestGroup] = ()
+    require_stable: bool = False
+    group_id: str = ""
+    topics: Sequence[OffsetFetchRequestTopic] | None = ()
+
+
+@dataclasses.dataclass(slots=True)
+class OffsetFetchResponseGroup:
+    group_id: str = ""
+    topics: Sequence[OffsetFetchResponseTopics] = ()
+    error_code: int = 0
 
 
 @dataclasses.dataclass(slots=True)

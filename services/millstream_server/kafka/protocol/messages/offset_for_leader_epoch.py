@@ -20,18 +20,6 @@ class OffsetForLeaderPartition:
 
 
 @dataclasses.dataclass(slots=True)
-class OffsetForLeaderTopic:
-    topic: str = ""
-    partitions: Sequence[OffsetForLeaderPartition] = ()
-
-
-@dataclasses.dataclass(slots=True)
-class OffsetForLeaderEpochRequest:
-    replica_id: int = -2
-    topics: Sequence[OffsetForLeaderTopic] = ()
-
-
-@dataclasses.dataclass(slots=True)
 class EpochEndOffset:
     error_code: int = 0
     partition: int = 0
@@ -40,9 +28,21 @@ class EpochEndOffset:
 
 
 @dataclasses.dataclass(slots=True)
+class OffsetForLeaderTopic:
+    topic: str = ""
+    partitions: Sequence[OffsetForLeaderPartition] = ()
+
+
+@dataclasses.dataclass(slots=True)
 class OffsetForLeaderTopicResult:
     topic: str = ""
     partitions: Sequence[EpochEndOffset] = ()
+
+
+@dataclasses.dataclass(slots=True)
+class OffsetForLeaderEpochRequest:
+    replica_id: int = -2
+    topics: Sequence[OffsetForLeaderTopic] = ()
 
 
 @dataclasses.dataclass(slots=True)

@@ -16,6 +16,18 @@ _LAYOUT_5 = struct.Struct(">ii")
 
 
 @dataclasses.dataclass(slots=True)
+class PartitionProduceData:
+    index: int = 0
+    records: memoryview | None = None
+
+
+@dataclasses.dataclass(slots=True)
+class BatchIndexAndErrorMessage:
+    batch_index: int = 0
+    batch_index_error_message: str | None = None
+
+
+@dataclasses.dataclass(slots=True)
 class LeaderIdAndEpoch:
     leader_id: int = -1
     leader_epoch: int = -1
@@ -30,30 +42,10 @@ class NodeEndpoint:
 
 
 @dataclasses.dataclass(slots=True)
-class BatchIndexAndErrorMessage:
-    batch_index: int = 0
-    batch_index_error_message: str | None = None
-
-
-@dataclasses.dataclass(slots=True)
-class PartitionProduceData:
-    index: int = 0
-    records: memoryview | None = None
-
-
-@dataclasses.dataclass(slots=True)
 class TopicProduceData:
     topic_id: bytes = wire.NO_UUID
     partition_data: Sequence[PartitionProduceData] = ()
     name: str = ""
-
-
-@dataclasses.dataclass(slots=True)
-class ProduceRequest:
-    transactional_id: str | None = None
-    acks: int = 0
-    timeout_ms: int = 0
-    topic_data: Sequence[TopicProduceData] = ()
 
 
 @dataclasses.dataclass(slots=True)
@@ -66,6 +58,14 @@ class PartitionProduceResponse:
     record_errors: Sequence[BatchIndexAndErrorMessage] = ()
     error_message: str | None = None
     current_leader: LeaderIdAndEpoch | None = None
+
+
+@dataclasses.dataclass(slots=True)
+class ProduceRequest:
+    transactional_id: str | None = None
+    acks: int = 0
+    timeout_ms: int = 0
+    topic_data: Sequence[TopicProduceData] = ()
 
 
 @dataclasses.dataclass(slots=True)

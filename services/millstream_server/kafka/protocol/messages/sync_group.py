@@ -19,6 +19,15 @@ class SyncGroupRequestAssignment:
 
 
 @dataclasses.dataclass(slots=True)
+class SyncGroupResponse:
+    throttle_time_ms: int = 0
+    error_code: int = 0
+    protocol_type: str | None = None
+    protocol_name: str | None = None
+    assignment: bytes = b""
+
+
+@dataclasses.dataclass(slots=True)
 class SyncGroupRequest:
     group_id: str = ""
     generation_id: int = 0
@@ -27,15 +36,6 @@ class SyncGroupRequest:
     protocol_type: str | None = None
     protocol_name: str | None = None
     assignments: Sequence[SyncGroupRequestAssignment] = ()
-
-
-@dataclasses.dataclass(slots=True)
-class SyncGroupResponse:
-    throttle_time_ms: int = 0
-    error_code: int = 0
-    protocol_type: str | None = None
-    protocol_name: str | None = None
-    assignment: bytes = b""
 
 
 def _read_sync_group_request_assignment_v0(
