@@ -92,6 +92,8 @@ _DECIDE: Mapping[str, Callable[[Image, Any, bytes, ClusterDefaults], Decision]] 
     "create_topic": decide_topics.create_topic,
     "delete_topic": decide_topics.delete_topic,
     "create_partitions": decide_topics.create_partitions,
+    "create_assigned_topic": decide_topics.create_assigned_topic,
+    "create_assigned_partitions": decide_topics.create_assigned_partitions,
     "alter_configs": decide_topics.alter_configs,
     "allocate_producer_id": _allocate_producer_id,
     "ensure_offsets_topic": decide_topics.ensure_offsets_topic,

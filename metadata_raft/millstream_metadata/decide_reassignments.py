@@ -9,7 +9,7 @@ from millstream_metadata import reassignments, topic_config
 from millstream_metadata.decide_elections import set_error
 from millstream_metadata.decision import ClusterDefaults, Decision
 from millstream_metadata.image import Image, NodeState, PartitionState, TopicState
-from millstream_metadata.placement import add_replicas, broker_loads
+from millstream_metadata.placement import add_replicas, broker_loads, check_takes_replicas
 from millstream_metadata.refusal import Refused
 from millstream_server.v1 import controller_service_pb2 as pb
 from millstream_server.v1 import metadata_command_pb2 as command_pb
@@ -178,7 +178,7 @@ def _alteration(
     if not target:
         target = _with_factor(image, partition, wanted.replication_factor, room)
     for node_id in target:
-        _check_replica(image, partition, node_id)
+        check_takes_replicas(image, node_id, has_one=node_id in partition.replicas)
     return target, _begun(image, topic, partition, target, defaults)
 
 
@@ -195,17 +195,6 @@ def _with_factor(
             f"replication factor {factor} exceeds the number of usable brokers, {len(target)}",
         )
     return target
-
-
-def _check_replica(image: Image, partition: PartitionState, node_id: int) -> None:
-    node = image.nodes.get(node_id)
-    if node is None or "broker" not in node.roles:
-        raise Refused("INVALID_REPLICA_ASSIGNMENT", f"there is no broker {node_id}")
-    if node_id in partition.replicas:
-        return
-    if node.decommissioning or not node.may_lead:
-        state = "leaving the cluster" if node.decommissioning else "not available"
-        raise Refused("INVALID_REPLICA_ASSIGNMENT", f"broker {node_id} is {state}")
 
 
 def _begun(

@@ -1,14 +1,14 @@
 """Decisions on topics and their configuration. Pure, like ``decide.py``."""
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from types import MappingProxyType
 from typing import Any
 
 from millstream_metadata import topic_config
 from millstream_metadata.decision import ClusterDefaults, Decision
 from millstream_metadata.image import OFFSETS_TOPIC, Image, TopicState
-from millstream_metadata.placement import broker_loads, place_partitions
+from millstream_metadata.placement import broker_loads, check_takes_replicas, place_partitions
 from millstream_metadata.refusal import Refused
 from millstream_metadata.topic_name import check_topic_name
 from millstream_server.v1 import controller_service_pb2 as pb
@@ -19,8 +19,13 @@ OFFSETS_TOPIC_CONFIGS: Mapping[str, str] = MappingProxyType({"cleanup.policy": "
 # Replicas of a topic if neither the request nor the configuration gives a number.
 _AUTOMATIC_FACTOR = 3
 
+# The replicas that a client chose for each new partition; None: they are placed by load and rack.
+_Chosen = Sequence[command_pb.ReplicaAssignment] | None
 
-def create_topic(image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults) -> Decision:
+
+def create_topic(
+    image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults, chosen: _Chosen = None
+) -> Decision:
     check_topic_name(body.name)
     if body.name == OFFSETS_TOPIC:
         raise Refused("INTERNAL_TOPIC", f"{OFFSETS_TOPIC} is internal and is created on first use")
@@ -34,6 +39,7 @@ def create_topic(image: Image, body: Any, topic_id: bytes, defaults: ClusterDefa
         body.replication_factor or default_factor(image, defaults.replication_factor),
         dict(body.configs),
         defaults,
+        chosen,
     )
     reply = pb.ExecuteResponse()
     topic = reply.create_topic.topic
@@ -56,7 +62,7 @@ def delete_topic(image: Image, body: Any, topic_id: bytes, defaults: ClusterDefa
 
 
 def create_partitions(
-    image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults
+    image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults, chosen: _Chosen = None
 ) -> Decision:
     topic = _topic_by_id(image, body.topic_id)
     _refuse_internal(topic, "grown")
@@ -72,7 +78,7 @@ def create_partitions(
     command = command_pb.AddPartitions(
         topic_id=topic.topic_id,
         expected_partition_count=known,
-        assignments=_placed(image, body.partition_count - known, factor, topic),
+        assignments=_placed(image, body.partition_count - known, factor, topic, chosen),
         min_isr=min_isr,
         flush_mode=flush_mode,
     )
@@ -83,6 +89,18 @@ def create_partitions(
         _plan(grown, known, command.assignments)
         return Decision(reply)
     return Decision(reply, (command_pb.MetadataCommand(add_partitions=command),))
+
+
+def create_assigned_topic(
+    image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults
+) -> Decision:
+    return create_topic(image, body.request, topic_id, defaults, body.assignments)
+
+
+def create_assigned_partitions(
+    image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults
+) -> Decision:
+    return create_partitions(image, body.request, topic_id, defaults, body.assignments)
 
 
 def alter_configs(image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults) -> Decision:
@@ -172,6 +190,7 @@ def _addition(
     factor: int,
     configs: dict[str, str],
     defaults: ClusterDefaults,
+    chosen: _Chosen = None,
 ) -> command_pb.AddTopic:
     _check_partition_count(image, partition_count, 0, defaults)
     checked = topic_config.validate(configs)
@@ -180,7 +199,7 @@ def _addition(
         name=name,
         topic_id=topic_id,
         configs=checked,
-        assignments=_placed(image, partition_count, factor, None),
+        assignments=_placed(image, partition_count, factor, None, chosen),
         min_isr=min_isr,
         flush_mode=flush_mode,
     )
@@ -248,8 +267,11 @@ def _check_partition_count(image: Image, count: int, known: int, defaults: Clust
 
 
 def _placed(
-    image: Image, count: int, factor: int, topic: TopicState | None
+    image: Image, count: int, factor: int, topic: TopicState | None, chosen: _Chosen
 ) -> list[command_pb.ReplicaAssignment]:
+    if chosen is not None:
+        _check_chosen(image, chosen, count, factor)
+        return list(chosen)
     loads = broker_loads(image)
     if not loads:
         raise Refused(
@@ -266,6 +288,25 @@ def _placed(
         command_pb.ReplicaAssignment(replica_ids=replicas)
         for replicas in place_partitions(loads, count, factor, topic_leaders=leaders)
     ]
+
+
+def _check_chosen(
+    image: Image, chosen: Sequence[command_pb.ReplicaAssignment], count: int, factor: int
+) -> None:
+    if len(chosen) != count:
+        raise Refused(
+            "INVALID_REPLICA_ASSIGNMENT",
+            f"{count} partitions are new, but replicas are given for {len(chosen)}",
+        )
+    for assignment in chosen:
+        replicas = assignment.replica_ids
+        if not len(replicas) == len(set(replicas)) == factor:
+            raise Refused(
+                "INVALID_REPLICA_ASSIGNMENT",
+                f"each partition needs {factor} different brokers, but one has {list(replicas)}",
+            )
+        for node_id in replicas:
+            check_takes_replicas(image, node_id)
 
 
 def _plan(topic: Any, first: int, assignments: Any) -> None:

@@ -6,6 +6,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from millstream_metadata.image import Image, NodeState, ShardLease
+from millstream_metadata.refusal import Refused
 
 # Topic and number of a partition.
 Place = tuple[str, int]
@@ -36,6 +37,18 @@ def broker_loads(image: Image) -> list[BrokerLoad]:
         for node_id, node in sorted(image.nodes.items())
         if node.may_lead and not node.decommissioning
     ]
+
+
+def check_takes_replicas(image: Image, node_id: int, *, has_one: bool = False) -> None:
+    """Check a broker that a client chose for a partition; if it ``has_one`` of its replicas
+    already, it may be away. Raises Refused INVALID_REPLICA_ASSIGNMENT."""
+    node = image.nodes.get(node_id)
+    if node is None or "broker" not in node.roles:
+        role = "" if node is None else ": that node only coordinates groups"
+        raise Refused("INVALID_REPLICA_ASSIGNMENT", f"there is no broker {node_id}{role}")
+    if not has_one and (node.decommissioning or not node.may_lead):
+        state = "leaving the cluster" if node.decommissioning else "not available"
+        raise Refused("INVALID_REPLICA_ASSIGNMENT", f"broker {node_id} is {state}")
 
 
 def place_partitions(

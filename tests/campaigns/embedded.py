@@ -26,15 +26,17 @@ class EmbeddedNode:
 
     def __init__(self, folder: Path, **config: Any) -> None:
         self._ports = ReservedPorts()
-        port, self.admin_port = self._ports.take_all([0, 0])
+        port, self.admin_port, kafka_port = self._ports.take_all([0, 0, 0])
         weakref.finalize(self, self._ports.close)
         self.folder = folder
         self.address = f"127.0.0.1:{port}"
+        self.kafka_bootstrap = f"127.0.0.1:{kafka_port}"
         self.log_path = folder / "node.log"
         folder.mkdir(parents=True, exist_ok=True)
         keys: dict[str, Any] = {
             "data.dir": str(folder / "data"),
             "listeners": self.address,
+            "kafka.listener": self.kafka_bootstrap,
             "admin.listener": f"127.0.0.1:{self.admin_port}",
             "auto.create.topics.enable": True,
             "log.format": "json",
@@ -54,11 +56,13 @@ class EmbeddedNode:
     def sibling(self) -> "EmbeddedNode":
         """Another process on the same folder with ports of its own, not running."""
         other = copy.copy(self)
-        port, other.admin_port = self._ports.take_all([0, 0])
+        port, other.admin_port, kafka_port = self._ports.take_all([0, 0, 0])
         other.address = f"127.0.0.1:{port}"
+        other.kafka_bootstrap = f"127.0.0.1:{kafka_port}"
         other.log_path = self.folder / "sibling.log"
         ports = {
             "listeners": other.address,
+            "kafka.listener": other.kafka_bootstrap,
             "admin.listener": f"127.0.0.1:{other.admin_port}",
         }
         other._process = other._prepare({**self._keys, **ports})

@@ -82,6 +82,7 @@ def ports() -> Iterator[list[int]]:
 def shell(tmp_path_factory: pytest.TempPathFactory, ports: list[int]) -> Iterator[Shell]:
     made = Shell(tmp_path_factory.mktemp("up") / "data", ports[0])
     said = made.up(ports[1])
+    assert said.pop("kafkaBootstrapServers").startswith("127.0.0.1:")
     assert said == {"bootstrapServers": made.address, "dataDir": str(made.folder)}
     yield made
     made.close()

@@ -34,7 +34,8 @@ def run_cluster(cluster: LocalCluster, output: Output) -> int:
     try:
         with output.progress("starting", len(cluster.plan.nodes), "nodes") as progress:
             cluster.start(progress=_until(stopping, lambda ready, total: progress.set(ready)))
-        Announcement(output, cluster.bootstrap_servers, str(cluster.plan.folder)).make()
+        folder = str(cluster.plan.folder)
+        Announcement(output, cluster.bootstrap_servers, folder, cluster.kafka_bootstrap).make()
         _watch(cluster, output, stopping)
     except _Stopped:
         pass

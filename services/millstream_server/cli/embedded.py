@@ -20,24 +20,28 @@ _POLL_S = 0.05
 
 @dataclass(frozen=True)
 class Announcement:
-    """The line that says where to connect and what to try next."""
+    """The lines that say where to connect and what to try next."""
 
     output: Output
     address: str
     folder: str
+    # Empty if there is no Kafka listener.
+    kafka_address: str
 
     def make(self) -> None:
-        """Write the line to stdout."""
+        """Write the lines to stdout."""
         if not self.output.for_people:
-            self.output.show({"bootstrapServers": self.address, "dataDir": self.folder})
+            kafka = {"kafkaBootstrapServers": self.kafka_address} if self.kafka_address else {}
+            self.output.show({"bootstrapServers": self.address, "dataDir": self.folder, **kafka})
             return
         # One address is enough to find the others.
         first = self.address.split(",")[0]
         flag = "" if first == DEFAULT_ADDRESS else f" -b {shlex.quote(first)}"
+        more = f"\nKafka clients connect to {self.kafka_address}." if self.kafka_address else ""
         print(
             f"Millstream is up at {self.address}, data in {self.folder}. Try: "
             f"echo hello | millstream produce{flag} greetings; "
-            f"millstream consume{flag} greetings -o start -e. Ctrl-C stops it.",
+            f"millstream consume{flag} greetings -o start -e. Ctrl-C stops it.{more}",
             file=self.output.stdout,
             flush=True,
         )

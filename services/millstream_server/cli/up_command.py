@@ -6,7 +6,7 @@ in a data centre, with separate processes on loopback ports.
 
 import os
 from pathlib import Path
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -15,6 +15,9 @@ from millstream_server.cli.invocation import Invocation, command
 from millstream_server.cli.properties import parse_assignments
 from millstream_server.cli.server_extra import load_node_config, require_server
 
+if TYPE_CHECKING:
+    from millstream_server.node.config import NodeConfig
+
 DATA_VARIABLE = "MILLSTREAM_DATA"
 DEFAULT_DATA = "millstream-data"
 DEFAULT_PORT = 9092
@@ -22,6 +25,7 @@ _ADMIN_PORT = 9644
 _EMBEDDED_MARK = "node.json"
 _METADATA_NODES = 3
 _COORDINATORS = 2
+_KAFKA_KEY = "kafka.listener"
 
 
 def register(app: typer.Typer) -> None:
@@ -34,6 +38,16 @@ def up(
     port: Annotated[
         int, typer.Option("--port", help="Port of the (first) broker.", min=1, max=65535)
     ] = DEFAULT_PORT,
+    kafka_port: Annotated[
+        int | None,
+        typer.Option(
+            "--kafka-port",
+            help="Port of the (first) broker for Kafka clients; 0: none. By default the one after "
+            "--port, or after those of all brokers, or any free one if that is in use.",
+            min=0,
+            max=65535,
+        ),
+    ] = None,
     data: Annotated[
         str,
         typer.Option(
@@ -63,17 +77,27 @@ def up(
     require_server()
     folder = Path(data or os.environ.get(DATA_VARIABLE) or DEFAULT_DATA)
     given = parse_assignments(settings or (), "-X")
+    if kafka_port is not None and _KAFKA_KEY in given:
+        raise CommandError(f"give either --kafka-port or -X {_KAFKA_KEY}, not both")
+    if kafka_port == 0:
+        given[_KAFKA_KEY] = ""
     if brokers:
-        _up_cluster(invocation, folder, port, brokers, config, given)
+        _up_cluster(invocation, folder, port, kafka_port, brokers, config, given)
     else:
-        _up_embedded(invocation, folder, port, config, given)
+        _up_embedded(invocation, folder, port, kafka_port, config, given)
 
 
 def _up_embedded(
-    invocation: Invocation, folder: Path, port: int, config_path: str, given: dict[str, str]
+    invocation: Invocation,
+    folder: Path,
+    port: int,
+    kafka_port: int | None,
+    config_path: str,
+    given: dict[str, str],
 ) -> None:
     from millstream_server.cli.embedded import Announcement, run_embedded
     from millstream_server.local_cluster.connection import CONNECTION_FILE
+    from millstream_server.runtime.addresses import join_address, split_address
 
     if (folder / CONNECTION_FILE).exists():
         raise CommandError(
@@ -92,15 +116,56 @@ def _up_embedded(
     if "admin.listener" not in given:
         flags["admin.listener"] = f"127.0.0.1:{_free_port(_ADMIN_PORT)}"
     loaded = load_node_config(config_path, os.environ, flags)
-    address = loaded.config.advertised_listeners or loaded.config.listeners
-    announcement = Announcement(invocation.output, address, str(folder))
+    if kafka_port or _KAFKA_KEY not in loaded.origins or loaded.config.speaks_kafka:
+        flags[_KAFKA_KEY] = _kafka_listener(invocation, loaded.config, kafka_port)
+        loaded = load_node_config(config_path, os.environ, flags)
+    node = loaded.config
+    kafka_address = ""
+    if node.speaks_kafka:
+        kafka_address = join_address(*node.kafka_address(split_address(node.kafka_listener)[1]))
+    address = node.advertised_listeners or node.listeners
+    announcement = Announcement(invocation.output, address, str(folder), kafka_address)
     raise Finished(run_embedded(loaded, announcement))
+
+
+def _kafka_listener(invocation: Invocation, config: "NodeConfig", asked: int | None) -> str:
+    """Where the node of one process listens for Kafka clients: as asked for by the flag or the
+    configuration, else beside the gRPC port. Never port 0, because the address is printed."""
+    from millstream_server.local_cluster.ports import ReservedPorts
+    from millstream_server.runtime.addresses import join_address, split_address
+
+    host, port = split_address(config.kafka_listener or config.listeners)
+    if config.kafka_listener and port and not asked:
+        return config.kafka_listener
+    wanted = asked or (port + 1 if port else 0)
+    try:
+        with ReservedPorts(host) as ports:
+            for own in filter(None, (config.listeners, config.admin_listener)):
+                ports.take_preferred(split_address(own)[1])
+            found = ports.take_preferred(wanted)
+    except OSError as error:
+        raise CommandError(f"cannot listen on {host}: {error.strerror}") from None
+    if wanted:
+        _check_kafka_port(invocation, wanted, found, is_asked=bool(asked))
+    return join_address(host, found)
+
+
+def _check_kafka_port(invocation: Invocation, wanted: int, found: int, *, is_asked: bool) -> None:
+    """A start must not fail because of a port that nobody asked for. Raises CommandError."""
+    if found == wanted:
+        return
+    if is_asked:
+        raise CommandError(f"port {wanted} is not free: choose another port with --kafka-port")
+    invocation.output.note(
+        f"port {wanted} is not free, so Kafka clients get port {found}; choose with --kafka-port"
+    )
 
 
 def _up_cluster(
     invocation: Invocation,
     folder: Path,
     port: int,
+    kafka_port: int | None,
     brokers: int,
     config_path: str,
     given: dict[str, str],
@@ -120,6 +185,12 @@ def _up_cluster(
     shared = load_node_config(config_path, os.environ, flags)
     values = shared.config.model_dump(by_alias=True)
     config = {key: _plain(values[key]) for key in shared.origins}
+    if kafka_port:
+        config.pop(_KAFKA_KEY, None)
+    if config.get(_KAFKA_KEY) or config.get("kafka.advertised.listener"):
+        raise CommandError("with --brokers each node needs its own Kafka address: use --kafka-port")
+    first = kafka_port or port + brokers
+    kafka_ports = range(first, first + brokers)
     counts = {"metadata": _METADATA_NODES, "broker": brokers, "coordinator": _COORDINATORS}
     try:
         stored = stored_layout(folder, counts)
@@ -130,14 +201,19 @@ def _up_cluster(
             coordinators=_COORDINATORS,
             ports=stored.ports if stored else (),
             broker_ports=tuple(range(port, port + brokers)),
+            kafka_ports=kafka_ports,
             cluster_id=stored.cluster_id if stored else "",
             config=config,
         )
     except ClusterShapeError as error:
         raise CommandError(f"{error}: choose another folder with --data") from None
     except PortsTakenError as error:
-        raise CommandError(f"{error} with --port") from None
-    raise Finished(run_cluster(cluster, invocation.output))
+        raise _port_taken(error) from None
+    with cluster:
+        for wanted, node in zip(kafka_ports, cluster.plan.with_role("broker"), strict=True):
+            if node.kafka_port:
+                _check_kafka_port(invocation, wanted, node.kafka_port, is_asked=bool(kafka_port))
+        raise Finished(run_cluster(cluster, invocation.output))
 
 
 def _log_level(invocation: Invocation) -> str:
@@ -157,15 +233,19 @@ def _check_port(port: int) -> None:
         try:
             ports.take(port)
         except PortsTakenError as error:
-            raise CommandError(f"{error} with --port") from None
+            raise _port_taken(error) from None
+
+
+def _port_taken(error: OSError) -> CommandError:
+    return CommandError(
+        f"{error} with --port (another 'millstream up' also takes the port after its own, unless "
+        "it has --kafka-port)"
+    )
 
 
 def _free_port(wanted: int) -> int:
     """The port, or another free one if it is in use: a start should not fail because of metrics."""
-    from millstream_server.local_cluster.ports import PortsTakenError, ReservedPorts
+    from millstream_server.local_cluster.ports import ReservedPorts
 
     with ReservedPorts() as ports:
-        try:
-            return ports.take(wanted)
-        except PortsTakenError:
-            return ports.take()
+        return ports.take_preferred(wanted)

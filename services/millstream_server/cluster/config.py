@@ -7,6 +7,15 @@ from millstream_metadata.refusal import Refused
 
 
 @dataclass(frozen=True, slots=True)
+class NodeSetting:
+    """The value of one key of a node's configuration."""
+
+    value: bool | int | str
+    is_default: bool
+    documentation: str
+
+
+@dataclass(frozen=True, slots=True)
 class ClusterConfig:
     """How a node follows the image, keeps its session and serves the public metadata service."""
 
@@ -47,6 +56,8 @@ class ClusterConfig:
     # The cluster's defaults for topic configurations, as set on the metadata nodes. Only used to
     # describe topics.
     topic_configs: dict[str, str] = field(default_factory=dict)
+    # The part of this node's configuration that clients may read, by key.
+    node_settings: dict[str, NodeSetting] = field(default_factory=dict)
 
     @property
     def image_timeout_ms(self) -> int:

@@ -20,7 +20,7 @@ from millstream_server.cluster.public_messages import (
     topic_message,
     topic_page,
 )
-from millstream_server.cluster.topic_lookup import topic_by_id, topic_by_name
+from millstream_server.cluster.topic_lookup import auto_create, topic_by_id, topic_by_name
 from millstream_server.cluster.watch_streams import WatchStreams, out_of_touch
 from millstream_server.runtime.errors import ServiceError, abort, add_advice
 from millstream_server.v1 import controller_service_pb2 as pb
@@ -107,9 +107,7 @@ class MetadataServicer(public_grpc.MetadataServiceServicer):
         them."""
         for name in names:
             if image.topic(name) is None:
-                create = pb.ExecuteRequest(auto_create_topic=pb.AutoCreateTopic(name=name))
-                response = await self._plane.execute(create)
-                image = await self._plane.wait_for_version(response.version)
+                image = await auto_create(self._plane, name)
         return image
 
     async def OpenRequestSession(

@@ -1,7 +1,9 @@
-"""Finds topics in the image for public calls."""
+"""Finds topics in the image for public calls, and creates missing ones where that is allowed."""
 
 from millstream_metadata.image import Image, TopicState
+from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.runtime.errors import ServiceError
+from millstream_server.v1 import controller_service_pb2 as pb
 
 
 def topic_by_name(image: Image, name: str) -> TopicState:
@@ -18,3 +20,11 @@ def topic_by_id(image: Image, topic_id: bytes) -> TopicState:
     if topic is None:
         raise ServiceError("UNKNOWN_TOPIC", f"no topic has the id {topic_id.hex()}")
     return topic
+
+
+async def auto_create(plane: MetadataPlane, name: str) -> Image:
+    """Create a topic with the cluster's defaults unless it exists, and return an image with it.
+    Raises ServiceError: UNKNOWN_TOPIC if auto.create.topics.enable is off."""
+    create = pb.ExecuteRequest(auto_create_topic=pb.AutoCreateTopic(name=name))
+    response = await plane.execute(create)
+    return await plane.wait_for_version(response.version)

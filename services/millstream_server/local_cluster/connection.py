@@ -1,7 +1,7 @@
 """The connection file of a local cluster.
 
 ``cluster.json`` in the cluster's folder has the cluster id, the bootstrap servers and, for each
-node, its name, role, node id, address, admin address, process id and log file.
+node, its name, role, node id, address, admin address, Kafka address, process id and log file.
 """
 
 import json
@@ -20,6 +20,7 @@ def write_connection(plan: ClusterPlan, pids: Mapping[str, int | None]) -> Path:
     document = {
         "clusterId": plan.cluster_id,
         "bootstrapServers": plan.bootstrap_servers,
+        "kafkaBootstrapServers": plan.kafka_bootstrap,
         "nodes": [
             {
                 "name": node.name,
@@ -27,6 +28,7 @@ def write_connection(plan: ClusterPlan, pids: Mapping[str, int | None]) -> Path:
                 "nodeId": node.node_id,
                 "address": node.address,
                 "adminAddress": f"127.0.0.1:{node.admin_port}",
+                "kafkaAddress": node.kafka_address,
                 "pid": pids.get(node.name),
                 "log": str(node.log_path),
             }

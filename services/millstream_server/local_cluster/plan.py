@@ -30,11 +30,18 @@ class NodePlan:
     folder: Path
     # Dotted keys of the node's configuration.
     config: Mapping[str, Any] = field(default_factory=dict)
+    # 0: the node has no Kafka listener.
+    kafka_port: int = 0
 
     @property
     def address(self) -> str:
         """host:port of the gRPC port."""
         return f"127.0.0.1:{self.port}"
+
+    @property
+    def kafka_address(self) -> str:
+        """host:port of the Kafka port; empty if there is none."""
+        return f"127.0.0.1:{self.kafka_port}" if self.kafka_port else ""
 
     @property
     def config_path(self) -> Path:
@@ -64,6 +71,11 @@ class ClusterPlan:
         """Addresses of the brokers, in the format that clients use."""
         return ",".join(node.address for node in self.with_role("broker"))
 
+    @property
+    def kafka_bootstrap(self) -> str:
+        """Addresses of the brokers for Kafka clients; empty if they have no Kafka listeners."""
+        return ",".join(node.kafka_address for node in self.with_role("broker") if node.kafka_port)
+
     def with_role(self, role: str) -> tuple[NodePlan, ...]:
         """The nodes of a role, by number."""
         return tuple(node for node in self.nodes if node.role == role)
@@ -84,10 +96,11 @@ def plan_cluster(
     coordinators: int = 2,
     config: Mapping[str, Any] | None = None,
     node_configs: Mapping[int, Mapping[str, Any]] | None = None,
+    kafka_ports: Sequence[int] = (),
 ) -> ClusterPlan:
     """Plan a cluster. ``ports`` has the gRPC port and the admin port of each node, in the order of
     node ids. ``config`` is added to every node's configuration, ``node_configs`` to that of single
-    nodes, by id.
+    nodes, by id. ``kafka_ports``, if given, has a port for each broker, then each coordinator.
 
     Raises ValueError if a role has no node, or if the number of ports is not ``port_count``.
     """
@@ -95,11 +108,13 @@ def plan_cluster(
     for role, count in counts.items():
         if count < 1:
             raise ValueError(f"a cluster needs at least one {role}")
-    if len(ports) != port_count(metadata, brokers, coordinators):
+    kafka_fits = len(kafka_ports) in (0, brokers + coordinators)
+    if len(ports) != port_count(metadata, brokers, coordinators) or not kafka_fits:
         raise ValueError("the number of ports does not match the number of nodes")
     rows = [(role, number) for role, count in counts.items() for number in range(1, count + 1)]
     voters = [f"{index + 1}@127.0.0.1:{ports[PORTS_PER_NODE * index]}" for index in range(metadata)]
     own = node_configs or {}
+    kafka_port_of = dict(enumerate(kafka_ports, metadata + 1))
     # Set explicitly. Otherwise it depends on how many brokers are running when a topic is created.
     shared = {**_replication_factors(brokers), **(config or {})}
     nodes = tuple(
@@ -111,6 +126,7 @@ def plan_cluster(
             number,
             node_id,
             ports,
+            kafka_port_of.get(node_id, 0),
             {**shared, **own.get(node_id, {})},
         )
         for node_id, (role, number) in enumerate(rows, 1)
@@ -131,6 +147,7 @@ def _node(
     number: int,
     node_id: int,
     ports: Sequence[int],
+    kafka_port: int,
     extra: Mapping[str, Any],
 ) -> NodePlan:
     name = f"{role}-{number}"
@@ -148,7 +165,9 @@ def _node(
         "admin.listener": f"127.0.0.1:{admin_port}",
         "controller.quorum.voters": voters,
     }
-    return NodePlan(name, role, node_id, port, admin_port, own, config)
+    if kafka_port:
+        config["kafka.listener"] = f"127.0.0.1:{kafka_port}"
+    return NodePlan(name, role, node_id, port, admin_port, own, config, kafka_port)
 
 
 def _key(key: str) -> str:

@@ -8,10 +8,12 @@ but does not assign that port to an outgoing connection or to another ``bind`` w
 
 import socket
 from collections.abc import Iterable
+from contextlib import suppress
 from types import TracebackType
 
 LOOPBACK = "127.0.0.1"
 _ATTEMPTS_MAX = 64
+_PORT_MAX = 65535
 
 
 class PortsTakenError(OSError):
@@ -25,7 +27,9 @@ class PortsTakenError(OSError):
 class ReservedPorts:
     """Reserves ports until closed."""
 
-    def __init__(self) -> None:
+    def __init__(self, host: str = LOOPBACK) -> None:
+        self._host = host
+        self._family = socket.AF_INET6 if ":" in host else socket.AF_INET
         self._sockets: dict[int, socket.socket] = {}
 
     def take(self, port: int = 0) -> int:
@@ -36,8 +40,8 @@ class ReservedPorts:
         for _ in range(_ATTEMPTS_MAX):
             # First without SO_REUSEADDR: only then does the kernel choose a port without any
             # socket.
-            with socket.socket() as probe:
-                probe.bind((LOOPBACK, 0))
+            with socket.socket(self._family) as probe:
+                probe.bind((self._host, 0))
                 free: int = probe.getsockname()[1]
             try:
                 self._hold(free)
@@ -54,6 +58,13 @@ class ReservedPorts:
             if port:
                 self.take(port)
         return [port or self.take() for port in wanted]
+
+    def take_preferred(self, port: int) -> int:
+        """Reserve this port, or any free one if it is in use, reserved here or no port at all."""
+        if port <= _PORT_MAX and port not in self._sockets:
+            with suppress(PortsTakenError):
+                return self.take(port)
+        return self.take()
 
     def close(self) -> None:
         """Release all ports."""
@@ -73,10 +84,10 @@ class ReservedPorts:
         self.close()
 
     def _hold(self, port: int) -> None:
-        held = socket.socket()
+        held = socket.socket(self._family)
         try:
             held.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            held.bind((LOOPBACK, port))
+            held.bind((self._host, port))
         except OSError:
             held.close()
             raise PortsTakenError(port) from None

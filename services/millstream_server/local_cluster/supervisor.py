@@ -115,6 +115,7 @@ class LocalCluster:
         coordinators: int = 2,
         broker_ports: Sequence[int] = (),
         ports: Sequence[int] = (),
+        kafka_ports: Sequence[int] = (),
         cluster_id: str = "",
         config: Mapping[str, Any] | None = None,
         node_configs: Mapping[int, Mapping[str, Any]] | None = None,
@@ -127,7 +128,12 @@ class LocalCluster:
         ports, in the order of ``plan_cluster``. ``config`` is added to every node's configuration,
         with dotted names as keys; ``node_configs`` to that of single nodes, by id. Raises
         PortsTakenError and ValueError.
+
+        Brokers and coordinators get Kafka listeners, unless ``config`` has an empty
+        ``kafka.listener``. ``kafka_ports`` are those of the first brokers, as far as they are free.
         """
+        speakers = 0 if (config or {}).get("kafka.listener") == "" else brokers + coordinators
+        preferred = [*kafka_ports, *[0] * speakers][:speakers]
         wanted = list(ports) or [0] * port_count(metadata, brokers, coordinators)
         for index, port in enumerate(broker_ports[:brokers]):
             wanted[PORTS_PER_NODE * (metadata + index)] = port
@@ -142,6 +148,7 @@ class LocalCluster:
                 coordinators=coordinators,
                 config=config,
                 node_configs=node_configs,
+                kafka_ports=[reserved.take_preferred(port) for port in preferred],
             )
         except BaseException:
             reserved.close()
@@ -152,6 +159,11 @@ class LocalCluster:
     def bootstrap_servers(self) -> str:
         """Addresses of the brokers, in the format that clients use."""
         return self.plan.bootstrap_servers
+
+    @property
+    def kafka_bootstrap(self) -> str:
+        """Addresses of the brokers for Kafka clients."""
+        return self.plan.kafka_bootstrap
 
     def node(self, name: str) -> NodePlan:
         """A node by name. Raises UnknownNodeError."""

@@ -3,7 +3,7 @@
 from millstream_metadata.decision import ClusterDefaults
 from millstream_raft.raft_config import RaftConfig
 from millstream_server.broker.replicas.config import BrokerConfig
-from millstream_server.cluster.config import ClusterConfig
+from millstream_server.cluster.config import ClusterConfig, NodeSetting
 from millstream_server.coordinator.config import CoordinatorConfig
 from millstream_server.metadata.config import MetadataConfig
 from millstream_server.node.config import NodeConfig
@@ -15,6 +15,22 @@ from millstream_server.storage.newest_keys import ENTRY_BYTES
 _HEARTBEATS_PER_ELECTION_TIMEOUT = 4
 # With more logs than this, some open their file for each append, which takes about 20 µs.
 _LOG_FILES_OPEN_MAX = 4_000
+# How the keys begin that clients may read: those about topics and groups, and no paths.
+_SHOWN_KEYS = (
+    "auto.",
+    "broker.",
+    "default.",
+    "flush.",
+    "group.",
+    "kafka.",
+    "log.",
+    "message.",
+    "node.",
+    "num.",
+    "offsets.",
+    "replica.",
+    "request.",
+)
 
 
 def topic_configs(config: NodeConfig) -> dict[str, str]:
@@ -70,8 +86,20 @@ def raft_config(config: NodeConfig) -> RaftConfig:
 def cluster_config(config: NodeConfig) -> ClusterConfig:
     """Settings of the node's view of its cluster."""
     return ClusterConfig(
-        session_timeout_ms=config.broker_session_timeout_ms, topic_configs=topic_configs(config)
+        session_timeout_ms=config.broker_session_timeout_ms,
+        topic_configs=topic_configs(config),
+        node_settings=_node_settings(config),
     )
+
+
+def _node_settings(config: NodeConfig) -> dict[str, NodeSetting]:
+    return {
+        key.alias: NodeSetting(
+            getattr(config, name), name not in config.model_fields_set, key.description or ""
+        )
+        for name, key in NodeConfig.model_fields.items()
+        if key.alias and key.alias.startswith(_SHOWN_KEYS)
+    }
 
 
 def broker_config(config: NodeConfig, descriptor_limit: int) -> BrokerConfig:

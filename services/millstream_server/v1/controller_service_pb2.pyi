@@ -409,6 +409,8 @@ class ExecuteRequest(_message.Message):
     DECOMMISSION_BROKER_FIELD_NUMBER: _builtins.int
     DRAIN_BROKER_FIELD_NUMBER: _builtins.int
     UNREGISTER_NODE_FIELD_NUMBER: _builtins.int
+    CREATE_ASSIGNED_TOPIC_FIELD_NUMBER: _builtins.int
+    CREATE_ASSIGNED_PARTITIONS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def open_request_session(self) -> _metadata_service_pb2.OpenRequestSessionRequest:
         """See `millstream.v1.MetadataService`."""
@@ -473,6 +475,14 @@ class ExecuteRequest(_message.Message):
     def unregister_node(self) -> _metadata_service_pb2.UnregisterNodeRequest:
         """See `millstream.v1.MetadataService`."""
 
+    @_builtins.property
+    def create_assigned_topic(self) -> Global___CreateAssignedTopic:
+        """Creates a topic on the brokers that the client chose. Answered by `create_topic`."""
+
+    @_builtins.property
+    def create_assigned_partitions(self) -> Global___CreateAssignedPartitions:
+        """Adds partitions on the brokers that the client chose. Answered by `create_partitions`."""
+
     def __init__(
         self,
         *,
@@ -492,12 +502,14 @@ class ExecuteRequest(_message.Message):
         decommission_broker: _metadata_service_pb2.DecommissionBrokerRequest | None = ...,
         drain_broker: _metadata_service_pb2.DrainBrokerRequest | None = ...,
         unregister_node: _metadata_service_pb2.UnregisterNodeRequest | None = ...,
+        create_assigned_topic: Global___CreateAssignedTopic | None = ...,
+        create_assigned_partitions: Global___CreateAssignedPartitions | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["allocate_producer_id", b"allocate_producer_id", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "alter_partitions", b"alter_partitions", "auto_create_topic", b"auto_create_topic", "create_partitions", b"create_partitions", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "ensure_offsets_topic", b"ensure_offsets_topic", "kind", b"kind", "open_request_session", b"open_request_session", "report_damaged_logs", b"report_damaged_logs", "report_recovered_logs", b"report_recovered_logs", "unregister_node", b"unregister_node"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["allocate_producer_id", b"allocate_producer_id", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "alter_partitions", b"alter_partitions", "auto_create_topic", b"auto_create_topic", "create_assigned_partitions", b"create_assigned_partitions", "create_assigned_topic", b"create_assigned_topic", "create_partitions", b"create_partitions", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "ensure_offsets_topic", b"ensure_offsets_topic", "kind", b"kind", "open_request_session", b"open_request_session", "report_damaged_logs", b"report_damaged_logs", "report_recovered_logs", b"report_recovered_logs", "unregister_node", b"unregister_node"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocate_producer_id", b"allocate_producer_id", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "alter_partitions", b"alter_partitions", "auto_create_topic", b"auto_create_topic", "create_partitions", b"create_partitions", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "ensure_offsets_topic", b"ensure_offsets_topic", "kind", b"kind", "open_request_session", b"open_request_session", "report_damaged_logs", b"report_damaged_logs", "report_recovered_logs", b"report_recovered_logs", "unregister_node", b"unregister_node"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allocate_producer_id", b"allocate_producer_id", "alter_configs", b"alter_configs", "alter_partition_reassignments", b"alter_partition_reassignments", "alter_partitions", b"alter_partitions", "auto_create_topic", b"auto_create_topic", "create_assigned_partitions", b"create_assigned_partitions", "create_assigned_topic", b"create_assigned_topic", "create_partitions", b"create_partitions", "create_topic", b"create_topic", "decommission_broker", b"decommission_broker", "delete_topic", b"delete_topic", "drain_broker", b"drain_broker", "elect_leaders", b"elect_leaders", "ensure_offsets_topic", b"ensure_offsets_topic", "kind", b"kind", "open_request_session", b"open_request_session", "report_damaged_logs", b"report_damaged_logs", "report_recovered_logs", b"report_recovered_logs", "unregister_node", b"unregister_node"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["open_request_session", "create_topic", "delete_topic", "create_partitions", "alter_configs", "allocate_producer_id", "ensure_offsets_topic", "auto_create_topic", "alter_partitions", "report_recovered_logs", "report_damaged_logs", "elect_leaders", "alter_partition_reassignments", "decommission_broker", "drain_broker", "unregister_node"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["open_request_session", "create_topic", "delete_topic", "create_partitions", "alter_configs", "allocate_producer_id", "ensure_offsets_topic", "auto_create_topic", "alter_partitions", "report_recovered_logs", "report_damaged_logs", "elect_leaders", "alter_partition_reassignments", "decommission_broker", "drain_broker", "unregister_node", "create_assigned_topic", "create_assigned_partitions"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
@@ -637,6 +649,78 @@ class AutoCreateTopic(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___AutoCreateTopic: _TypeAlias = AutoCreateTopic  # noqa: Y015
+
+@_typing.final
+class CreateAssignedTopic(_message.Message):
+    """A topic with given replicas. It is a kind of its own so that an older controller refuses it, instead of choosing other brokers."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REQUEST_ID_FIELD_NUMBER: _builtins.int
+    REQUEST_FIELD_NUMBER: _builtins.int
+    ASSIGNMENTS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def request_id(self) -> _metadata_service_pb2.RequestId:
+        """Identifies the request across retries."""
+
+    @_builtins.property
+    def request(self) -> _metadata_service_pb2.CreateTopicRequest:
+        """The topic, with the numbers of partitions and replicas that the assignments have."""
+
+    @_builtins.property
+    def assignments(self) -> _containers.RepeatedCompositeFieldContainer[_metadata_command_pb2.ReplicaAssignment]:
+        """The replicas of each partition, by number."""
+
+    def __init__(
+        self,
+        *,
+        request_id: _metadata_service_pb2.RequestId | None = ...,
+        request: _metadata_service_pb2.CreateTopicRequest | None = ...,
+        assignments: _abc.Iterable[_metadata_command_pb2.ReplicaAssignment] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["request", b"request", "request_id", b"request_id"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["assignments", b"assignments", "request", b"request", "request_id", b"request_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CreateAssignedTopic: _TypeAlias = CreateAssignedTopic  # noqa: Y015
+
+@_typing.final
+class CreateAssignedPartitions(_message.Message):
+    """More partitions, with given replicas."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REQUEST_ID_FIELD_NUMBER: _builtins.int
+    REQUEST_FIELD_NUMBER: _builtins.int
+    ASSIGNMENTS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def request_id(self) -> _metadata_service_pb2.RequestId:
+        """Identifies the request across retries."""
+
+    @_builtins.property
+    def request(self) -> _metadata_service_pb2.CreatePartitionsRequest:
+        """The topic to grow."""
+
+    @_builtins.property
+    def assignments(self) -> _containers.RepeatedCompositeFieldContainer[_metadata_command_pb2.ReplicaAssignment]:
+        """The replicas of each new partition, by number."""
+
+    def __init__(
+        self,
+        *,
+        request_id: _metadata_service_pb2.RequestId | None = ...,
+        request: _metadata_service_pb2.CreatePartitionsRequest | None = ...,
+        assignments: _abc.Iterable[_metadata_command_pb2.ReplicaAssignment] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["request", b"request", "request_id", b"request_id"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["assignments", b"assignments", "request", b"request", "request_id", b"request_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CreateAssignedPartitions: _TypeAlias = CreateAssignedPartitions  # noqa: Y015
 
 @_typing.final
 class AlterPartitions(_message.Message):

@@ -1,0 +1,131 @@
+"""What all requests that change something share: a deadline, the way to the controller, the audit
+log, and an error for each part of the request."""
+
+import asyncio
+from collections import Counter
+from collections.abc import Awaitable, Callable, Hashable, Iterable, Iterator
+from contextlib import contextmanager, suppress
+from typing import Protocol, TypeVar
+
+from google.protobuf.message import Message
+
+from millstream_metadata.image import Image
+from millstream_server.cluster.config import ClusterConfig
+from millstream_server.cluster.metadata_plane import MetadataPlane
+from millstream_server.cluster.watch_streams import out_of_touch
+from millstream_server.kafka.admin.fresh_images import FreshImages
+from millstream_server.kafka.protocol.api import Call
+from millstream_server.kafka.protocol.errors import code_of
+from millstream_server.runtime.audit import audited
+from millstream_server.runtime.errors import ServiceError
+from millstream_server.v1 import controller_service_pb2 as pb
+
+T = TypeVar("T")
+
+
+class Change:
+    """One request. Each of its parts becomes the gRPC request that does the same, its *twin*."""
+
+    def __init__(self, plane: MetadataPlane, call: Call, timeout_ms: int) -> None:
+        self._plane = plane
+        self._call = call
+        self._deadline_s = asyncio.get_running_loop().time() + timeout_ms / 1000
+
+    @property
+    def image(self) -> Image:
+        """The node's image. Raises ServiceError if it is not good enough to refuse anything by."""
+        self._check_in_touch()
+        return self._plane.image
+
+    async def audited(self, method: str, twin: Message, work: Callable[[], Awaitable[T]]) -> T:
+        """Do the work, and log it as the gRPC call ``method``."""
+        await asyncio.sleep(0)  # thousands of parts may be refused without waiting for anything
+        return await audited(
+            method,
+            twin,
+            work(),
+            who=self._call.caller,
+            address=self._call.host,
+            names=self.topic_name,
+        )
+
+    async def execute(self, write: pb.ExecuteRequest) -> pb.ExecuteResponse:
+        """Have the controller do it, and wait until this node's image shows it. Raises
+        ServiceError."""
+        self._check_in_touch()
+        response = await self._plane.execute(write, timeout_ms=self.left_ms())
+        with suppress(ServiceError):  # it is done all the same
+            await self._plane.wait_for_version(response.version, timeout_ms=self.left_ms())
+        return response
+
+    def left_ms(self) -> int:
+        """Raises ServiceError TIMED_OUT if no time is left."""
+        left_ms = round((self._deadline_s - asyncio.get_running_loop().time()) * 1000)
+        if left_ms <= 0:
+            raise ServiceError("TIMED_OUT", "the request's time was over before this was begun")
+        return left_ms
+
+    def topic_name(self, topic_id: bytes) -> str:
+        """The name of a topic, or its id in hex."""
+        topic = self._plane.image.topics.get(topic_id)
+        return topic_id.hex() if topic is None else topic.name
+
+    def _check_in_touch(self) -> None:
+        if not self._plane.in_touch():
+            # After this error clients look for another node.
+            raise ServiceError("NOT_CONTROLLER", out_of_touch().message)
+
+
+class Changes:
+    """Begins changes."""
+
+    def __init__(self, plane: MetadataPlane, images: FreshImages, config: ClusterConfig) -> None:
+        self._plane = plane
+        self._images = images
+        self._timeout_ms_max = config.request_timeout_ms
+
+    async def begin(self, call: Call, timeout_ms: int = 0) -> Change:
+        """Catches up first, so that a name means the topic that has it now. A client that gives no
+        time gets the outcome too."""
+        await self._images.catch_up()
+        most_ms = self._timeout_ms_max
+        return Change(self._plane, call, timeout_ms if 0 < timeout_ms < most_ms else most_ms)
+
+
+class Result(Protocol):
+    """The part of a response that answers one part of the request."""
+
+    error_code: int
+    error_message: str | None
+
+
+@contextmanager
+def errors_into(*results: Result) -> Iterator[None]:
+    """A ServiceError ends the block and becomes the error of these results."""
+    try:
+        yield
+    except ServiceError as error:
+        for result in results:
+            result.error_code, result.error_message = code_of(error.reason), error.message
+
+
+def counted(parts: Iterable[T], key: Callable[[T], Hashable]) -> list[tuple[T, int]]:
+    """One part for each key, and how many have that key."""
+    keyed = [(key(part), part) for part in parts]
+    counts = Counter(its_key for its_key, _ in keyed)
+    return [(part, counts[its_key]) for its_key, part in dict(keyed).items()]
+
+
+def check_once(count: int, what: str) -> None:
+    """Raises ServiceError if a request names something more than once."""
+    if count > 1:
+        raise ServiceError("INVALID_REQUEST", f"the request names {what} {count} times")
+
+
+def check_replica_ids(node_ids: Iterable[int]) -> None:
+    """Raises ServiceError for lists that a twin cannot carry. The controller checks the rest."""
+    lowest = min(node_ids, default=None)
+    if lowest is None:
+        raise ServiceError("INVALID_REPLICA_ASSIGNMENT", "a partition needs at least one replica")
+    if lowest < 0:
+        raise ServiceError("INVALID_REPLICA_ASSIGNMENT", f"there is no broker {lowest}")

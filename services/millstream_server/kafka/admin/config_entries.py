@@ -1,0 +1,109 @@
+"""The configuration of topics and nodes in Kafka's terms. Pure."""
+
+from collections.abc import Mapping
+from dataclasses import replace
+from enum import IntEnum
+
+from millstream_metadata import topic_config
+from millstream_metadata.decide_topics import default_factor
+from millstream_metadata.image import Image
+from millstream_server.cluster.config import ClusterConfig, NodeSetting
+from millstream_server.kafka.admin.foreign_keys import FIXED, as_text
+from millstream_server.kafka.protocol.messages.describe_configs import (
+    DescribeConfigsResourceResult as Entry,
+)
+from millstream_server.kafka.protocol.messages.describe_configs import (
+    DescribeConfigsSynonym as Synonym,
+)
+
+
+class _Source(IntEnum):
+    TOPIC = 1
+    NODE = 4
+    DEFAULT = 5
+
+
+class _Type(IntEnum):
+    BOOLEAN = 1
+    STRING = 2
+    LONG = 5
+    DOUBLE = 6
+    LIST = 7
+
+
+_TYPES = {bool: _Type.BOOLEAN, int: _Type.LONG, str: _Type.STRING}
+# Keys of Kafka's brokers that programs read to learn the default of a topic's key.
+_DEFAULTS_OF = {
+    "compression.type": "compression.type",
+    "log.cleanup.policy": "cleanup.policy",
+    "log.message.timestamp.type": "message.timestamp.type",
+    "min.insync.replicas": "min.insync.replicas",
+}
+
+
+def topic_entries(
+    configs: Mapping[str, str], defaults: Mapping[str, str], factor: int
+) -> list[Entry]:
+    """All keys of a topic that has ``configs`` and so many replicas, by name."""
+    built_in = topic_config.effective({}, {}, replication_factor=factor)
+    of_cluster = topic_config.effective({}, defaults, replication_factor=factor)
+    entries = [
+        _read_only(name, NodeSetting(one.value, True, f"Cannot be changed: {one.reason}."))
+        for name, one in FIXED.items()
+    ]
+    for name, value in topic_config.effective(configs, defaults, replication_factor=factor).items():
+        # The first one counts. Tools show all that is not a default as somebody's choice.
+        values = []
+        if name in configs:
+            values.append(Synonym(name=name, value=value, source=_Source.TOPIC))
+        if of_cluster[name] != built_in[name]:
+            values.append(Synonym(name=name, value=of_cluster[name], source=_Source.NODE))
+        values.append(Synonym(name=name, value=built_in[name], source=_Source.DEFAULT))
+        key = topic_config.TOPIC_CONFIG_KEYS[name]
+        entries.append(
+            Entry(
+                name=name,
+                value=value,
+                config_source=values[0].source,
+                synonyms=values,
+                config_type=_type_of(key),
+                documentation=key.documentation,
+            )
+        )
+    return sorted(entries, key=lambda entry: entry.name)
+
+
+def node_entries(config: ClusterConfig, image: Image) -> list[Entry]:
+    """The keys of this node, by name."""
+    settings = dict(config.node_settings)
+    # Kafka's programs would take our 0, which means "by the number of brokers", literally.
+    for name in ("default.replication.factor", "offsets.topic.replication.factor"):
+        factor = default_factor(image, int(settings[name].value))
+        settings[name] = replace(settings[name], value=factor)
+    factor = int(settings["default.replication.factor"].value)
+    of_topics = topic_config.effective({}, config.topic_configs, replication_factor=factor)
+    for name, key in _DEFAULTS_OF.items():
+        settings[name] = NodeSetting(of_topics[key], True, f"Default for {key} of topics.")
+    settings["broker.id"] = settings["node.id"]
+    settings["delete.topic.enable"] = NodeSetting(True, True, "Topics can be deleted.")
+    return [_read_only(name, settings[name]) for name in sorted(settings)]
+
+
+def _read_only(name: str, setting: NodeSetting) -> Entry:
+    value = as_text(setting.value)
+    source = _Source.DEFAULT if setting.is_default else _Source.NODE
+    return Entry(
+        name=name,
+        value=value,
+        read_only=True,
+        config_source=source,
+        synonyms=[Synonym(name=name, value=value, source=source)],
+        config_type=_TYPES.get(type(setting.value), _Type.STRING),
+        documentation=setting.documentation,
+    )
+
+
+def _type_of(key: topic_config.ConfigKey) -> _Type:
+    if key.words:
+        return _Type.LIST if key.several else _Type.STRING
+    return _Type.DOUBLE if key.is_part else _Type.LONG

@@ -1,0 +1,184 @@
+"""DescribeConfigs, IncrementalAlterConfigs and AlterConfigs. Only topics can be changed."""
+
+import asyncio
+from collections.abc import Iterable, Mapping, Sequence
+from operator import attrgetter
+
+from millstream.v1 import metadata_service_pb2 as public
+from millstream_metadata import topic_config
+from millstream_metadata.image import Image, TopicState
+from millstream_server.cluster.config import ClusterConfig
+from millstream_server.cluster.topic_lookup import topic_by_name
+from millstream_server.kafka.admin.changes import Change, Changes, check_once, counted, errors_into
+from millstream_server.kafka.admin.config_entries import node_entries, topic_entries
+from millstream_server.kafka.admin.foreign_keys import is_foreign, own_configs
+from millstream_server.kafka.admin.fresh_images import FreshImages
+from millstream_server.kafka.protocol.api import Call, Route
+from millstream_server.kafka.protocol.messages import alter_configs as whole
+from millstream_server.kafka.protocol.messages import describe_configs as describe
+from millstream_server.kafka.protocol.messages import incremental_alter_configs as incremental
+from millstream_server.runtime.errors import ServiceError
+from millstream_server.v1 import controller_service_pb2 as pb
+
+# Kafka's numbers for kinds of resources, and for operations on a key.
+_TOPIC, _BROKER = 2, 4
+_SET, _DELETE, _APPEND, _SUBTRACT = range(4)
+_resource = attrgetter("resource_type", "resource_name")
+
+
+class Configs:
+    """The handlers."""
+
+    def __init__(
+        self, images: FreshImages, changes: Changes, config: ClusterConfig, node_id: int
+    ) -> None:
+        self._images = images
+        self._changes = changes
+        self._config = config
+        self._node_id = node_id
+
+    def routes(self) -> list[Route]:
+        """The requests that are answered here."""
+        return [
+            Route(describe.API, self._describe),
+            Route(incremental.API, self._alter_keys),
+            Route(whole.API, self._replace),
+        ]
+
+    async def _describe(
+        self, request: describe.DescribeConfigsRequest, call: Call
+    ) -> describe.DescribeConfigsResponse:
+        image = await self._images.image()
+        results = []
+        for resource, _ in counted(request.resources, _resource):
+            await asyncio.sleep(0)  # consoles ask for all topics at once
+            result = describe.DescribeConfigsResult(
+                resource_type=resource.resource_type, resource_name=resource.resource_name
+            )
+            results.append(result)
+            wanted = set(resource.configuration_keys or ())
+            with errors_into(result):
+                entries = self._entries(image, resource.resource_type, resource.resource_name)
+                result.configs = [one for one in entries if not wanted or one.name in wanted]
+            for entry in result.configs:
+                if not request.include_synonyms:
+                    entry.synonyms = ()
+                if not request.include_documentation:
+                    entry.documentation = None
+        return describe.DescribeConfigsResponse(results=results)
+
+    def _entries(
+        self, image: Image, kind: int, name: str
+    ) -> list[describe.DescribeConfigsResourceResult]:
+        _check_kind(kind)
+        if kind == _TOPIC:
+            topic = topic_by_name(image, name)
+            factor = len(topic.partitions[0].settled)
+            return topic_entries(topic.configs, self._config.topic_configs, factor)
+        if not name:  # asks for what was set for all brokers while they ran
+            return []
+        if name != str(self._node_id):
+            raise ServiceError(
+                "INVALID_REQUEST", f"this is node {self._node_id}, not {name!r}: ask that one"
+            )
+        return node_entries(self._config, image)
+
+    async def _alter_keys(
+        self, request: incremental.IncrementalAlterConfigsRequest, call: Call
+    ) -> incremental.IncrementalAlterConfigsResponse:
+        change = await self._changes.begin(call)
+        results = []
+        for resource, count in counted(request.resources, _resource):
+            result = incremental.AlterConfigsResourceResponse(
+                resource_type=resource.resource_type, resource_name=resource.resource_name
+            )
+            results.append(result)
+            with errors_into(result):
+                kept = [one for one in resource.configs if one.config_operation != _DELETE]
+                _check_alteration(resource, count, sets=bool(kept))
+                if resource.resource_type == _TOPIC:
+                    topic = topic_by_name(change.image, resource.resource_name)
+                    values = {one.name: self._value(topic, one) for one in kept}
+                    unset = [one.name for one in resource.configs if one.name not in values]
+                    await _alter(change, topic, values, unset, request.validate_only)
+        return incremental.IncrementalAlterConfigsResponse(responses=results)
+
+    def _value(self, topic: TopicState, asked: incremental.AlterableConfig) -> str:
+        """The key's value after the operation."""
+        operation = asked.config_operation
+        if operation not in (_SET, _APPEND, _SUBTRACT):
+            raise ServiceError("INVALID_REQUEST", f"there is no operation {operation}")
+        if asked.value is None:
+            raise ServiceError("INVALID_REQUEST", f"{asked.name} has no value")
+        if operation == _SET:
+            return asked.value
+        key = topic_config.TOPIC_CONFIG_KEYS.get(asked.name)
+        if key is None or not key.several:
+            raise ServiceError("INVALID_CONFIG", f"{asked.name} is not a list that can be changed")
+        now = _words(topic_config.effective(topic.configs, self._config.topic_configs)[key.name])
+        given = _words(asked.value)
+        return ",".join(sorted(now | given if operation == _APPEND else now - given))
+
+    async def _replace(
+        self, request: whole.AlterConfigsRequest, call: Call
+    ) -> whole.AlterConfigsResponse:
+        change = await self._changes.begin(call)
+        results = []
+        for resource, count in counted(request.resources, _resource):
+            result = whole.AlterConfigsResourceResponse(
+                resource_type=resource.resource_type, resource_name=resource.resource_name
+            )
+            results.append(result)
+            with errors_into(result):
+                values = {one.name: one.value for one in resource.configs if one.value is not None}
+                _check_alteration(resource, count, sets=bool(values))
+                if resource.resource_type == _TOPIC:
+                    topic = topic_by_name(change.image, resource.resource_name)
+                    unset = [key for key in topic.configs if key not in values]
+                    await _alter(change, topic, values, unset, request.validate_only)
+        return whole.AlterConfigsResponse(responses=results)
+
+
+def _words(text: str) -> set[str]:
+    return {word.strip() for word in text.split(",")}
+
+
+def _check_kind(kind: int) -> None:
+    if kind not in (_TOPIC, _BROKER):
+        raise ServiceError("INVALID_REQUEST", "only topics and brokers have a configuration")
+
+
+def _check_alteration(
+    resource: incremental.AlterConfigsResource | whole.AlterConfigsResource,
+    count: int,
+    *,
+    sets: bool,
+) -> None:
+    _check_kind(resource.resource_type)
+    check_once(count, repr(resource.resource_name))
+    for name, times in counted((one.name for one in resource.configs), str):
+        check_once(times, name)
+    # Removing what was never set is fine: Kafka's tool does so after every reassignment.
+    if resource.resource_type == _BROKER and sets:
+        raise ServiceError(
+            "INVALID_REQUEST", "a running node cannot be configured: change its file and restart it"
+        )
+
+
+async def _alter(
+    change: Change,
+    topic: TopicState,
+    values: Mapping[str, str],
+    unset: Sequence[str],
+    validate_only: bool,
+) -> None:
+    def twin(to_set: Mapping[str, str], to_unset: Iterable[str]) -> public.AlterConfigsRequest:
+        return public.AlterConfigsRequest(
+            topic=topic.name, set=to_set, unset=to_unset, validate_only=validate_only
+        )
+
+    async def work() -> None:
+        own = twin(own_configs(topic.name, values), [key for key in unset if not is_foreign(key)])
+        await change.execute(pb.ExecuteRequest(alter_configs=own))
+
+    await change.audited("AlterConfigs", twin(values, unset), work)

@@ -1,0 +1,266 @@
+"""Metadata and DescribeCluster: how clients find nodes, topics and leaders."""
+
+import asyncio
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any, NamedTuple
+
+import structlog
+
+from millstream_metadata.delta import Delta
+from millstream_metadata.image import OFFSETS_TOPIC, Image, TopicState
+from millstream_metadata.refusal import Refused
+from millstream_metadata.topic_name import check_topic_name
+from millstream_server.cluster.metadata_plane import MetadataPlane
+from millstream_server.cluster.topic_lookup import auto_create
+from millstream_server.kafka.admin import listing
+from millstream_server.kafka.admin.fresh_images import FreshImages
+from millstream_server.kafka.protocol.api import Api, Call, Route
+from millstream_server.kafka.protocol.errors import code_of
+from millstream_server.kafka.protocol.messages import describe_cluster, metadata
+from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
+from millstream_server.kafka.protocol.wire import NO_UUID, Pieces
+from millstream_server.runtime.errors import ServiceError
+
+_log = structlog.get_logger()
+# Longest time that one request spends creating topics. The client asks again for the rest.
+_CREATING_S = 2.0
+# While the node is out of touch, a client is disconnected after this many answers. It is more than
+# clients need to start.
+_STALE_ANSWERS_MAX = 4
+_COUNTED_CLIENTS_MAX = 10_000
+_KEPT_RESPONSES_MAX = 256
+_KEPT_BYTES_MAX = 8 * 1024 * 1024
+_BROKER_ENDPOINTS, _CONTROLLER_ENDPOINTS = 1, 2
+
+# A topic's name or its id.
+_Wanted = str | bytes
+
+
+class _Question(NamedTuple):
+    """All of a Metadata request that its response depends on."""
+
+    version: int
+    # None: all.
+    topics: tuple[_Wanted, ...] | None
+    topic_operations: bool
+    cluster_operations: bool
+
+
+class Discovery:
+    """Answers from the node's image. Responses are kept encoded until that changes: after a
+    failure, all clients of a topic ask the same at once."""
+
+    def __init__(self, plane: MetadataPlane, images: FreshImages) -> None:
+        self._plane = plane
+        self._images = images
+        self._kept: dict[_Question, bytes] = {}
+        self._kept_bytes = 0
+        # By the hash of a client's host and id.
+        self._stale_answers: Counter[int] = Counter()
+        # For each node that was reported to have no listener, the epoch that it had then.
+        self._reported: dict[int, int] = {}
+        plane.subscribe(self._image_changed)
+
+    def routes(self) -> list[Route]:
+        """The requests that are answered here."""
+        api: Api[metadata.MetadataRequest, Any] = metadata.API
+        encoded = replace(api, writers=dict.fromkeys(api.writers, list.append))
+        return [Route(encoded, self._metadata), Route(describe_cluster.API, self._describe_cluster)]
+
+    async def _metadata(self, request: metadata.MetadataRequest, call: Call) -> bytes:
+        self._check_in_touch(call)
+        question = _question(request, call.version)
+        errors: dict[_Wanted, ErrorCode] = {}
+        if question.topics is None:
+            await self._images.catch_up()
+        elif question not in self._kept:
+            errors = await self._find(question.topics, create=request.allow_auto_topic_creation)
+        if question in self._kept:
+            return self._kept[question]
+        self._report_missing_listeners()
+        response = _response(self._plane.image, question, errors)
+        pieces: Pieces = []
+        metadata.API.writers[call.version](pieces, response)
+        encoded = b"".join(pieces)
+        if not any(topic.error_code for topic in response.topics):
+            self._keep(question, encoded)
+        return encoded
+
+    async def _describe_cluster(
+        self, request: describe_cluster.DescribeClusterRequest, call: Call
+    ) -> describe_cluster.DescribeClusterResponse:
+        self._check_in_touch(call)
+        image = self._plane.image
+        response = describe_cluster.DescribeClusterResponse(cluster_id=image.cluster_id)
+        if request.endpoint_type != _BROKER_ENDPOINTS:
+            response.error_code = ErrorCode.UNSUPPORTED_ENDPOINT_TYPE
+            if request.endpoint_type == _CONTROLLER_ENDPOINTS:
+                response.error_code = ErrorCode.MISMATCHED_ENDPOINT_TYPE
+            response.error_message = "only brokers speak Kafka's protocol: use bootstrap.servers"
+            return response
+        nodes = listing.listed_nodes(image, with_fenced=request.include_fenced_brokers)
+        response.controller_id = listing.controller_id(nodes)
+        response.brokers = [
+            describe_cluster.DescribeClusterBroker(
+                broker_id=node.node_id,
+                host=node.kafka_host,
+                port=node.kafka_port,
+                rack=node.rack or None,
+                is_fenced=node.fenced,
+            )
+            for node in nodes
+        ]
+        if request.include_cluster_authorized_operations:
+            response.cluster_authorized_operations = listing.CLUSTER_OPERATIONS
+        return response
+
+    def _check_in_touch(self, call: Call) -> None:
+        """Raises ConnectionAbortedError to send the client to another node, which no error code
+        does. Not at once: without a quorum no node knows more, and clients must still find the
+        leaders. A client that keeps asking is not helped by what this node knows."""
+        if self._plane.in_touch():
+            self._stale_answers.clear()
+            return
+        if not listing.listed_nodes(self._plane.image):
+            raise ConnectionAbortedError("this node has not joined the cluster yet")
+        if len(self._stale_answers) >= _COUNTED_CLIENTS_MAX:
+            self._stale_answers.clear()
+        client = hash((call.host, call.client_id))
+        self._stale_answers[client] += 1
+        if self._stale_answers[client] > _STALE_ANSWERS_MAX:
+            del self._stale_answers[client]
+            raise ConnectionAbortedError("this node is out of touch, and another may know more")
+
+    async def _find(self, wanted: Sequence[_Wanted], *, create: bool) -> dict[_Wanted, ErrorCode]:
+        """Get missing topics into the image. Returns errors for those that are certain to stay
+        missing."""
+        if not self._missing(wanted) or not await self._images.catch_up():
+            return {}
+        errors = {one: _why_missing(one) for one in self._missing(wanted)}
+        names = [
+            str(one)
+            for one, code in errors.items()
+            if create and code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION and one != OFFSETS_TOPIC
+        ]
+        if names:
+            errors.update(dict.fromkeys(names, await self._create(names)))
+        return errors
+
+    def _missing(self, wanted: Sequence[_Wanted]) -> list[_Wanted]:
+        image = self._plane.image
+        return [one for one in wanted if _topic(image, one) is None]
+
+    async def _create(self, names: Sequence[str]) -> ErrorCode:
+        """Returns the error for those that were not created. All get the same settings, so the
+        first refusal holds for the rest."""
+        try:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(_CREATING_S):
+                    for name in names:
+                        await auto_create(self._plane, name)
+        except ServiceError as error:
+            if error.reason == "UNKNOWN_TOPIC" or error.reason.startswith("INVALID_"):
+                return code_of(error.reason)
+        return ErrorCode.LEADER_NOT_AVAILABLE
+
+    def _report_missing_listeners(self) -> None:
+        for node in self._plane.image.nodes.values():
+            if not (
+                node.kafka_port or node.fenced or self._reported.get(node.node_id) == node.epoch
+            ):
+                self._reported[node.node_id] = node.epoch
+                _log.warning(
+                    "Kafka clients cannot reach the partitions and groups of a node",
+                    target_node_id=node.node_id,
+                    action="upgrade all nodes, then restart that one with kafka.listener set",
+                )
+
+    def _keep(self, question: _Question, encoded: bytes) -> None:
+        if len(self._kept) >= _KEPT_RESPONSES_MAX or self._kept_bytes >= _KEPT_BYTES_MAX:
+            self._forget()
+        self._kept[question] = encoded
+        self._kept_bytes += len(encoded)
+
+    def _image_changed(self, delta: Delta) -> None:
+        if not delta.empty:
+            self._forget()
+
+    def _forget(self) -> None:
+        self._kept.clear()
+        self._kept_bytes = 0
+
+
+def _question(request: metadata.MetadataRequest, version: int) -> _Question:
+    topics: tuple[_Wanted, ...] | None = None
+    # Version 0 has no null, and asks for all topics by naming none.
+    if request.topics is not None and (request.topics or version > 0):
+        topics = tuple(dict.fromkeys(map(_wanted, request.topics)))
+    return _Question(
+        version,
+        topics,
+        request.include_topic_authorized_operations,
+        request.include_cluster_authorized_operations,
+    )
+
+
+def _wanted(topic: metadata.MetadataRequestTopic) -> _Wanted:
+    return topic.topic_id if topic.name is None or topic.topic_id != NO_UUID else topic.name
+
+
+def _topic(image: Image, wanted: _Wanted) -> TopicState | None:
+    return image.topic(wanted) if isinstance(wanted, str) else image.topics.get(wanted)
+
+
+def _why_missing(wanted: _Wanted) -> ErrorCode:
+    if not isinstance(wanted, str):
+        return ErrorCode.UNKNOWN_TOPIC_ID
+    try:
+        check_topic_name(wanted)
+    except Refused:
+        return ErrorCode.INVALID_TOPIC_EXCEPTION
+    return ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+
+
+def _response(
+    image: Image, question: _Question, errors: Mapping[_Wanted, ErrorCode]
+) -> metadata.MetadataResponse:
+    nodes = listing.listed_nodes(image)
+    listed = {node.node_id for node in nodes}
+    online = {node.node_id for node in nodes if not node.log_dir_offline}
+    topics = []
+    for wanted in sorted(image.topic_ids) if question.topics is None else question.topics:
+        topic = _topic(image, wanted)
+        if topic is None:
+            # In doubt, an error after which clients ask again and keep their records.
+            found = _missing_topic(wanted, errors.get(wanted, ErrorCode.LEADER_NOT_AVAILABLE))
+        else:
+            found = listing.listed_topic(topic, listed, online, question.version)
+        if question.topic_operations:
+            found.topic_authorized_operations = listing.TOPIC_OPERATIONS
+        topics.append(found)
+    response = metadata.MetadataResponse(
+        brokers=[
+            metadata.MetadataResponseBroker(
+                node_id=node.node_id,
+                host=node.kafka_host,
+                port=node.kafka_port,
+                rack=node.rack or None,
+            )
+            for node in nodes
+        ],
+        cluster_id=image.cluster_id,
+        controller_id=listing.controller_id(nodes),
+        topics=topics,
+    )
+    if question.cluster_operations:
+        response.cluster_authorized_operations = listing.CLUSTER_OPERATIONS
+    return response
+
+
+def _missing_topic(wanted: _Wanted, code: ErrorCode) -> metadata.MetadataResponseTopic:
+    if isinstance(wanted, str):
+        return metadata.MetadataResponseTopic(error_code=code, name=wanted)
+    return metadata.MetadataResponseTopic(error_code=code, topic_id=wanted)

@@ -1,0 +1,88 @@
+"""ElectLeaders."""
+
+from collections.abc import Iterable
+
+from millstream.v1 import metadata_service_pb2 as public
+from millstream_metadata.decide_elections import ELECTIONS_MAX
+from millstream_metadata.image import Image
+from millstream_server.kafka.admin.changes import Change, Changes, errors_into
+from millstream_server.kafka.admin.partition_results import (
+    Place,
+    by_topic,
+    copy_errors,
+    find_partition,
+    portions,
+)
+from millstream_server.kafka.protocol.api import Call
+from millstream_server.kafka.protocol.errors import code_of
+from millstream_server.kafka.protocol.messages.elect_leaders import (
+    ElectLeadersRequest,
+    ElectLeadersResponse,
+    PartitionResult,
+    ReplicaElectionResult,
+)
+from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
+from millstream_server.runtime.errors import ServiceError
+from millstream_server.v1 import controller_service_pb2 as pb
+
+_PREFERRED, _UNCLEAN = 0, 1
+_KINDS = {_PREFERRED: public.ELECTION_KIND_PREFERRED, _UNCLEAN: public.ELECTION_KIND_UNCLEAN}
+
+
+async def elect_leaders(
+    changes: Changes, request: ElectLeadersRequest, call: Call
+) -> ElectLeadersResponse:
+    """Hold elections in the partitions that are named, or in all that need one."""
+    kind = request.election_type
+    if kind not in _KINDS:
+        return ElectLeadersResponse(error_code=ErrorCode.INVALID_REQUEST)
+    change = await changes.begin(call, request.timeout_ms)
+    if request.topic_partitions is not None:
+        places = [
+            (one.topic, number) for one in request.topic_partitions for number in one.partitions
+        ]
+    else:
+        try:
+            places = _in_need(change.image, kind)
+        except ServiceError as error:
+            return ElectLeadersResponse(error_code=code_of(error.reason))
+    results = {place: PartitionResult(partition_id=place[1]) for place in places}
+    targets = {}
+    for place, result in results.items():
+        with errors_into(result):
+            topic_id, partition = find_partition(change.image, place)
+            targets[place] = public.ElectionTarget(topic_id=topic_id, partition=partition.number)
+    for portion in portions(targets, ELECTIONS_MAX):
+        theirs = [results[place] for place in portion]
+        with errors_into(*theirs):
+            copy_errors((await _elect(change, kind, portion.values())).results, theirs)
+    for result in results.values():
+        if kind == _PREFERRED and result.error_code == ErrorCode.ELIGIBLE_LEADERS_NOT_AVAILABLE:
+            result.error_code = ErrorCode.PREFERRED_LEADER_NOT_AVAILABLE
+    return ElectLeadersResponse(
+        replica_election_results=[
+            ReplicaElectionResult(topic=name, partition_result=found)
+            for name, found in by_topic(results)
+        ]
+    )
+
+
+def _in_need(image: Image, kind: int) -> list[Place]:
+    """Also those where the election will fail: Kafka reports them."""
+    return [
+        (topic.name, one.number)
+        for topic in image.topics.values()
+        for one in topic.partitions
+        if (one.leader_id is None if kind == _UNCLEAN else one.leader_id != one.preferred_leader_id)
+    ]
+
+
+async def _elect(
+    change: Change, kind: int, targets: Iterable[public.ElectionTarget]
+) -> public.ElectLeadersResponse:
+    twin = public.ElectLeadersRequest(kind=_KINDS[kind], partitions=targets)
+
+    async def work() -> public.ElectLeadersResponse:
+        return (await change.execute(pb.ExecuteRequest(elect_leaders=twin))).elect_leaders
+
+    return await change.audited("ElectLeaders", twin, work)

@@ -1,0 +1,45 @@
+"""Images that include what clients have just changed through other nodes."""
+
+import asyncio
+
+from millstream_metadata.image import Image
+from millstream_server.cluster.metadata_plane import MetadataPlane
+from millstream_server.runtime.errors import ServiceError
+
+# Short, because the client's later requests on the same connection wait too.
+_BARRIER_MS = 500
+
+
+class FreshImages:
+    """Asks the controller how far the metadata is. Callers share one question at a time, so a
+    thousand clients that look for a missing topic cost the quorum no more than one."""
+
+    def __init__(self, plane: MetadataPlane) -> None:
+        self._plane = plane
+        self._asking = asyncio.Lock()
+        # Questions are numbered: the last one that began, and the last one that ended.
+        self._begun = 0
+        self._ended = 0
+        self._answered = False
+
+    async def catch_up(self) -> bool:
+        """True once the node's image has all that was acknowledged before this call; False if that
+        cannot be known now."""
+        if not self._plane.in_touch():
+            return False
+        needed = self._begun + 1
+        async with self._asking:
+            if self._ended < needed:
+                self._begun += 1
+                try:
+                    await self._plane.read_barrier(timeout_ms=_BARRIER_MS)
+                    self._answered = True
+                except ServiceError:
+                    self._answered = False
+                self._ended = self._begun
+            return self._answered
+
+    async def image(self) -> Image:
+        """The newest image that can be had now."""
+        await self.catch_up()
+        return self._plane.image

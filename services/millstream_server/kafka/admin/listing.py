@@ -1,0 +1,67 @@
+"""The nodes and topics of an image as Kafka's clients see them. Pure.
+
+Coordinators count as brokers, because clients keep connections only to nodes that are listed.
+"""
+
+from collections.abc import Collection, Sequence
+
+from millstream_metadata.image import Image, NodeState, TopicState
+from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
+from millstream_server.kafka.protocol.messages.metadata import (
+    MetadataResponsePartition,
+    MetadataResponseTopic,
+)
+
+# There are no access lists, so a client may do all that can be done. Bits are numbered by Kafka's
+# operations: read 3, write 4, create 5, delete 6, alter 7, describe 8, cluster action 9, describe
+# configs 10, alter configs 11, idempotent write 12.
+TOPIC_OPERATIONS = sum(1 << bit for bit in (3, 4, 5, 6, 7, 8, 10, 11))
+CLUSTER_OPERATIONS = sum(1 << bit for bit in (5, 7, 8, 9, 10, 11, 12))
+_NOBODY = -1
+_FIRST_VERSION_WITH_LISTENER_NOT_FOUND = 6
+
+
+def listed_nodes(image: Image, *, with_fenced: bool = False) -> list[NodeState]:
+    """The nodes that have a Kafka listener, by id."""
+    return [
+        node
+        for _, node in sorted(image.nodes.items())
+        if node.kafka_port and (with_fenced or not node.fenced)
+    ]
+
+
+def controller_id(nodes: Sequence[NodeState]) -> int:
+    """Where clients send changes. The real controller need not speak Kafka, and any node passes
+    them on. All nodes name the same one, and a broker that stays if there is one."""
+    live = [node for node in nodes if not node.fenced]
+    return min(live, key=lambda node: not node.may_lead).node_id if live else _NOBODY
+
+
+def listed_topic(
+    topic: TopicState, listed: Collection[int], online: Collection[int], version: int
+) -> MetadataResponseTopic:
+    """``listed``: ids of the nodes in the response; ``online``: of those whose disks work."""
+    unlisted = ErrorCode.LEADER_NOT_AVAILABLE
+    if version >= _FIRST_VERSION_WITH_LISTENER_NOT_FOUND:
+        unlisted = ErrorCode.LISTENER_NOT_FOUND
+    partitions = []
+    for partition in topic.partitions:
+        leader_id, code = partition.leader_id, ErrorCode.NONE
+        if leader_id is None:
+            leader_id, code = _NOBODY, ErrorCode.LEADER_NOT_AVAILABLE
+        elif leader_id not in listed:
+            leader_id, code = _NOBODY, unlisted
+        partitions.append(
+            MetadataResponsePartition(
+                error_code=code,
+                partition_index=partition.number,
+                leader_id=leader_id,
+                leader_epoch=partition.leader_epoch,
+                replica_nodes=partition.replicas,
+                isr_nodes=partition.isr,
+                offline_replicas=[one for one in partition.replicas if one not in online],
+            )
+        )
+    return MetadataResponseTopic(
+        name=topic.name, topic_id=topic.topic_id, is_internal=topic.internal, partitions=partitions
+    )

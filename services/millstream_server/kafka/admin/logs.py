@@ -1,0 +1,154 @@
+"""DeleteRecords and DescribeLogDirs: the requests about a broker's logs. A node that only
+coordinates answers like a broker that has none."""
+
+import asyncio
+from collections.abc import Iterable, Mapping
+
+from millstream.v1 import broker_service_pb2 as public
+from millstream_metadata import topic_config
+from millstream_server.broker import log_dirs
+from millstream_server.broker.app import BrokerApp
+from millstream_server.cluster.metadata_plane import MetadataPlane
+from millstream_server.kafka.admin.changes import Change, Changes
+from millstream_server.kafka.admin.partition_results import (
+    Place,
+    by_topic,
+    find_partition,
+    portions,
+)
+from millstream_server.kafka.protocol.api import Call, Route
+from millstream_server.kafka.protocol.errors import code_of
+from millstream_server.kafka.protocol.messages import delete_records as delete
+from millstream_server.kafka.protocol.messages import describe_log_dirs as describe
+from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
+from millstream_server.runtime.errors import ServiceError, reason_name
+
+# In place of an offset: all records.
+_HIGH_WATERMARK = -1
+_DELETIONS_AT_A_TIME = 500
+
+
+class Logs:
+    """The handlers."""
+
+    def __init__(
+        self,
+        plane: MetadataPlane,
+        changes: Changes,
+        defaults: Mapping[str, str],
+        broker: BrokerApp | None,
+    ) -> None:
+        self._plane = plane
+        self._changes = changes
+        self._defaults = defaults
+        self._broker = broker
+
+    def routes(self) -> list[Route]:
+        """The requests that are answered here."""
+        return [Route(delete.API, self._delete_records), Route(describe.API, self._describe)]
+
+    async def _delete_records(
+        self, request: delete.DeleteRecordsRequest, call: Call
+    ) -> delete.DeleteRecordsResponse:
+        change = await self._changes.begin(call, request.timeout_ms)
+        offsets = {
+            (topic.name, one.partition_index): one.offset
+            for topic in request.topics
+            for one in topic.partitions
+        }
+        results, deletions = {}, {}
+        for place, offset in offsets.items():
+            name, number = place
+            code = self._objection(place, offset)
+            results[place] = delete.DeleteRecordsPartitionResult(
+                partition_index=number, low_watermark=-1, error_code=code
+            )
+            if not code:
+                before = None if offset == _HIGH_WATERMARK else offset
+                deletions[place] = public.RecordDeletion(
+                    topic=name, partition=number, before_offset=before
+                )
+        for portion in portions(deletions, _DELETIONS_AT_A_TIME):
+            try:
+                answers = list((await self._delete(change, portion.values())).results)
+            except ServiceError as error:
+                answers = [public.RecordDeletionResult(error=error.number)] * len(portion)
+            for place, answer in zip(portion, answers, strict=True):
+                if answer.error:
+                    results[place].error_code = code_of(reason_name(answer.error))
+                else:
+                    results[place].low_watermark = answer.log_start_offset
+        return delete.DeleteRecordsResponse(
+            topics=[
+                delete.DeleteRecordsTopicResult(name=name, partitions=found)
+                for name, found in by_topic(results)
+            ]
+        )
+
+    def _objection(self, place: Place, offset: int) -> ErrorCode:
+        image = self._plane.image
+        try:
+            topic = image.topics[find_partition(image, place)[0]]
+        except ServiceError as error:
+            return code_of(error.reason)
+        if offset < _HIGH_WATERMARK:
+            return ErrorCode.OFFSET_OUT_OF_RANGE
+        # Kafka's programs count on this refusal to protect the last values of keys.
+        policy = topic_config.effective(topic.configs, self._defaults)["cleanup.policy"]
+        if policy == "compact" and not topic.internal:
+            return ErrorCode.POLICY_VIOLATION
+        return ErrorCode.NONE
+
+    async def _delete(
+        self, change: Change, deletions: Iterable[public.RecordDeletion]
+    ) -> public.DeleteRecordsResponse:
+        twin = public.DeleteRecordsRequest(deletions=deletions)
+
+        async def work() -> public.DeleteRecordsResponse:
+            if self._broker is None:
+                raise ServiceError("NOT_LEADER", "this node only coordinates groups")
+            try:
+                async with asyncio.timeout(change.left_ms() / 1000):
+                    return await self._broker.offsets.delete_records(twin)
+            except TimeoutError:
+                raise ServiceError("TIMED_OUT", "not all replicas have deleted in time") from None
+
+        return await change.audited("DeleteRecords", twin, work)
+
+    async def _describe(
+        self, request: describe.DescribeLogDirsRequest, call: Call
+    ) -> describe.DescribeLogDirsResponse:
+        if self._broker is None:
+            return describe.DescribeLogDirsResponse()
+        wanted = None
+        if request.topics is not None:
+            wanted = {(one.topic, number) for one in request.topics for number in one.partitions}
+        answer = await log_dirs.describe_log_dirs(
+            self._broker.replicas, self._broker.path, public.DescribeLogDirsRequest()
+        )
+        return describe.DescribeLogDirsResponse(
+            results=[_directory(one, wanted) for one in answer.log_dirs]
+        )
+
+
+def _directory(found: public.LogDir, wanted: set[Place] | None) -> describe.DescribeLogDirsResult:
+    if found.offline_reason:
+        return describe.DescribeLogDirsResult(
+            error_code=ErrorCode.KAFKA_STORAGE_ERROR, log_dir=found.path
+        )
+    logs = {
+        (one.topic, one.partition): describe.DescribeLogDirsPartition(
+            partition_index=one.partition, partition_size=one.size_bytes
+        )
+        for one in found.partitions
+        if one.topic and (wanted is None or (one.topic, one.partition) in wanted)
+    }
+    return describe.DescribeLogDirsResult(
+        log_dir=found.path,
+        topics=[
+            describe.DescribeLogDirsTopic(name=name, partitions=partitions)
+            for name, partitions in by_topic(logs)
+        ],
+        total_bytes=found.total_bytes,
+        usable_bytes=found.free_bytes,
+    )

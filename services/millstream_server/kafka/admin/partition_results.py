@@ -1,0 +1,51 @@
+"""For requests that name partitions: Kafka groups them by topic, and their twins list them."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import TypeVar
+
+from millstream.v1 import metadata_service_pb2 as public
+from millstream_metadata.image import Image, PartitionState
+from millstream_server.kafka.admin.changes import Result
+from millstream_server.kafka.protocol.errors import code_of
+from millstream_server.runtime.errors import ServiceError, reason_name
+
+T = TypeVar("T")
+# A topic's name and the number of one of its partitions.
+Place = tuple[str, int]
+
+
+def find_partition(image: Image, place: Place) -> tuple[bytes, PartitionState]:
+    """The topic's id and the partition. Raises ServiceError."""
+    name, number = place
+    topic_id = image.topic_ids.get(name, b"")
+    partition = image.partition(topic_id, number)
+    if partition is None:
+        # Without the name, which may be long, and would be repeated for each partition.
+        raise ServiceError("UNKNOWN_PARTITION", "there is no such topic or partition")
+    return topic_id, partition
+
+
+def portions(parts: Mapping[Place, T], size: int) -> Iterator[dict[Place, T]]:
+    """The parts in order, at most so many at a time."""
+    items = list(parts.items())
+    for first in range(0, len(items), size):
+        yield dict(items[first : first + size])
+
+
+def copy_errors(
+    answers: Sequence[public.ElectionResult | public.PartitionReassignmentResult],
+    results: Sequence[Result],
+) -> None:
+    """Give each result the error of the controller's answer at the same position."""
+    for answer, result in zip(answers, results, strict=True):
+        if answer.error:
+            result.error_code = code_of(reason_name(answer.error))
+            result.error_message = answer.message
+
+
+def by_topic(results: Mapping[Place, T]) -> list[tuple[str, list[T]]]:
+    """The names of the topics, each with the results of its partitions."""
+    topics: dict[str, list[T]] = {}
+    for (name, _), result in results.items():
+        topics.setdefault(name, []).append(result)
+    return list(topics.items())

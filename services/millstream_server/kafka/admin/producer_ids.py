@@ -1,0 +1,53 @@
+"""InitProducerId: ids for idempotent producers, from the same counter as over gRPC."""
+
+import structlog
+
+from millstream.v1 import metadata_service_pb2 as public
+from millstream_server.cluster.metadata_plane import MetadataPlane
+from millstream_server.kafka.protocol.api import Call
+from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
+from millstream_server.kafka.protocol.messages.init_producer_id import (
+    InitProducerIdRequest,
+    InitProducerIdResponse,
+)
+from millstream_server.runtime.errors import ServiceError
+from millstream_server.runtime.shortening import shortened
+from millstream_server.v1 import controller_service_pb2 as pb
+
+_log = structlog.get_logger()
+_TIMEOUT_MS = 5_000
+_NONE = -1
+
+
+async def init_producer_id(
+    plane: MetadataPlane, request: InitProducerIdRequest, call: Call
+) -> InitProducerIdResponse:
+    """A new id, also for a producer that has one: only transactions keep theirs in Kafka."""
+    if request.transactional_id is not None:
+        _log.warning(
+            "refused a Kafka producer: transactions are not supported",
+            action="leave transactional.id unset",
+            transactional_id=shortened(request.transactional_id),
+            client_id=shortened(call.client_id),
+            host=call.host,
+        )
+        # After most other errors librdkafka tries again until its time is up.
+        return _refusal(ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
+    if (request.producer_id == _NONE) != (request.producer_epoch == _NONE):
+        return _refusal(ErrorCode.INVALID_REQUEST)
+    # What Kafka answers while it waits for ids from its controller. Clients try again.
+    later = _refusal(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
+    if not plane.in_touch():
+        return later
+    write = pb.ExecuteRequest(allocate_producer_id=public.AllocateProducerIdRequest())
+    try:
+        given = (await plane.execute(write, timeout_ms=_TIMEOUT_MS)).allocate_producer_id
+    except ServiceError:
+        return later
+    return InitProducerIdResponse(
+        producer_id=given.producer_id, producer_epoch=given.producer_epoch
+    )
+
+
+def _refusal(code: ErrorCode) -> InitProducerIdResponse:
+    return InitProducerIdResponse(error_code=code, producer_id=_NONE, producer_epoch=_NONE)

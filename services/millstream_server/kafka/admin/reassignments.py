@@ -1,0 +1,117 @@
+"""AlterPartitionReassignments and ListPartitionReassignments."""
+
+from collections.abc import Iterable, Sequence
+
+from millstream.v1 import metadata_service_pb2 as public
+from millstream_metadata.decide_reassignments import REASSIGNMENTS_MAX
+from millstream_metadata.image import Image
+from millstream_server.cluster.metadata_plane import MetadataPlane
+from millstream_server.kafka.admin.changes import Change, Changes, check_replica_ids, errors_into
+from millstream_server.kafka.admin.fresh_images import FreshImages
+from millstream_server.kafka.admin.partition_results import (
+    Place,
+    by_topic,
+    copy_errors,
+    find_partition,
+    portions,
+)
+from millstream_server.kafka.protocol.api import Call
+from millstream_server.kafka.protocol.messages import alter_partition_reassignments as alter
+from millstream_server.kafka.protocol.messages import list_partition_reassignments as ongoing
+from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
+from millstream_server.runtime.errors import ServiceError
+from millstream_server.v1 import controller_service_pb2 as pb
+
+
+async def alter_reassignments(
+    changes: Changes, request: alter.AlterPartitionReassignmentsRequest, call: Call
+) -> alter.AlterPartitionReassignmentsResponse:
+    """Begin or cancel moves. If a partition is named twice, the last wish counts."""
+    change = await changes.begin(call, request.timeout_ms)
+    any_factor = request.allow_replication_factor_change
+    wishes = {
+        (topic.name, one.partition_index): one.replicas
+        for topic in request.topics
+        for one in topic.partitions
+    }
+    results, moves = {}, {}
+    for place, replicas in wishes.items():
+        results[place] = alter.ReassignablePartitionResponse(partition_index=place[1])
+        with errors_into(results[place]):
+            moves[place] = _move(change.image, place, replicas, any_factor=any_factor)
+    for portion in portions(moves, REASSIGNMENTS_MAX):
+        theirs = [results[place] for place in portion]
+        with errors_into(*theirs):
+            copy_errors((await _reassign(change, portion.values())).results, theirs)
+    return alter.AlterPartitionReassignmentsResponse(
+        allow_replication_factor_change=any_factor,
+        responses=[
+            alter.ReassignableTopicResponse(name=name, partitions=found)
+            for name, found in by_topic(results)
+        ],
+    )
+
+
+def _move(
+    image: Image, place: Place, replicas: Sequence[int] | None, *, any_factor: bool
+) -> public.PartitionReassignment:
+    """Without ``replicas`` it cancels."""
+    topic_id, partition = find_partition(image, place)
+    if replicas is not None:
+        check_replica_ids(replicas)
+        if not any_factor and len(replicas) != len(partition.target):
+            raise ServiceError(
+                "INVALID_REPLICATION_FACTOR",
+                f"the request does not allow to go from {len(partition.target)} replicas to "
+                f"{len(replicas)}",
+            )
+    return public.PartitionReassignment(
+        topic_id=topic_id, partition=partition.number, replica_ids=replicas
+    )
+
+
+async def _reassign(
+    change: Change, moves: Iterable[public.PartitionReassignment]
+) -> public.AlterPartitionReassignmentsResponse:
+    twin = public.AlterPartitionReassignmentsRequest(partitions=moves)
+
+    async def work() -> public.AlterPartitionReassignmentsResponse:
+        write = pb.ExecuteRequest(alter_partition_reassignments=twin)
+        return (await change.execute(write)).alter_partition_reassignments
+
+    return await change.audited("AlterPartitionReassignments", twin, work)
+
+
+async def list_reassignments(
+    plane: MetadataPlane,
+    images: FreshImages,
+    request: ongoing.ListPartitionReassignmentsRequest,
+    call: Call,
+) -> ongoing.ListPartitionReassignmentsResponse:
+    """The moves that are under way. Never from an old image: an operator who sees none may switch a
+    broker off."""
+    if not await images.catch_up():
+        return ongoing.ListPartitionReassignmentsResponse(
+            error_code=ErrorCode.NOT_CONTROLLER, error_message="the controller does not answer"
+        )
+    wanted = {
+        (topic.name, number) for topic in request.topics or () for number in topic.partition_indexes
+    }
+    moving = {
+        (topic.name, one.number): ongoing.OngoingPartitionReassignment(
+            partition_index=one.number,
+            replicas=(*one.target, *one.removing),
+            adding_replicas=one.adding,
+            removing_replicas=one.removing,
+        )
+        for topic in plane.image.topics.values()
+        for one in topic.partitions
+        if one.reassignment is not None
+        and (request.topics is None or (topic.name, one.number) in wanted)
+    }
+    return ongoing.ListPartitionReassignmentsResponse(
+        topics=[
+            ongoing.OngoingTopicReassignment(name=name, partitions=found)
+            for name, found in by_topic(moving)
+        ]
+    )

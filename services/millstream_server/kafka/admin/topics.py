@@ -1,0 +1,189 @@
+"""CreateTopics, DeleteTopics and CreatePartitions. Each topic succeeds or fails by itself."""
+
+from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
+from operator import attrgetter
+
+from millstream.v1 import metadata_service_pb2 as public
+from millstream_server.cluster.topic_lookup import topic_by_id, topic_by_name
+from millstream_server.kafka.admin.changes import (
+    Change,
+    Changes,
+    check_once,
+    check_replica_ids,
+    counted,
+    errors_into,
+)
+from millstream_server.kafka.admin.config_entries import topic_entries
+from millstream_server.kafka.admin.foreign_keys import own_configs
+from millstream_server.kafka.protocol.api import Call, Route
+from millstream_server.kafka.protocol.messages import create_partitions as grow
+from millstream_server.kafka.protocol.messages import create_topics as create
+from millstream_server.kafka.protocol.messages import delete_topics as delete
+from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
+from millstream_server.kafka.protocol.wire import NO_UUID
+from millstream_server.runtime.errors import ServiceError
+from millstream_server.v1 import controller_service_pb2 as pb
+from millstream_server.v1 import metadata_command_pb2 as command_pb
+
+# In place of a number of partitions or replicas: as configured, or as the assignments have.
+_NOT_GIVEN = -1
+
+
+class Topics:
+    """The handlers. ``defaults`` are the cluster's for the configuration of topics."""
+
+    def __init__(self, changes: Changes, defaults: Mapping[str, str]) -> None:
+        self._changes = changes
+        self._defaults = defaults
+
+    def routes(self) -> list[Route]:
+        """The requests that are answered here."""
+        return [
+            Route(create.API, self._create),
+            Route(delete.API, self._delete),
+            Route(grow.API, self._grow),
+        ]
+
+    async def _create(
+        self, request: create.CreateTopicsRequest, call: Call
+    ) -> create.CreateTopicsResponse:
+        change = await self._changes.begin(call, request.timeout_ms)
+        results = []
+        for asked, count in counted(request.topics, attrgetter("name")):
+            result = create.CreatableTopicResult(name=asked.name)
+            results.append(result)
+            with errors_into(result):
+                check_once(count, "the topic")
+                self._describe(await _create(change, asked, request.validate_only), result)
+        return create.CreateTopicsResponse(topics=results)
+
+    def _describe(self, topic: public.Topic, result: create.CreatableTopicResult) -> None:
+        result.topic_id = topic.topic_id or NO_UUID
+        if not topic.partitions:  # somebody has deleted it already
+            return
+        result.num_partitions = len(topic.partitions)
+        result.replication_factor = len(topic.partitions[0].replica_ids)
+        result.configs = [
+            create.CreatableTopicConfigs(
+                name=one.name,
+                value=one.value,
+                read_only=one.read_only,
+                config_source=one.config_source,
+            )
+            for one in topic_entries(topic.configs, self._defaults, result.replication_factor)
+        ]
+
+    async def _delete(
+        self, request: delete.DeleteTopicsRequest, call: Call
+    ) -> delete.DeleteTopicsResponse:
+        change = await self._changes.begin(call, request.timeout_ms)
+        named = request.topics or [delete.DeleteTopicState(name=one) for one in request.topic_names]
+        results = []
+        for asked, count in counted(named, attrgetter("name", "topic_id")):
+            result = delete.DeletableTopicResult(name=asked.name, topic_id=asked.topic_id)
+            results.append(result)
+            with errors_into(result):
+                check_once(count, "the topic")
+                result.name, result.topic_id = await _delete(change, asked)
+            if asked.name is None and result.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+                result.error_code = ErrorCode.UNKNOWN_TOPIC_ID
+        return delete.DeleteTopicsResponse(responses=results)
+
+    async def _grow(
+        self, request: grow.CreatePartitionsRequest, call: Call
+    ) -> grow.CreatePartitionsResponse:
+        change = await self._changes.begin(call, request.timeout_ms)
+        results = []
+        for asked, count in counted(request.topics, attrgetter("name")):
+            result = grow.CreatePartitionsTopicResult(name=asked.name)
+            results.append(result)
+            with errors_into(result):
+                check_once(count, "the topic")
+                await _grow(change, asked, request.validate_only)
+        return grow.CreatePartitionsResponse(results=results)
+
+
+async def _create(
+    change: Change, asked: create.CreatableTopic, validate_only: bool
+) -> public.Topic:
+    chosen = sorted(asked.assignments, key=attrgetter("partition_index"))
+    given = {one.name: one.value for one in asked.configs}
+    twin = partial(
+        public.CreateTopicRequest,
+        name=asked.name,
+        partition_count=len(chosen) or max(0, asked.num_partitions),
+        replication_factor=len(chosen[0].broker_ids)
+        if chosen
+        else max(0, asked.replication_factor),
+        validate_only=validate_only,
+    )
+
+    async def work() -> public.Topic:
+        _check_numbers(asked)
+        own = twin(configs=own_configs(asked.name, given))
+        write = pb.ExecuteRequest(create_topic=own)
+        if chosen:
+            replicas = _assignments(one.broker_ids for one in chosen)
+            assigned = pb.CreateAssignedTopic(request=own, assignments=replicas)
+            write = pb.ExecuteRequest(create_assigned_topic=assigned)
+        return (await change.execute(write)).create_topic.topic
+
+    shown = {key: value or "" for key, value in given.items()}
+    return await change.audited("CreateTopic", twin(configs=shown), work)
+
+
+def _check_numbers(asked: create.CreatableTopic) -> None:
+    for number, reason, what in (
+        (asked.replication_factor, "INVALID_REPLICATION_FACTOR", "replicas"),
+        (asked.num_partitions, "INVALID_PARTITION_COUNT", "partitions"),
+    ):
+        if number == _NOT_GIVEN:
+            continue
+        if asked.assignments:
+            raise ServiceError(
+                "INVALID_REQUEST", f"with assignments, the number of {what} must be -1"
+            )
+        if number < 1:
+            raise ServiceError(reason, f"{number} {what}: give at least 1, or -1 for the default")
+    numbers = sorted(one.partition_index for one in asked.assignments)
+    if numbers != list(range(len(numbers))):
+        raise ServiceError(
+            "INVALID_REPLICA_ASSIGNMENT", "number the partitions from 0, without gaps or repeats"
+        )
+
+
+async def _delete(change: Change, asked: delete.DeleteTopicState) -> tuple[str, bytes]:
+    """Returns the name and the id that the topic had."""
+    if (asked.name is None) == (asked.topic_id == NO_UUID):
+        raise ServiceError("INVALID_REQUEST", "give either the name or the id of a topic")
+    if asked.name is None:
+        topic = topic_by_id(change.image, asked.topic_id)
+    else:
+        topic = topic_by_name(change.image, asked.name)
+    twin = public.DeleteTopicRequest(topic_id=topic.topic_id)
+    write = pb.ExecuteRequest(delete_topic=twin)
+    await change.audited("DeleteTopic", twin, partial(change.execute, write))
+    return topic.name, topic.topic_id
+
+
+async def _grow(change: Change, asked: grow.CreatePartitionsTopic, validate_only: bool) -> None:
+    twin = public.CreatePartitionsRequest(
+        topic_id=topic_by_name(change.image, asked.name).topic_id,
+        partition_count=max(0, asked.count),
+        validate_only=validate_only,
+    )
+    write = pb.ExecuteRequest(create_partitions=twin)
+    if asked.assignments:
+        replicas = _assignments(one.broker_ids for one in asked.assignments)
+        assigned = pb.CreateAssignedPartitions(request=twin, assignments=replicas)
+        write = pb.ExecuteRequest(create_assigned_partitions=assigned)
+    await change.audited("CreatePartitions", twin, partial(change.execute, write))
+
+
+def _assignments(chosen: Iterable[Sequence[int]]) -> list[command_pb.ReplicaAssignment]:
+    assignments = []
+    for node_ids in chosen:
+        check_replica_ids(node_ids)
+        assignments.append(command_pb.ReplicaAssignment(replica_ids=node_ids))
+    return assignments
