@@ -18,6 +18,6 @@ ENV PATH=/opt/millstream/bin:$PATH \
     MILLSTREAM_LOG__FORMAT=json
 USER 10001
 VOLUME /var/lib/millstream
-EXPOSE 9092 9644
+EXPOSE 9092 9093 9644
 ENTRYPOINT ["millstream"]
 CMD ["serve"]

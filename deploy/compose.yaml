@@ -1,5 +1,5 @@
 # A cluster of eight processes, Prometheus beside it: docker compose -f deploy/compose.yaml up
-# Clients in the same network use broker-1:9092. Plaintext, for trying out.
+# Clients in the same network use broker-1:9092, Kafka clients broker-1:9093. Plaintext, for trying out.
 x-node: &node
   build:
     context: ..
@@ -17,6 +17,8 @@ x-environment: &environment
   MILLSTREAM_CLUSTER__ID: millstream-compose
   MILLSTREAM_CONTROLLER__QUORUM__VOTERS: 1@metadata-1:9092,2@metadata-2:9092,3@metadata-3:9092
   MILLSTREAM_LISTENERS: 0.0.0.0:9092
+  # Metadata nodes ignore it. The others advertise it with the host of their gRPC address.
+  MILLSTREAM_KAFKA__LISTENER: 0.0.0.0:9093
   MILLSTREAM_ADMIN__LISTENER: 0.0.0.0:9644
   MILLSTREAM_PLAINTEXT__ALLOW: "true"
   MILLSTREAM_DEFAULT__REPLICATION__FACTOR: "3"

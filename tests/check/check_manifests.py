@@ -18,6 +18,7 @@ ROOT = Path(__file__).resolve().parents[2]
 DEPLOY = ROOT / "deploy"
 BASE = DEPLOY / "kubernetes" / "base"
 TLS_OVERLAY = DEPLOY / "kubernetes" / "overlays" / "prod-3-tls"
+KAFKA_OVERLAY = DEPLOY / "kubernetes" / "overlays" / "kafka"
 GRPC_PROBES = {
     "startupProbe": {"port": 9092, "service": "startup"},
     "readinessProbe": {"port": 9092, "service": "ready"},
@@ -65,6 +66,22 @@ def check_kubernetes() -> None:
     overlay = rendered(TLS_OVERLAY)
     if overlay is not None:
         check_objects(overlay, ADMIN_PROBES)
+    kafka = rendered(KAFKA_OVERLAY)
+    if kafka is not None:
+        check_objects(kafka, GRPC_PROBES)
+        check_kafka_port(kafka)
+
+
+def check_kafka_port(objects: list[dict[str, Any]]) -> None:
+    """A patch whose target matches nothing is no error to kustomize."""
+    found = {(one["kind"], one["metadata"]["name"]) for one in objects if "'kafka'" in str(one)}
+    wanted = {("Service", "millstream"), ("NetworkPolicy", "millstream")} | {
+        (kind, f"millstream-{role}")
+        for kind in ("Service", "StatefulSet")
+        for role in ("broker", "coordinator")
+    }
+    if found != wanted:
+        raise CheckError(f"the Kafka port is missing or misplaced in {sorted(found ^ wanted)}")
 
 
 def check_objects(objects: list[dict[str, Any]], probes: dict[str, Any]) -> None:

@@ -110,6 +110,8 @@ def test_variables_that_resemble_no_key_are_ignored_and_reported() -> None:
         ({"listeners": "0.0.0.0:9092"}, "plaintext.allow=true"),
         ({"admin.listener": "0.0.0.0:9644"}, "is always plaintext"),
         ({**TLS, "admin.listener": "0.0.0.0:9644"}, "is always plaintext"),
+        ({"kafka.listener": "0.0.0.0:9093"}, "kafka.listener 0.0.0.0:9093 is not a loopback"),
+        ({"kafka.advertised.listener": "PLAINTEXT://h:9093"}, "host:port"),
         ({"tls.key.file": "/key"}, "set all of"),
         ({**TLS, "tls.ca.file": ""}, "set all of"),
         ({"listeners": "nonsense"}, "host:port"),
@@ -169,3 +171,28 @@ def test_a_file_may_be_lines_as_kafka_has_them(tmp_path: Path) -> None:
     file.write_text("node.id")
     with pytest.raises(ConfigError, match=r"\.properties is not valid: line 1 is not key=value"):
         load_config(str(file), {}, {})
+
+
+def test_a_node_that_only_keeps_metadata_ignores_the_kafka_listener():
+    flags = {"process.roles": "metadata", "kafka.listener": "0.0.0.0:9093"}
+    assert not load_config(None, {}, flags).config.speaks_kafka
+
+
+@pytest.mark.parametrize(
+    ("listener", "advertised", "address"),
+    [
+        ("0.0.0.0:0", "", ("grpc.example.org", 7)),
+        ("127.0.0.1:7", "", ("grpc.example.org", 7)),
+        ("192.0.2.1:7", "", ("192.0.2.1", 7)),
+        ("0.0.0.0:7", "kafka.example.org:19093", ("kafka.example.org", 19093)),
+        ("0.0.0.0:0", "[::1]:0", ("::1", 7)),
+    ],
+)
+def test_the_address_for_kafka_clients(listener, advertised, address):
+    flags = {
+        **TLS,
+        "advertised.listeners": "grpc.example.org:1",
+        "kafka.listener": listener,
+        "kafka.advertised.listener": advertised,
+    }
+    assert load_config(None, {}, flags).config.kafka_address(7) == address
