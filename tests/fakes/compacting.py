@@ -4,13 +4,12 @@ from collections.abc import Callable, Sequence
 
 from millstream.record import (
     build_batch,
-    decode_records,
-    decompress,
     encode_records,
     iterate_frames,
     parse_header,
 )
 from millstream_server.storage import IncomingBatch, Log
+from millstream_server.storage.payloads import columns_of, uncompressed
 from tests.fakes.storage import Appender
 
 # (offset, key, value)
@@ -50,8 +49,7 @@ def rows_of(log: Log, start: int | None = None) -> list[Row]:
             offset = header.next_offset
             if header.is_control or not header.record_count:
                 continue
-            payload = decompress(header.codec, batch[header.payload_start :])
-            columns = decode_records(payload, header.record_count)
+            columns = columns_of(uncompressed(batch, header), header)
             keys = columns.keys or [None] * header.record_count
             values = columns.values or [None] * header.record_count
             for delta, key, value in zip(

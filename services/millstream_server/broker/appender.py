@@ -11,6 +11,7 @@ from millstream.record import CODEC_NUMBERS
 from millstream.record.batch import ATTRIBUTE_CONTROL
 from millstream.record.compression import NONE
 from millstream_metadata.image import OFFSETS_TOPIC
+from millstream_server.broker import kafka_intake
 from millstream_server.broker.limits import ByteBudget
 from millstream_server.broker.recoding import with_codec
 from millstream_server.broker.replicas.appends import Append
@@ -27,6 +28,16 @@ from millstream_server.storage.appends import IncomingBatch
 
 # By the values of the topic's compression.type, but for "producer".
 _CODECS = {**CODEC_NUMBERS, "uncompressed": NONE}
+
+
+def _passes_quickly(append: Append, record_bytes_max: int, codec: int | None) -> bool:
+    """Check the payloads; False if that is work for a thread. Raises Refusal."""
+    if append.from_kafka:
+        return kafka_intake.passes_quickly(append.batches, record_bytes_max, codec)
+    if codec is not None or any_slow_to_check(append.batches):
+        return False
+    check_payloads(append.batches, record_bytes_max)
+    return True
 
 
 class Appender:
@@ -62,18 +73,19 @@ class Appender:
             self._check_batches(replica, append)
             wanted = replica.settings.compression_type
             codec = None if wanted == "producer" or replica.internal else _CODECS[wanted]
-            slow = any_slow_to_check(append.batches) or codec is not None
-            if replica.checking == 0 and not slow:
-                check_payloads(append.batches, replica.settings.max_message_bytes)
+            record_bytes_max = replica.settings.max_message_bytes
+            if replica.checking == 0 and _passes_quickly(append, record_bytes_max, codec):
                 self._append(replica, append)
                 return
         except Refusal as refusal:
             append.done(append, refusal)
             return
         replica.checking += 1
-        batches, record_bytes_max = append.batches, replica.settings.max_message_bytes
+        batches = append.batches
 
         def job() -> list[IncomingBatch]:
+            if append.from_kafka:
+                return kafka_intake.checked(batches, record_bytes_max, codec)
             check_payloads(batches, record_bytes_max)
             return batches if codec is None else with_codec(batches, codec)
 
@@ -82,7 +94,12 @@ class Appender:
     def _check_batches(self, replica: Replica, append: Append) -> None:
         append.batches = parse_batches(append.encoded)
         append.encoded = ()
-        check_headers(append.batches, control_allowed=replica.internal, acks_all=append.acks_all)
+        check_headers(
+            append.batches,
+            control_allowed=replica.internal,
+            acks_all=append.acks_all,
+            from_kafka=append.from_kafka,
+        )
         if replica.internal:
             self._check_internal(replica, append)
 

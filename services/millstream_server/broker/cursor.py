@@ -4,6 +4,7 @@ from typing import Protocol
 
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_server.broker.fetch_wire import encode_entry, progress_header
+from millstream_server.broker.replicas.conversions import Conversions
 from millstream_server.broker.replicas.push_queue import PushedPartition
 from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.replica import Replica
@@ -25,19 +26,21 @@ class CursorOwner(Protocol):
 class Cursor(PushedPartition):
     """A position, and where to stop."""
 
-    __slots__ = ("nearest_replica_id", "offset", "owner", "stop_offset", "token")
+    __slots__ = ("_conversions", "nearest_replica_id", "offset", "owner", "stop_offset", "token")
 
     def __init__(
         self,
         replica: Replica,
         position: pb.FetchPosition,
         owner: CursorOwner,
+        conversions: Conversions,
         nearest_replica_id: int | None = None,
     ) -> None:
         """``nearest_replica_id``: another replica that the client may read from, sent with the
         first push."""
         super().__init__((position.topic_id, position.partition), replica)
         self.owner = owner
+        self._conversions = conversions
         self.token = position.token
         self.offset = position.offset
         self.stop_offset = position.stop_offset if position.HasField("stop_offset") else _NO_STOP
@@ -78,6 +81,21 @@ class Cursor(PushedPartition):
 
     def read(self, offset: int, bytes_max: int) -> Run:
         """See ``PushedPartition``."""
+        return self._columnar(self._stored(offset, bytes_max), bytes_max)
+
+    def read_at_once(self, offset: int, bytes_max: int) -> Run | None:
+        """See ``PushedPartition``."""
+        run = self._stored(offset, bytes_max)
+        if run.has_kafka and not self._conversions.is_quick(self.replica, run):
+            return None
+        return self._columnar(run, bytes_max)
+
+    def _columnar(self, run: Run, bytes_max: int) -> Run:
+        if not run.has_kafka:
+            return run
+        return self._conversions.for_grpc(self.replica, run, bytes_max, self.stop_offset)
+
+    def _stored(self, offset: int, bytes_max: int) -> Run:
         return self.replica.read(offset, bytes_max, self.stop_offset, verified=not self.trusted)
 
     def readable_bytes(self) -> int:

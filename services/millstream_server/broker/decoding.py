@@ -4,8 +4,6 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from millstream.record import (
-    decode_records,
-    decompress,
     iterate_frames,
     parse_header,
     verify_batch,
@@ -14,6 +12,7 @@ from millstream.record.batch import ATTRIBUTE_CONTROL, BatchHeader
 from millstream.record.columns import Columns
 from millstream.v1 import broker_service_pb2 as pb
 from millstream.v1 import record_pb2
+from millstream_server.storage.payloads import columns_of, uncompressed
 
 # Records of one run at most, since a few compressed bytes may hold very many. Uncompressed runs
 # never come near it, so none of their batches is decoded twice.
@@ -54,9 +53,9 @@ def decode_run(data: bytes, window: Window, *, text: bool, log_append_time: bool
         next_offset = header.next_offset
         if header.attributes & ATTRIBUTE_CONTROL or next_offset <= window.start_offset:
             continue
-        payload = decompress(header.codec, batch[header.payload_start :])
+        payload = uncompressed(batch, header)
         decoded_bytes += len(payload)
-        columns = decode_records(payload, header.record_count)
+        columns = columns_of(payload, header)
         for index, offset in _offsets(header, columns):
             if offset < window.start_offset:
                 continue

@@ -124,7 +124,9 @@ class FetchStream:
         try:
             replica = self._replicas.find_any(*key)
             check_position(replica, position)
-            cursor = Cursor(replica, position, self, self._nearest(replica))
+            cursor = Cursor(
+                replica, position, self, self._context.conversions, self._nearest(replica)
+            )
         except Refusal as refusal:
             self._refuse(key, position.token, refusal)
             return

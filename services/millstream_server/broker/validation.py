@@ -63,11 +63,19 @@ def parse_batches(encoded: Sequence[bytes]) -> list[IncomingBatch]:
 
 
 def check_headers(
-    batches: Sequence[IncomingBatch], *, control_allowed: bool, acks_all: bool
+    batches: Sequence[IncomingBatch],
+    *,
+    control_allowed: bool,
+    acks_all: bool,
+    from_kafka: bool = False,
 ) -> None:
     """Check the headers. Raises Refusal with the reason."""
     for _, header in batches:
         _check_attributes(header, control_allowed)
+        if header.is_kafka != from_kafka:
+            raise Refusal(
+                "UNSUPPORTED", "attributes: Kafka's batches come by Kafka's protocol only"
+            )
         if not broker_fields_are_zero(header):
             raise Refusal("CORRUPT_BATCH", "a field that brokers set is not zero")
         if header.record_count < 1:
@@ -83,9 +91,8 @@ def check_headers(
                 f"last_offset_delta is {header.last_offset_delta} "
                 f"for {header.record_count} records",
             )
-        if not 0 <= header.base_timestamp_ms <= TIMESTAMP_MS_MAX or not (
-            header.base_timestamp_ms <= header.max_timestamp_ms <= TIMESTAMP_MS_MAX
-        ):
+        in_order = 0 <= header.base_timestamp_ms <= header.max_timestamp_ms <= TIMESTAMP_MS_MAX
+        if not (in_order or from_kafka):  # ``kafka_intake`` has rules of its own
             raise Refusal(
                 "CORRUPT_BATCH",
                 f"timestamps {header.base_timestamp_ms} to {header.max_timestamp_ms} "
@@ -193,10 +200,15 @@ def _check_record_sizes(records: Any, count: int, record_bytes_max: int) -> None
     if total <= record_bytes_max:
         return
     largest = total if count == 1 else _largest_record(records, count)
-    if largest > record_bytes_max:
+    check_record_size(largest, record_bytes_max)
+
+
+def check_record_size(size: int, record_bytes_max: int) -> None:
+    """Raises Refusal if key, value and headers of a record have too many bytes together."""
+    if size > record_bytes_max:
         raise Refusal(
             "RECORD_TOO_LARGE",
-            f"a record of {largest} bytes exceeds max.message.bytes={record_bytes_max}",
+            f"a record of {size} bytes exceeds max.message.bytes={record_bytes_max}",
         )
 
 

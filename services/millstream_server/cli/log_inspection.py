@@ -14,12 +14,11 @@ from millstream.record import (
     CorruptRecordsError,
     DecompressionError,
     UnsupportedCodecError,
-    decode_records,
-    decompress,
     parse_header,
     verify_batch,
 )
 from millstream.record.batch import read_frame
+from millstream_server.storage.payloads import columns_of, uncompressed
 
 
 @dataclass(frozen=True)
@@ -61,7 +60,7 @@ def inspect_segment(
         try:
             verify_batch(batch, header)
             if decode:
-                records = decode_payload(batch, header)
+                records = columns_of(uncompressed(batch, header), header)
         except (
             CorruptBatchError,
             CorruptRecordsError,
@@ -71,12 +70,6 @@ def inspect_segment(
             problem = str(error)
         yield InspectedBatch(position, frame.end, header, problem, records)
         position, expected = frame.end, header.next_offset
-
-
-def decode_payload(batch: bytes, header: BatchHeader) -> Columns:
-    """The records of a batch. Raises the errors of ``millstream.record``."""
-    payload = decompress(header.codec, batch[header.payload_start :])
-    return decode_records(payload, header.record_count)
 
 
 def _order_problem(header: BatchHeader, expected: int | None, gaps_allowed: bool) -> str:

@@ -31,6 +31,7 @@ class StagedBatch(NamedTuple):
     buffers: tuple[bytes | memoryview, ...]
     # The producer's id and its state after this batch; None without an idempotent producer.
     producer: tuple[int, ProducerState] | None
+    is_kafka: bool
 
 
 @dataclass(frozen=True, slots=True)

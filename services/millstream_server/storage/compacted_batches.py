@@ -2,7 +2,8 @@
 
 Pure. The new batches cover every offset that the old ones covered, so the batches of a log still
 follow one another without a gap (invariant 20); removed records are just missing in them. The
-others keep their offset, leader epoch, times, key, value and headers.
+others keep their offset, leader epoch, times, key, value and headers. New batches are always
+columnar, also those that are made from Kafka's.
 """
 
 from collections.abc import Callable, Sequence
@@ -15,22 +16,22 @@ from millstream.record import (
     BatchHeader,
     build_batch,
     compress,
-    decode_records,
-    decompress,
     encode_records,
     parse_header,
 )
 from millstream.record.batch import BROKER_BYTES, broker_head
+from millstream.record.columns import RecordHeaders
+from millstream_server.storage.kafka_records import NAMES_KEPT
+from millstream_server.storage.payloads import columns_of, uncompressed
 
 # The producer epoch of a joined batch, which has no producer: nobody else sets it without one.
 _JOINED = 1
 # Batches are joined up to this size: many small ones take much more room, and time to read.
 _JOINED_BYTES = 256 * 1024
 _ROW_BYTES = 16
+_HEADER_BYTES = 12
 _TIME_DELTA_MAX = (1 << 31) - 1
 _OFFSETS_MAX = 1 << 32
-# Names of headers that are no UTF-8 must come out as they went in.
-_NAME_ERRORS = "surrogateescape"
 
 # (key, value, offset) → whether the record is left.
 Keeps = Callable[[bytes | None, bytes | None, int], bool]
@@ -78,13 +79,13 @@ class BatchCompactor:
             return [*self.finish(), batch]
         whole = len(rows) == header.record_count or header.is_control
         if self._keeps_header(header.base_offset):
-            payload = b"" if whole else _payload(rows, header, header.next_offset)
-            # It can grow, because offsets with gaps have to be written down. Readers would refuse
-            # it then, so its records go on without the producer's numbers. If the producer still
-            # repeats the batch, it gets an error.
-            if len(payload) <= UNCOMPRESSED_BYTES_MAX:
-                kept = batch if whole else _build(payload, rows, header, header.next_offset)
+            kept = batch if whole else _thinned(header, rows)
+            if kept is not None:
                 return [*self.finish(), kept]
+            if header.is_kafka:
+                return self._split(header, rows)
+            # Its records go on without the producer's numbers. If the producer still repeats the
+            # batch, it gets an error.
         elif has_records and whole and header.size >= _JOINED_BYTES:
             return [*self.finish(), batch]
         done = [] if self._fits(header, has_rows=bool(rows)) else self.finish()
@@ -105,6 +106,21 @@ class BatchCompactor:
             like = like._replace(base_timestamp_ms=joined.rows[0].timestamp_ms)
         payload = _payload(joined.rows, like, joined.next_offset)
         return [_build(payload, joined.rows, like, joined.next_offset)]
+
+    def _split(self, header: BatchHeader, rows: Sequence[_Row]) -> list[bytes]:
+        """Several batches for one. Its last offset keeps the producer's numbers, so that a new
+        replica knows the next sequence: Kafka's producers give up if that is refused."""
+        before = [row for row in rows if row.offset < header.last_offset]
+        last = rows[len(before) :]
+        done = self.finish()
+        done += self._join(header._replace(last_offset_delta=header.last_offset_delta - 1), before)
+        like = header._replace(
+            base_offset=header.last_offset,
+            base_sequence=header.last_sequence,
+            base_timestamp_ms=rows[-1].timestamp_ms,
+        )
+        payload = _payload(last, like, header.next_offset)
+        return [*done, *self.finish(), _build(payload, last, like, header.next_offset)]
 
     def _fits(self, header: BatchHeader, *, has_rows: bool) -> bool:
         joined = self._joined
@@ -134,8 +150,7 @@ class BatchCompactor:
                 done += self.finish()
                 joined = self._begin(header, row.offset)
             joined.rows.append(row)
-            joined.size += _ROW_BYTES + len(row.key or b"") + len(row.value or b"")
-            joined.size += sum(len(name) + len(value or b"") for name, value in row.headers)
+            joined.size += column_bytes(row.key, row.value, row.headers)
         joined.next_offset = header.next_offset
         if header.append_timestamp_ms > joined.like.append_timestamp_ms:
             joined.like = joined.like._replace(append_timestamp_ms=header.append_timestamp_ms)
@@ -144,6 +159,26 @@ class BatchCompactor:
     def _begin(self, header: BatchHeader, base_offset: int) -> _Joined:
         self._joined = _Joined(_without_producer(header, base_offset), header.next_offset)
         return self._joined
+
+
+def column_bytes(key: bytes | None, value: bytes | None, headers: RecordHeaders) -> int:
+    """About how much a record takes in columns."""
+    size = _ROW_BYTES + len(key or b"") + len(value or b"")
+    for name, content in headers:
+        size += _HEADER_BYTES + len(name) + len(content or b"")
+    return size
+
+
+def _thinned(header: BatchHeader, rows: Sequence[_Row]) -> bytes | None:
+    """The batch with these records only; None if readers would refuse it. It can grow, because
+    offsets with gaps have to be written down, and times in a Kafka batch can lie far apart."""
+    try:
+        payload = _payload(rows, header, header.next_offset)
+    except OverflowError:
+        return None
+    if len(payload) > UNCOMPRESSED_BYTES_MAX:
+        return None
+    return _build(payload, rows, header, header.next_offset)
 
 
 def is_joined(header: BatchHeader) -> bool:
@@ -171,8 +206,7 @@ def _without_producer(header: BatchHeader, base_offset: int) -> BatchHeader:
 
 
 def _rows(batch: bytes, header: BatchHeader, keeps: Keeps) -> list[_Row]:
-    payload = decompress(header.codec, batch[header.payload_start :])
-    columns = decode_records(payload, header.record_count, name_errors=_NAME_ERRORS)
+    columns = columns_of(uncompressed(batch, header), header, NAMES_KEPT)
     base, base_ms = header.base_offset, header.base_timestamp_ms
     return [
         _Row(base + offset_delta, base_ms + time_delta_ms, key, value, headers)
@@ -199,7 +233,7 @@ def _payload(rows: Sequence[_Row], like: BatchHeader, next_offset: int) -> bytes
         deltas_ms if any(deltas_ms) else None,
         [row.headers for row in rows] if any(row.headers for row in rows) else None,
         None if dense else [row.offset - like.base_offset for row in rows],
-        name_errors=_NAME_ERRORS,
+        name_errors=NAMES_KEPT,
     )
 
 
@@ -217,6 +251,11 @@ def _build(payload: bytes, rows: Sequence[_Row], like: BatchHeader, next_offset:
         producer_epoch=like.producer_epoch,
         base_sequence=like.base_sequence,
     )
+    return placed_like(data, like)
+
+
+def placed_like(data: bytes, like: BatchHeader) -> bytes:
+    """A new batch with the fields that brokers have set in another."""
     head = broker_head(
         parse_header(data).crc,
         base_offset=like.base_offset,

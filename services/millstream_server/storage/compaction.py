@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator, Sequence, Set
 from contextlib import suppress
 from dataclasses import dataclass
 
-from millstream.record import BatchHeader, decode_keys, decompress, parse_header
+from millstream.record import BatchHeader, parse_header
 from millstream.record.batch import HEADER_BYTES, frame_prefix
 from millstream_server.runtime.checkpoint import TEMPORARY_SUFFIX
 from millstream_server.runtime.ports import File
@@ -22,6 +22,7 @@ from millstream_server.storage.compacted_mark import CompactedMark
 from millstream_server.storage.config import LogConfig
 from millstream_server.storage.newest_keys import NewestKeys
 from millstream_server.storage.open_files import OpenFiles
+from millstream_server.storage.payloads import keys_of, uncompressed
 from millstream_server.storage.producers import ProducerTable
 from millstream_server.storage.scan import PlacedBatch, read_batches, walk_headers
 from millstream_server.storage.segment import Segment
@@ -191,10 +192,9 @@ class Compaction:
         if header.is_control or not header.record_count:
             return
         try:
-            payload = decompress(header.codec, batch[header.payload_start :])
-            keys, deltas = decode_keys(payload, header.record_count)
+            keys, deltas = keys_of(uncompressed(batch, header), header)
         except ValueError:  # no reader can decode it either
-            keys = None
+            keys = deltas = None
         if keys is None or None in keys:
             self._has_others.add(self.segment)
         base = header.base_offset

@@ -30,7 +30,6 @@ from millstream_server.storage.errors import (
     StorageError,
 )
 from millstream_server.storage.folder_checkpoints import (
-    FORMAT_VERSION,
     DirectoryIdentity,
     FolderCheckpoints,
     check_identity,
@@ -128,8 +127,10 @@ class LogDirectory:
             self.trash,
             self.retention_due,
             config.recovery_point_bytes,
-            self._before_compacted,
+            self._need_format,
         )
+        # In page-cache mode the event loop writes too.
+        self._noting_format = Lock()
         # Protects shared state while several logs are recovered in parallel.
         self._recovering = Lock()
         # Files of an older version whose content is now in ``_epochs``.
@@ -186,10 +187,12 @@ class LogDirectory:
         self.directory_id = bytes.fromhex(identity.directory_id)
         return is_new
 
-    def _before_compacted(self) -> None:
+    def _need_format(self, version: int) -> None:
         """Note, durably, that older versions cannot open this directory. Raises StorageError."""
-        if self._identity.format_version < FORMAT_VERSION:
-            newer = replace(self._identity, format_version=FORMAT_VERSION)
+        with self._noting_format:
+            if self._identity.format_version >= version:
+                return
+            newer = replace(self._identity, format_version=version)
             try:
                 self._checkpoints.write_identity(newer)
             except OSError as error:

@@ -24,10 +24,13 @@ from millstream_server.storage.errors import (
     NewerFormatError,
 )
 
-# The newest format that this version of the software writes and reads. A directory keeps the first
-# one until a log in it is compacted: older versions do not know compacted segments.
-FORMAT_VERSION = 2
+# A directory keeps its format until it gets something that older versions do not know: a compacted
+# segment, or a batch of Kafka's.
 _FIRST_FORMAT = 1
+COMPACTED_FORMAT = 2
+KAFKA_FORMAT = 3
+# The newest format that this version of the software writes and reads.
+FORMAT_VERSION = KAFKA_FORMAT
 
 IDENTITY_FILE = "identity"
 _EPOCH_FILE = "node-epoch"

@@ -26,6 +26,7 @@ from millstream_server.storage.staging import stage_as_follower, stage_as_leader
 
 # Encoding so many takes the event loop some 30 ms, and 350 kB of a message.
 _PRODUCERS_SENT_MAX = 2_000
+_AFTER_ALL_MS = 1 << 63
 
 
 class Log:
@@ -273,6 +274,26 @@ class Log:
         none. Reads a batch and may decompress it, so call it on the thread pool. Raises the same
         errors as ``read``."""
         return self.files.find_offset(timestamp_ms, end_offset)
+
+    def find_newest(self, end_offset: int) -> FoundOffset | None:
+        """First record below ``end_offset`` with the largest timestamp; None if no record has a
+        time from 1970 on. Otherwise as ``find_offset``."""
+        self.find_offset(_AFTER_ALL_MS, end_offset)  # closed segments load their largest times
+        by_append = self.config.log_append_time
+        high_ms = max(
+            segment.append_timestamp_ms if by_append else segment.max_timestamp_ms
+            for segment in self.files.segments.all
+        )
+        # That record may be deleted, or not committed yet: then search, in growing steps first.
+        newest, low_ms, step_ms = None, 0, 0
+        while low_ms <= high_ms:
+            tried_ms = max(high_ms - step_ms, (low_ms + high_ms) // 2)
+            found = self.find_offset(tried_ms, end_offset)
+            if found is None:
+                high_ms, step_ms = tried_ms - 1, 4 * step_ms + 1
+            else:
+                newest, low_ms = found, max(tried_ms, found.timestamp_ms) + 1
+        return newest
 
     # -- upkeep, directory -----------------------------------------------------------------------
     def flush(self) -> None:

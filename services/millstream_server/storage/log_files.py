@@ -15,8 +15,6 @@ from millstream.record import (
     CorruptRecordsError,
     DecompressionError,
     UnsupportedCodecError,
-    decompress,
-    parse_records,
     verify_batch,
 )
 from millstream_server.runtime.ports import File
@@ -37,6 +35,8 @@ from millstream_server.storage.config import LogConfig
 from millstream_server.storage.epochs import EpochHistory
 from millstream_server.storage.errors import (
     DirectoryOfflineError,
+    DiskFullError,
+    DiskRefusedError,
     LogChangedError,
     LogDamagedError,
     LogGoneError,
@@ -44,11 +44,13 @@ from millstream_server.storage.errors import (
     StaleEpochError,
     StorageError,
 )
+from millstream_server.storage.folder_checkpoints import COMPACTED_FORMAT, KAFKA_FORMAT
 from millstream_server.storage.health import DirectoryHealth
 from millstream_server.storage.log_epochs import LogEpochs
 from millstream_server.storage.log_key import LogKey
 from millstream_server.storage.new_folders import NewFolders
 from millstream_server.storage.open_files import OpenFiles
+from millstream_server.storage.payloads import times_of, uncompressed
 from millstream_server.storage.points import LogPoints, Points
 from millstream_server.storage.producer_snapshot import ProducerSnapshots
 from millstream_server.storage.producers import ProducerTable
@@ -81,8 +83,8 @@ class DirectoryParts:
     # See ``LogDirectory``.
     retention_due: set[LogKey]
     recovery_point_bytes: int
-    # Called before a log gets its first compacted segment. Raises StorageError.
-    before_compacted: Callable[[], None]
+    # Called with a format version before a log gets something of it. Raises StorageError.
+    need_format: Callable[[int], None]
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,6 +142,8 @@ class LogFiles:
         # Bytes written since the recovery point.
         self.unflushed_bytes = 0
         self._parts = parts
+        # True once the directory is known to have the format for Kafka's batches.
+        self._takes_kafka = False
         # As of written_end_offset; changes under the lock.
         self._producers = state.producers
         self._snapshots = ProducerSnapshots(parts.files, path)
@@ -202,6 +206,8 @@ class LogFiles:
         """Write appends in order, and roll segments when due. Returns how many were written, and
         the error that stopped the rest. Raises DirectoryOfflineError: then any of them may or may
         not have been written."""
+        if not self._takes_kafka and (refusal := self._prepare_for_kafka(appends)):
+            return 0, refusal
         with self._lock:
             config = self.config
             done = 0
@@ -232,6 +238,18 @@ class LogFiles:
                     return done, self._refused("appending", failure)
                 self._parts.health.check()
             return done, None
+
+    def _prepare_for_kafka(self, appends: Sequence[StagedAppend]) -> StorageError | None:
+        """Raise the directory's format before the first Kafka batch is written: an older version
+        would take that for damage, or cut it off. Raises DirectoryOfflineError."""
+        if any(batch.is_kafka for append in appends for batch in append.batches):
+            self.check()
+            try:
+                self._parts.need_format(KAFKA_FORMAT)
+            except (DiskFullError, DiskRefusedError) as refusal:
+                return refusal
+            self._takes_kafka = True
+        return None
 
     def _run_for_open_segment(self, appends: Sequence[StagedAppend]) -> list[StagedAppend]:
         run = [appends[0]]
@@ -654,7 +672,7 @@ class LogFiles:
         self.check()
         files, place = self._parts.files, done.segment.store.path
         try:
-            self._parts.before_compacted()
+            self._parts.need_format(COMPACTED_FORMAT)
             self._parts.points.save()  # recovery must not begin within a joined batch
             if done.generation == self.generation:
                 self._parts.trash.take(self.segments.replace(done, self._lock))
@@ -820,14 +838,11 @@ def _find_in_batch(
     batch = file.read(placed.end - header.size, header.size)
     try:
         verify_batch(batch, header)
-        payload = decompress(header.codec, batch[header.payload_start :])
-        records = parse_records(payload, header.record_count)
+        deltas, offsets = times_of(uncompressed(batch, header), header)
     except UnsupportedCodecError:
         return FoundOffset(max(start_offset, header.base_offset), header.base_timestamp_ms)
     except (ValueError, CorruptRecordsError, DecompressionError) as error:
         raise DamageError(placed.position, str(error)) from None
-    deltas = memoryview(records.timestamp_deltas_ms).cast("i") if header.record_count else ()
-    offsets = memoryview(records.offset_deltas).cast("I") if records.offset_deltas else None
     for index in range(header.record_count):
         timestamp = header.base_timestamp_ms + (deltas[index] if deltas else 0)
         offset = header.base_offset + (offsets[index] if offsets else index)

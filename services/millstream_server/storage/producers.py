@@ -13,6 +13,9 @@ through ``apply``, on the leader, on followers and during recovery. ``check`` ch
     anything else                                                 → OUT_OF_ORDER
 
 Sequences wrap at 2^31. "Below" means nearer to the oldest batch of the five than to the newest.
+
+Kafka's batches follow Kafka's rules. An unknown producer may begin at any sequence. So what lies
+below its last five batches may never have been stored, and is OUT_OF_ORDER.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -82,6 +85,15 @@ def _follows(state: ProducerState, first_sequence: int) -> bool:
 def decide(state: ProducerState | None, header: BatchHeader, *, expired: bool = False) -> Verdict:
     """The verdict on a batch of a producer in this state. If ``expired``, only the epoch of the
     state counts."""
+    if not header.is_kafka:
+        return _by_sequence(state, header, expired)
+    verdict = _by_sequence(state, header, False)
+    if verdict in (_UNKNOWN_PRODUCER, _DUPLICATE, _OUT_OF_ORDER):
+        return _APPEND if state is None or expired else _OUT_OF_ORDER
+    return verdict
+
+
+def _by_sequence(state: ProducerState | None, header: BatchHeader, expired: bool) -> Verdict:
     sequence = header.base_sequence
     if state is not None and header.producer_epoch < state.epoch:
         return _INVALID_EPOCH

@@ -75,4 +75,5 @@ def _staged(
         leader_epoch,
         (prefix + head, memoryview(data)[BROKER_BYTES:]),
         producer,
+        header.is_kafka,
     )

@@ -210,8 +210,12 @@ def _tail(column: list[_T] | None, first: int) -> list[_T] | None:
 
 def _checked_header(batch: bytes, check_crcs: bool) -> BatchHeader:
     header = parse_header(batch)
-    if check_crcs:
+    if check_crcs or header.is_kafka:
         verify_batch(batch, header)
+    if header.is_kafka:  # brokers of this version convert it
+        raise NewerBatchError(
+            f"unknown attribute bits in {header.attributes:#x}: update to read this"
+        )
     if header.last_offset_delta + 1 < header.record_count:
         raise CorruptBatchError("more records than offsets")
     return header

@@ -30,7 +30,9 @@ FRAME_TAG = 0x7A
 CODEC_MASK = 0x07
 ATTRIBUTE_TRANSACTIONAL = 0x10
 ATTRIBUTE_CONTROL = 0x20
-_KNOWN_ATTRIBUTES = CODEC_MASK | ATTRIBUTE_TRANSACTIONAL | ATTRIBUTE_CONTROL
+# The payload is a batch of Kafka's. Only in logs and between brokers: clients refuse it.
+ATTRIBUTE_KAFKA = 0x80
+_KNOWN_ATTRIBUTES = CODEC_MASK | ATTRIBUTE_TRANSACTIONAL | ATTRIBUTE_CONTROL | ATTRIBUTE_KAFKA
 
 SEQUENCE_MODULUS = 1 << 31
 
@@ -99,6 +101,11 @@ class BatchHeader(NamedTuple):
         """True for batches of markers instead of records."""
         return bool(self.attributes & ATTRIBUTE_CONTROL)
 
+    @property
+    def is_kafka(self) -> bool:
+        """True if the payload is a batch of Kafka's instead of columns."""
+        return bool(self.attributes & ATTRIBUTE_KAFKA)
+
 
 def parse_header(data: bytes | memoryview, start: int = 0, end: int | None = None) -> BatchHeader:
     """Read the header of the batch in ``data[start:end]``. Checks the layout, not the checksums.
@@ -148,7 +155,7 @@ def verify_batch(batch: bytes, header: BatchHeader) -> None:
 
 
 def build_batch(
-    payload: bytes,
+    payload: bytes | tuple[bytes, ...],
     *,
     record_count: int,
     base_timestamp_ms: int,
@@ -161,10 +168,11 @@ def build_batch(
 ) -> bytes:
     """Build a batch as a producer sends it, with its checksum, and with zero in the broker
     fields. ``last_offset_delta`` is given for a compacted batch, which has more offsets than
-    records."""
-    length = len(payload)
+    records. The payload may come in pieces."""
+    pieces = payload if isinstance(payload, tuple) else (bytes(payload),)
+    length = sum(map(len, pieces))
     last_delta = record_count - 1 if last_offset_delta is None else last_offset_delta
-    tail = b"".join(
+    fields = b"".join(
         (
             _PRODUCER.pack(
                 0x3D, attributes, 0x45, last_delta, 0x4D, record_count,
@@ -173,11 +181,13 @@ def build_batch(
             ),
             b"\x7a",
             encode_varint(length),
-            payload,
         )
     )  # fmt: skip
-    crc = google_crc32c.value(tail)
-    return _BROKER.pack(0x0D, 0, 0x11, 0, 0x19, 0, 0x25, 0, 0x29, 0, 0x35, crc) + tail
+    crc = google_crc32c.value(fields)
+    for piece in pieces:
+        crc = google_crc32c.extend(crc, piece)
+    head = _BROKER.pack(0x0D, 0, 0x11, 0, 0x19, 0, 0x25, 0, 0x29, 0, 0x35, crc)
+    return b"".join((head, fields, *pieces))
 
 
 def broker_head(

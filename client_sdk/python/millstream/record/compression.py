@@ -22,6 +22,8 @@ _LZ4_SCRATCH_START_BYTES = 1024 * 1024
 _ZSTD_LEVEL = 1
 # For zlib: a header and a checksum as gzip has them.
 _GZIP_WINDOW = 16 + zlib.MAX_WBITS
+# zlib copies all input that follows a member, which for very many members would take minutes.
+_GZIP_STEP_BYTES = 32 * 1024
 # LZ4 frame format 1.6.4: the first bytes of a frame, and the flags for its optional fields.
 _LZ4_MAGIC = 0x184D2204
 _LZ4_SKIPPED_MAGIC = 0x184D2A50
@@ -38,6 +40,10 @@ class UnsupportedCodecError(ValueError):
 
 class DecompressionError(ValueError):
     """The payload is not valid for its codec, or its decompressed size exceeds the limit."""
+
+
+class PayloadTooLargeError(DecompressionError):
+    """The decompressed size exceeds the limit."""
 
 
 def _cramjam(codec: str) -> Any:
@@ -94,7 +100,7 @@ def decompress(codec: int, data: bytes, bytes_max: int = UNCOMPRESSED_BYTES_MAX)
     """
     if codec == NONE:
         if len(data) > bytes_max:
-            raise DecompressionError(f"payload is larger than {bytes_max} bytes")
+            raise PayloadTooLargeError(f"payload is larger than {bytes_max} bytes")
         return data
     if codec == LZ4:
         return _decompress_lz4(data, bytes_max)
@@ -148,8 +154,10 @@ def _decompress_lz4(data: bytes, bytes_max: int) -> bytes:
             for frame in frames:
                 size += library.decompress_into(frame, view[size:])
         except Exception as error:  # noqa: BLE001 - the library's error class is private to it
-            if len(scratch) >= bytes_max or "whole buffer" not in str(error):
+            if "whole buffer" not in str(error):
                 raise DecompressionError(f"lz4: {error}") from None
+            if len(scratch) >= bytes_max:
+                raise PayloadTooLargeError(f"lz4: larger than {bytes_max} bytes") from None
             scratch = bytearray(min(bytes_max, 4 * len(scratch)))
             continue
         _thread.scratch = scratch
@@ -161,7 +169,7 @@ def _decompress_snappy(data: bytes, bytes_max: int) -> bytes:
     try:
         # The size comes first in the data, and the library writes no more than that.
         if library.decompress_raw_len(data) > bytes_max:
-            raise DecompressionError(f"snappy: larger than {bytes_max} bytes")
+            raise PayloadTooLargeError(f"snappy: larger than {bytes_max} bytes")
         return bytes(library.decompress_raw(data))
     except DecompressionError:
         raise
@@ -170,19 +178,22 @@ def _decompress_snappy(data: bytes, bytes_max: int) -> bytes:
 
 
 def _decompress_gzip(data: bytes, bytes_max: int) -> bytes:
-    out = b""
+    out = bytearray()
+    position = 0
     try:
         while True:  # gzip allows several members, one after another
             decompressor = zlib.decompressobj(_GZIP_WINDOW)
-            # 0 would mean: without a limit.
-            out += decompressor.decompress(data, bytes_max - len(out) + 1)
-            if len(out) > bytes_max:
-                raise DecompressionError(f"gzip: larger than {bytes_max} bytes")
-            if not decompressor.eof:
-                raise DecompressionError("gzip: the payload is cut off")
-            data = decompressor.unused_data
-            if not data:
-                return out
+            while not decompressor.eof:
+                step = data[position : position + _GZIP_STEP_BYTES]
+                if not step:
+                    raise DecompressionError("gzip: the payload is cut off")
+                # 0 would mean: without a limit.
+                out += decompressor.decompress(step, bytes_max - len(out) + 1)
+                if len(out) > bytes_max:
+                    raise PayloadTooLargeError(f"gzip: larger than {bytes_max} bytes")
+                position += len(step) - len(decompressor.unused_data)
+            if position == len(data):
+                return bytes(out)
     except zlib.error as error:
         raise DecompressionError(f"gzip: {error}") from None
 
@@ -196,8 +207,8 @@ def _decompress_zstd(data: bytes, bytes_max: int) -> bytes:
             out += decompressor.decompress(b"", max_length=1)
     except library.ZstdError as error:
         raise DecompressionError(f"zstd: {error}") from None
-    if not decompressor.eof or decompressor.unused_data or len(out) > bytes_max:
-        raise DecompressionError(
-            f"zstd: cut off, followed by other data, or larger than {bytes_max} bytes"
-        )
+    if len(out) > bytes_max:
+        raise PayloadTooLargeError(f"zstd: larger than {bytes_max} bytes")
+    if not decompressor.eof or decompressor.unused_data:
+        raise DecompressionError("zstd: cut off, or followed by other data")
     return out

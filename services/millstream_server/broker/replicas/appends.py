@@ -29,6 +29,7 @@ class Append:
         "durability",
         "encoded",
         "forgotten",
+        "from_kafka",
         "from_node",
         "last_offset",
         "leader_epoch",
@@ -53,6 +54,7 @@ class Append:
         done: AppendDone,
         leader_epoch: int | None = None,
         from_node: bool = False,
+        from_kafka: bool = False,
     ) -> None:
         self.topic_id = topic_id
         self.partition = partition
@@ -69,6 +71,8 @@ class Append:
         self.leader_epoch = leader_epoch
         # True if the caller is a node of the cluster: only such a one writes internal topics.
         self.from_node = from_node
+        # True if ``kafka_intake.wrap`` made the batches.
+        self.from_kafka = from_kafka
         # Called once, on the event loop, possibly before ``submit`` returns.
         self.done = done
         # Verdicts on batches that were appended before.

@@ -51,6 +51,8 @@ class BrokerConfig:
     # Bytes of batches in one fetch message: large enough to amortise its cost, small enough to
     # stay on the heap.
     fetch_message_bytes: int = 256 * 1024
+    # Memory for batches that were converted for readers of the other protocol.
+    conversion_cache_bytes: int = 64 * _MIB
     # Partitions in one fetch stream.
     fetch_positions_max: int = 10_000
     # Longest `max_wait_ms` of a fetch stream.

@@ -5,6 +5,7 @@ import asyncio
 from millstream_server.broker.replicas.append_expiry import AppendExpiry
 from millstream_server.broker.replicas.cold_reads import ColdReads
 from millstream_server.broker.replicas.config import BrokerConfig
+from millstream_server.broker.replicas.conversions import Conversions
 from millstream_server.broker.replicas.counters import BrokerCounters
 from millstream_server.broker.replicas.disk import Disk
 from millstream_server.broker.replicas.read_pool import ReadPool
@@ -47,6 +48,7 @@ class BrokerContext:
         self.call_later = loop.call_later
         self.disk = Disk(config, clock, directory, reads)
         self.cold_reads = ColdReads()
+        self.conversions = Conversions(config.conversion_cache_bytes)
         self.expiry = AppendExpiry(
             cluster,
             clock,

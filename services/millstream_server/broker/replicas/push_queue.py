@@ -76,6 +76,10 @@ class PushedPartition(ABC):
         """What is to be pushed from ``read_offset`` on. Any thread. Raises Refusal and
         StorageError."""
 
+    def read_at_once(self, offset: int, bytes_max: int) -> Run | None:
+        """As ``read``, of records in memory; None if that is work for a thread all the same."""
+        return self.read(offset, bytes_max)
+
     @abstractmethod
     def lost(self, refusal: Refusal) -> None:
         """The partition cannot be read here any more."""
@@ -198,20 +202,23 @@ class PushQueue(Generic[P]):
             return None
         offset = one.read_offset
         if not one.replica.log.reads_from_memory(offset):
-            self._load(one, offset, size)
+            self._load(one, offset, size, self._pauses)
             return None
         try:
-            return one.read(offset, size)
+            read = one.read_at_once(offset, size)
         except (Refusal, StorageError) as error:
             one.lost(one.replica.read_refusal(error))
             return None
+        if read is None:
+            self._load(one, offset, size, None)
+        return read
 
-    def _load(self, one: P, offset: int, size: int) -> None:
-        """Read older records on a thread, a few at a time."""
+    def _load(self, one: P, offset: int, size: int, pauses: ColdReads | None) -> None:
+        """Read on a thread, a few at a time: older records, and those that must be converted."""
         if self._cold_reads >= _COLD_READS_MAX:
             self._starve(one)
             return
-        context, pauses, began_s = self._context, self._pauses, self._context.loop_time()
+        context, began_s = self._context, self._context.loop_time()
         if pauses is not None and (wait_s := pauses.wait_s(began_s)):
             self.hold(one, wait_s)
             return

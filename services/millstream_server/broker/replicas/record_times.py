@@ -4,6 +4,8 @@ from collections.abc import Sequence
 
 from millstream_server.storage.appends import IncomingBatch
 
+# What Kafka's producers send for a record without a time.
+_NONE = -1
 _AHEAD_MS_MAX = 3600 * 1000
 # 1973 in milliseconds, and the year 5138 in seconds: no log is that old, nor a clock that wrong.
 _SECONDS_MAX = 100_000_000_000
@@ -13,6 +15,8 @@ def doubt_times(batches: Sequence[IncomingBatch], now_ms: int, retention_ms: int
     """What is odd about them; empty if nothing is. ``retention_ms`` is negative without a limit."""
     for _, header in batches:
         first_ms, last_ms = header.base_timestamp_ms, header.max_timestamp_ms
+        if first_ms == _NONE:
+            continue
         if first_ms < _SECONDS_MAX:
             return "timestamps are seconds where milliseconds belong, or no times"
         if last_ms > now_ms + _AHEAD_MS_MAX:

@@ -1,19 +1,20 @@
 """Where a run of framed batches begins and ends in offsets, without parsing the batches.
 
-Only the lengths of the frames are walked, and three fixed fields are read (see
+Only the lengths of the frames are walked, and a few fixed fields are read (see
 ``millstream.record.batch``).
 """
 
 from typing import NamedTuple
 
 from millstream.record import iterate_frames, parse_header
-from millstream.record.batch import frame_prefix
+from millstream.record.batch import ATTRIBUTE_KAFKA, frame_prefix
 from millstream.record.wire import decode_varint
 from millstream_server.storage.compacted_batches import from_offset, is_joined
 
 # Bytes of a read on the event loop whose checksums are verified there, a few milliseconds at most.
 VERIFIED_BYTES = 32 * 1024
 _BASE_OFFSET = slice(15, 23)
+_LOW_ATTRIBUTES = 43
 _LAST_OFFSET_DELTA = slice(48, 52)
 
 
@@ -25,6 +26,10 @@ class Run(NamedTuple):
     first_offset: int
     # Offset after the last record of the last batch.
     next_offset: int
+    # True if some batch holds one of Kafka's.
+    has_kafka: bool = False
+    # The offset that was asked for: right even if the bytes are damaged.
+    read_offset: int = 0
 
 
 def measure(data: bytes, offset: int) -> Run:
@@ -34,15 +39,18 @@ def measure(data: bytes, offset: int) -> Run:
     position = 0
     size = len(data)
     first = None
+    attributes = 0
     while True:
         length, start = decode_varint(data, position + 1, size)
         if first is None:
             first = _field(data, start, _BASE_OFFSET)
+        attributes |= data[start + _LOW_ATTRIBUTES]
         position = start + length
         if position >= size:
             break
     base = _field(data, start, _BASE_OFFSET)
-    return Run(data, first, base + _field(data, start, _LAST_OFFSET_DELTA) + 1)
+    next_offset = base + _field(data, start, _LAST_OFFSET_DELTA) + 1
+    return Run(data, first, next_offset, bool(attributes & ATTRIBUTE_KAFKA), offset)
 
 
 def from_within(run: Run, offset: int) -> Run:
@@ -55,7 +63,7 @@ def from_within(run: Run, offset: int) -> Run:
         return run
     rest = from_offset(batch, header, offset)
     data = b"".join((frame_prefix(len(rest)), rest, run.data[frame.end :]))
-    return Run(data, offset, run.next_offset)
+    return run._replace(data=data, first_offset=offset)
 
 
 def _field(data: bytes, start: int, field: slice) -> int:

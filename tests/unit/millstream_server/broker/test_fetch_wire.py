@@ -113,7 +113,7 @@ def test_a_run_is_measured_as_its_batches_say(runs: list[list[bytes]], base: int
 
 
 def test_an_empty_run_stands_where_it_was_asked_for() -> None:
-    assert measure(b"", 7)[1:] == (7, 7)
+    assert measure(b"", 7)[1:3] == (7, 7)
 
 
 @settings(deadline=None)

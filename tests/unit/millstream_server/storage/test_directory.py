@@ -59,7 +59,7 @@ def test_a_directory_of_another_node_cluster_or_newer_format_is_refused_unchange
     with pytest.raises(ForeignClusterError, match="belongs to cluster cluster, not to other"):
         open_directory(files, cluster_id="other")
     identity = json.loads(read_checkpoint(files, f"{PATH}/identity") or b"")
-    newer = json.dumps({**identity, "format_version": 3, "something": "new"})
+    newer = json.dumps({**identity, "format_version": 4, "something": "new"})
     write_checkpoint(files, f"{PATH}/identity", newer.encode())
     files.operations.clear()
     with pytest.raises(NewerFormatError, match="start the newer version"):

@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
 from millstream.record import BatchHeader
+from millstream.record.batch import ATTRIBUTE_KAFKA
 from millstream_server.storage.producer_snapshot import decode_snapshot, encode_snapshot
 from millstream_server.storage.producers import Decision, ProducerTable
 
@@ -60,6 +61,27 @@ SIX = [header(10 * n, 10, offset=10 * n) for n in range(6)]
 )
 def test_verdicts(before: list[BatchHeader], batch: BatchHeader, decision: Decision) -> None:
     assert table_of(*before).check(batch).decision is decision
+
+
+@pytest.mark.parametrize(
+    ("before", "batch", "expired", "decision"),
+    [
+        ([], header(7), False, Decision.APPEND),
+        ([header(7)], header(8), False, Decision.APPEND),
+        ([header(7)], header(7), False, Decision.DUPLICATE_HIT),
+        ([header(7)], header(6), False, Decision.OUT_OF_ORDER),  # it was never stored
+        (SIX[1:], header(0, 10), False, Decision.OUT_OF_ORDER),
+        ([header(7)], header(9), False, Decision.OUT_OF_ORDER),
+        ([header(7)], header(3, epoch=1), False, Decision.OUT_OF_ORDER),
+        ([header(7)], header(0, epoch=1), False, Decision.APPEND),
+        ([header(7)], header(9), True, Decision.APPEND),
+        ([header(7)], header(7), True, Decision.DUPLICATE_HIT),
+        ([header(7, epoch=1)], header(8), True, Decision.INVALID_EPOCH),
+    ],
+)
+def test_verdicts_on_kafka_batches(before, batch, expired, decision):
+    batch = batch._replace(attributes=ATTRIBUTE_KAFKA)
+    assert table_of(*before).check(batch, expired=expired).decision is decision
 
 
 def test_a_hit_names_the_first_append() -> None:

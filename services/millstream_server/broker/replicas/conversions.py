@@ -1,0 +1,167 @@
+"""Gives readers the batches of a run in their own format, and keeps what was converted lately.
+
+A batch is known by its partition and its whole header: offset, leader epoch, time of the append
+and checksum. So nothing needs to be dropped when a log is cut, compacted or made again. Everything
+here is safe on any thread.
+"""
+
+from bisect import bisect_right
+from collections import OrderedDict
+from collections.abc import Iterator
+from operator import attrgetter
+from threading import Lock
+from typing import NoReturn, Protocol
+
+from millstream.record import (
+    BatchHeader,
+    CorruptBatchError,
+    iterate_frames,
+    parse_header,
+    verify_batch,
+)
+from millstream.record.batch import Frame
+from millstream_metadata.topic_config import TopicSettings
+from millstream_server.broker.replicas.refusal import Refusal
+from millstream_server.broker.replicas.runs import Run
+from millstream_server.storage.converted_batches import Part, to_columnar, to_kafka
+from millstream_server.storage.kafka_batches import unwrap
+from millstream_server.storage.log import Log
+from millstream_server.storage.log_key import LogKey
+
+# Uncompressed batches of this size together are converted sooner than a thread is asked.
+_AT_ONCE_BYTES = 4096
+# What one call converts for a Kafka client, beyond the first batch.
+_CALL_BYTES = 1024 * 1024
+_CALL_RECORDS = 1 << 15
+# Memory beside the bytes themselves.
+_ENTRY_BYTES = 700
+_PART_BYTES = 200
+
+# The last: whether records have the time of their append.
+_Key = tuple[LogKey, BatchHeader, bool]
+
+
+class Source(Protocol):
+    """The replica that a run was read from."""
+
+    log: Log
+    settings: TopicSettings
+
+
+class Conversions:
+    """See the module's docstring."""
+
+    def __init__(self, bytes_max: int) -> None:
+        self._bytes_max = bytes_max
+        self.size_bytes = 0
+        self._kept: OrderedDict[_Key, list[Part]] = OrderedDict()
+        # Readers at the end of a log all want the same batch at once: one of them converts it.
+        self._under_way: dict[_Key, Lock] = {}
+        self._lock = Lock()
+
+    def for_kafka(self, replica: Source, run: Run) -> list[bytes | memoryview]:
+        """The run as Kafka's batches, in pieces; only its first batches if it is much work. They
+        may be larger than the run. Raises StorageError and Refusal."""
+        log, dated = replica.log, replica.settings.log_append_time
+        pieces: list[bytes | memoryview] = []
+        size = records = 0
+        for frame, header in _batches(log, run):
+            if header.is_kafka:
+                pieces += unwrap(run.data[frame.start : frame.end], dated) or _damaged(log, run)
+                continue
+            for part in self._converted(log, run, frame, (log.key, header, dated)):
+                pieces.append(part.data)
+                size += part.plain_bytes
+            records += header.record_count
+            if size >= _CALL_BYTES or records >= _CALL_RECORDS:
+                break
+        return pieces
+
+    def is_quick(self, replica: Source, run: Run) -> bool:
+        """True if ``for_grpc`` is fit for the event loop. Raises as that does."""
+        size = 0
+        for _, header in _batches(replica.log, run):
+            if header.is_kafka and (replica.log.key, header, False) not in self._kept:
+                size += header.size
+                if header.codec or size > _AT_ONCE_BYTES:
+                    return False
+        return True
+
+    def for_grpc(self, replica: Source, run: Run, bytes_max: int, stop_offset: int) -> Run:
+        """The run as columnar batches, from the one that was asked for: at most ``bytes_max``
+        bytes, but at least one batch. Raises StorageError and Refusal."""
+        taken: list[Part] = []
+        for part in self._columnar(replica.log, run):
+            bytes_max -= len(part.data)
+            if bytes_max >= 0 or not taken:
+                taken.append(part)
+            if bytes_max <= 0 or part.next_offset >= stop_offset:
+                break
+        data = b"".join([part.data for part in taken])
+        return Run(data, taken[0].base_offset, taken[-1].next_offset)
+
+    def _columnar(self, log: Log, run: Run) -> Iterator[Part]:
+        for frame, header in _batches(log, run):
+            if header.is_kafka:
+                parts = self._converted(log, run, frame, (log.key, header, False))
+                first = bisect_right(parts, run.read_offset, key=attrgetter("next_offset"))
+                yield from parts[first:]
+            else:
+                yield Part(
+                    header.base_offset, header.next_offset, run.data[frame.start : frame.end]
+                )
+
+    def _converted(self, log: Log, run: Run, frame: Frame, key: _Key) -> list[Part]:
+        with self._lock:
+            if key in self._kept:
+                self._kept.move_to_end(key)
+                return self._kept[key]
+            turn = self._under_way.setdefault(key, Lock())
+        try:
+            with turn:
+                return self._kept.get(key) or self._keep(key, _convert(log, run, frame, key))
+        finally:
+            self._under_way.pop(key, None)
+
+    def _keep(self, key: _Key, parts: list[Part]) -> list[Part]:
+        with self._lock:
+            if self._kept.setdefault(key, parts) is parts:
+                self.size_bytes += _memory(parts)
+            # The newest stays however large it is: its reader comes back for each of its parts.
+            while self.size_bytes > self._bytes_max and len(self._kept) > 1:
+                self.size_bytes -= _memory(self._kept.popitem(last=False)[1])
+        return parts
+
+
+def _memory(parts: list[Part]) -> int:
+    return _ENTRY_BYTES + sum(_PART_BYTES + len(part.data) for part in parts)
+
+
+def _batches(log: Log, run: Run) -> Iterator[tuple[Frame, BatchHeader]]:
+    try:
+        for frame in iterate_frames(run.data):
+            yield frame, parse_header(run.data, frame.batch_start, frame.end)
+    except CorruptBatchError:
+        _damaged(log, run)
+
+
+def _convert(log: Log, run: Run, frame: Frame, key: _Key) -> list[Part]:
+    _, header, dated = key
+    batch = run.data[frame.batch_start : frame.end]
+    try:
+        verify_batch(batch, header)  # or damage would go out under a new, correct checksum
+        if header.is_kafka:
+            return to_columnar(batch, header)
+        return to_kafka(batch, header, log_append_time=dated)
+    except CorruptBatchError:
+        _damaged(log, run)
+    except ValueError as error:
+        raise Refusal(
+            "CORRUPT_BATCH", f"the batch at offset {header.base_offset} cannot be read: {error}"
+        ) from None
+
+
+def _damaged(log: Log, run: Run) -> NoReturn:
+    """Let the log find the damage itself, so that it goes offline as after any read."""
+    log.read(run.read_offset, len(run.data), log.written_end_offset, verified=True)
+    raise Refusal("STORAGE_ERROR", f"what was read at offset {run.read_offset} is damaged")

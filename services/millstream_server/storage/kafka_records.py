@@ -1,0 +1,235 @@
+"""The records in a Kafka batch, uncompressed. Pure.
+
+One follows another, and every number is a varint in zigzag form::
+
+    record   length · one unused byte · timestamp delta · offset delta · key · value
+             · number of headers · (name · value)…
+    key, value, name   length, -1 for null · bytes
+
+The loops over all records read short varints in place: a call costs more than the reading.
+"""
+
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from millstream.record import Columns, CorruptRecordsError
+from millstream.record.columns import RecordHeaders
+from millstream.record.wire import encode_varint
+
+# The header of a record that could not be taken apart; its value says why.
+MALFORMED_HEADER = "millstream.malformed"
+# Names of headers that are no UTF-8 come out as they went in.
+NAMES_KEPT = "surrogateescape"
+# An empty header takes two bytes here, but twelve in columns, and far more in memory.
+_RECORD_HEADERS_MAX = 1 << 16
+_BATCH_HEADERS_MAX = 1 << 21
+# So that the sum with any accepted base fits into 64 bits.
+_TIME_DELTA_MS_MAX = 1 << 62
+# Lengths below this take at most two bytes.
+_SHORT = 1 << 13
+_SHORT_VARINTS = [encode_varint(number << 1) for number in range(_SHORT)]
+_NULL = b"\x01"
+# From a record to the next, by the first and the second byte of its length. A length that is
+# negative, or too small for a record, leads beyond any buffer.
+_BEYOND = 1 << 29
+_STEPS = [
+    _BEYOND if byte & 1 or byte < 12 else 1 + (byte >> 7) + ((byte & 0x7F) >> 1)
+    for byte in range(256)
+]
+
+_Headers = tuple[tuple[str, bytes | None], ...]
+# As in ``Record``, but quicker to make.
+Fields = tuple[int, int, bytes | None, bytes | None, RecordHeaders]
+
+
+class Record(NamedTuple):
+    """One record, with time and offset relative to its batch."""
+
+    timestamp_delta_ms: int
+    offset_delta: int
+    key: bytes | None
+    value: bytes | None
+    headers: _Headers
+
+
+def walk(data: bytes, position: int, count: int) -> tuple[int, int]:
+    """Check that the lengths of so many records lead from a position to the end. Returns where the
+    last one begins, and a size that none exceeds. Raises CorruptRecordsError."""
+    steps, longest, last = _STEPS, _SHORT, position
+    try:
+        for _ in range(count):
+            last = position
+            low = data[position]
+            if low < 0x80:
+                position += steps[low]
+            elif (high := data[position + 1]) < 0x80:
+                position += steps[low] + high * 64
+            else:
+                length, position = _number(data, position)
+                position += length if length >= 0 else _BEYOND
+                longest = max(longest, length)
+    except IndexError:
+        position = _BEYOND
+    if position != len(data):
+        raise CorruptRecordsError(f"the lengths in the batch are not those of {count} records")
+    return last, longest
+
+
+def read_record(
+    data: bytes, position: int, headers_max: int, name_errors: str = NAMES_KEPT
+) -> Record:
+    """The record at a position that ``walk`` has passed. Raises CorruptRecordsError."""
+    try:
+        length, position = _number(data, position)
+        end = position + length
+        time_delta_ms, position = _number(data, position + 1)
+        offset_delta, position = _number(data, position)
+        key, position = _field(data, position, end)
+        value, position = _field(data, position, end)
+        count, position = _number(data, position)
+        if not 0 <= count <= min(headers_max, _RECORD_HEADERS_MAX):
+            raise CorruptRecordsError("a record or its batch has too many headers")
+        headers = []
+        for _ in range(count):
+            name, position = _field(data, position, end)
+            content, position = _field(data, position, end)
+            if name is None:
+                raise CorruptRecordsError("a header of a record has no name")
+            headers.append((name.decode("utf-8", name_errors), content))
+    except IndexError:
+        raise CorruptRecordsError("a record is cut off") from None
+    if position != end:
+        raise CorruptRecordsError("the fields of a record do not end with it")
+    if abs(time_delta_ms) > _TIME_DELTA_MS_MAX:
+        raise CorruptRecordsError("the timestamp of a record is out of range")
+    return Record(time_delta_ms, offset_delta, key, value, tuple(headers))
+
+
+def decode(data: bytes, count: int, name_errors: str, *, strict: bool = False) -> Columns:
+    """All records; their offsets are their places. Raises CorruptRecordsError where ``walk`` does.
+
+    A record that is malformed within its length raises it too if ``strict``. Otherwise it must
+    neither stop readers nor vanish: its bytes become the value of a record without a key, with the
+    header ``MALFORMED_HEADER``.
+    """
+    walk(data, 0, count)
+    keys: list[bytes | None] = []
+    values: list[bytes | None] = []
+    times: list[int] = []
+    headers: list[_Headers] = [()] * count
+    headers_left = _BATCH_HEADERS_MAX
+    position = 0
+    while (position := _decode_plain(data, position, keys, values, times)) < len(data):
+        length, start = _number(data, position)
+        try:
+            record = read_record(data, position, headers_left, name_errors)
+            headers_left -= len(record.headers)
+        except CorruptRecordsError as error:
+            if strict:
+                raise
+            reason = (MALFORMED_HEADER, str(error).encode())
+            record = Record(0, 0, None, data[start : start + length], (reason,))
+        headers[len(keys)] = record.headers
+        keys.append(record.key)
+        values.append(record.value)
+        times.append(record.timestamp_delta_ms)
+        position = start + length
+    return Columns(
+        keys, values, times if any(times) else None, headers if any(headers) else None, None
+    )
+
+
+def _decode_plain(
+    data: bytes, start: int, keys: list[bytes | None], values: list[bytes | None], times: list[int]
+) -> int:
+    """Add records to the lists as long as they are of the most common kind: without headers, and
+    with small numbers. Returns where the next record begins."""
+    try:
+        while True:
+            low = data[start]
+            if low < 0x80:
+                at, last = start + 2, start + (low >> 1)
+            elif (high := data[start + 1]) < 0x80:
+                at, last = start + 3, start + (low >> 1) + high * 64 - 63
+            else:
+                return start
+            if data[last]:
+                return start
+            time = data[at]
+            if time >= 0x80:
+                at += 1
+                time += data[at] * 128 - 128
+            at += 2 if data[at + 1] < 0x80 else 3 if data[at + 2] < 0x80 else 4
+            size = data[at]
+            if time >= 0x4000 or data[at - 1] >= 0x80 or (size != 1 and size & 0x81):
+                return start
+            key_end = at + 1 + (size >> 1)
+            key = None if size == 1 else data[at + 1 : key_end]
+            size, at = data[key_end], key_end + 1
+            if size >= 0x80:
+                size += data[at] * 128 - 128
+                at += 1
+            if size != (last - at) * 2:
+                return start
+            keys.append(key)
+            values.append(data[at:last])
+            times.append(~(time >> 1) if time & 1 else time >> 1)
+            start = last + 1
+    except IndexError:
+        return start
+
+
+def encode(records: Iterable[Fields]) -> bytes:
+    """Encode records."""
+    short, join = _SHORT_VARINTS, b"".join
+    parts: list[bytes] = []
+    for time, offset, key, value, headers in records:
+        body = join(
+            (
+                b"\0",
+                short[time] if 0 <= time < _SHORT else _varint(time),
+                short[offset] if offset < _SHORT else _varint(offset),
+                _NULL if key is None else _varint(len(key)) + key,
+                _NULL if value is None else _varint(len(value)),
+                value or b"",
+                _encode_headers(headers) if headers else b"\0",
+            )
+        )
+        parts += (_varint(len(body)), body)
+    return join(parts)
+
+
+def _encode_headers(headers: RecordHeaders) -> bytes:
+    parts = [_varint(len(headers))]
+    for name, value in headers:
+        raw = name.encode()
+        parts += (_varint(len(raw)), raw, _NULL if value is None else _varint(len(value)) + value)
+    return b"".join(parts)
+
+
+def _varint(number: int) -> bytes:
+    if 0 <= number < _SHORT:
+        return _SHORT_VARINTS[number]
+    return encode_varint((number << 1) ^ (number >> 63))
+
+
+def _number(data: bytes, position: int) -> tuple[int, int]:
+    """A varint, and the position after it. Raises IndexError, CorruptRecordsError."""
+    number = shift = 0
+    while (byte := data[position]) >= 0x80:
+        number |= (byte & 0x7F) << shift
+        position += 1
+        shift += 7
+        if shift > 63:
+            raise CorruptRecordsError("a number in a record has more than ten bytes")
+    number |= byte << shift
+    return (number >> 1) ^ -(number & 1), position + 1
+
+
+def _field(data: bytes, position: int, end: int) -> tuple[bytes | None, int]:
+    length, position = _number(data, position)
+    if length < -1 or position + length > end:
+        raise CorruptRecordsError("a field of a record does not fit into it")
+    if length < 0:
+        return None, position
+    return data[position : position + length], position + length
