@@ -13,6 +13,7 @@ hand requests that are not gRPC to its owner: see ``exchange``.
 
 from millstream.transport.channel import Channel
 from millstream.transport.connection import Limits
-from millstream.transport.server import Server, TlsContext
+from millstream.transport.listener import TlsContext
+from millstream.transport.server import Server
 
 __all__ = ["Channel", "Limits", "Server", "TlsContext"]

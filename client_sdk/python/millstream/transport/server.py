@@ -2,10 +2,6 @@
 
 import asyncio
 import contextlib
-import errno
-import logging
-import socket
-import ssl
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any
@@ -14,22 +10,11 @@ import grpc
 
 from millstream.transport.connection import Limits
 from millstream.transport.exchange import Accepted, Answer, Web
+from millstream.transport.listener import Listener, TlsContext
 from millstream.transport.opening import Opening
-from millstream.transport.peers import address_of
-from millstream.transport.resolver import split_address
 from millstream.transport.server_call import Handler
 from millstream.transport.server_connection import ServerConnection
 from millstream.transport.windows import HeldBytes
-
-_log = logging.getLogger(__name__)
-#: Gives the TLS context of a new connection.
-TlsContext = Callable[[], ssl.SSLContext]
-_BACKLOG = 1024
-_HANDSHAKE_S = 10.0
-# Without descriptors or memory, connections wait to be accepted.
-_NOT_LISTENING = (errno.EBADF, errno.EINVAL)
-_OUT_OF_ROOM = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
-_ROOM_RETRY_S = 0.5
 
 
 class _Details(grpc.HandlerCallDetails):
@@ -65,10 +50,7 @@ class Server(grpc.aio.Server):
         self._handlers: dict[str, Handler] = {}
         self._generic: list[grpc.GenericRpcHandler] = []
         self._on_refused = on_refused
-        self._listeners: list[tuple[socket.socket, TlsContext | None]] = []
-        self._accepting: list[asyncio.Task[None]] = []
-        # Connections that are not set up yet.
-        self._greetings: set[asyncio.Task[None]] = set()
+        self._listeners: list[Listener] = []
         self._connections: dict[Accepted, None] = {}
         # Set whenever a connection ends.
         self._fewer = asyncio.Event()
@@ -100,79 +82,13 @@ class Server(grpc.aio.Server):
         raise NotImplementedError("use add_tls_port")
 
     def _add_port(self, address: str, tls: TlsContext | None) -> int:
-        host, port = split_address(address)
-        try:
-            found = socket.getaddrinfo(
-                host or None, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
-            )
-        except OSError as error:
-            raise RuntimeError(f"Failed to bind to address {address}: {error}") from None
-        both = False
-        # IPv6 first: a socket for all its addresses takes IPv4 too.
-        for family, place in sorted({(one[0], one[4]) for one in found}, reverse=True):
-            if both and family == socket.AF_INET:
-                continue
-            listener = socket.socket(family, socket.SOCK_STREAM)
-            try:
-                listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-                if family == socket.AF_INET6:
-                    both = place[0] == "::" and socket.has_dualstack_ipv6()
-                    listener.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, not both)
-                listener.bind((place[0], port, *place[2:]))
-                listener.listen(_BACKLOG)  # else another program could bind to the port too
-            except OSError as error:
-                listener.close()
-                raise RuntimeError(f"Failed to bind to address {address}: {error}") from None
-            listener.setblocking(False)
-            port = listener.getsockname()[1]
-            self._listeners.append((listener, tls))
-        return port
+        self._listeners.append(Listener(address, tls, self._on_refused))
+        return self._listeners[-1].port
 
     async def start(self) -> None:
         """See ``grpc.aio.Server``."""
-        loop = asyncio.get_running_loop()
-        for listener, tls in self._listeners:
-            self._accepting.append(loop.create_task(self._accept(listener, tls)))
-
-    async def _accept(self, listener: socket.socket, tls: TlsContext | None) -> None:
-        loop = asyncio.get_running_loop()
-        while True:
-            try:
-                endpoint, _ = await loop.sock_accept(listener)
-            except OSError as error:
-                if error.errno in _NOT_LISTENING:
-                    return
-                if error.errno not in _OUT_OF_ROOM:
-                    await asyncio.sleep(0)
-                    continue  # the client went away before it was accepted
-                _log.warning("no connection can be accepted: %s", error)
-                await asyncio.sleep(_ROOM_RETRY_S)
-                continue
-            greeting = loop.create_task(self._greet(endpoint, tls))
-            self._greetings.add(greeting)
-            greeting.add_done_callback(self._greetings.discard)
-
-    async def _greet(self, endpoint: socket.socket, tls: TlsContext | None) -> None:
-        """Begin a connection; with TLS that takes a handshake."""
-        loop = asyncio.get_running_loop()
-        connection = self._new_connection()
-        peer = ""
-        try:
-            peer = address_of(endpoint.getpeername())
-            if tls is None:
-                await loop.connect_accepted_socket(lambda: connection, endpoint)
-            else:
-                await loop.connect_accepted_socket(
-                    lambda: connection, endpoint, ssl=tls(), ssl_handshake_timeout=_HANDSHAKE_S
-                )
-        except asyncio.CancelledError:
-            endpoint.close()
-            raise
-        except OSError as error:
-            endpoint.close()
-            self._lost(connection)
-            if isinstance(error, ssl.SSLError | TimeoutError):
-                self._on_refused(peer, f"TLS: {_why(error)}")
+        for listener in self._listeners:
+            listener.start(self._new_connection, self._lost)
 
     def _new_connection(self) -> Accepted:
         if self._web is None:
@@ -222,11 +138,8 @@ class Server(grpc.aio.Server):
 
     async def stop(self, grace: float | None) -> None:
         """See ``grpc.aio.Server``."""
-        for task in (*self._accepting, *self._greetings):
-            task.cancel()
-        await asyncio.gather(*self._accepting, *self._greetings, return_exceptions=True)
-        for listener, _ in self._listeners:
-            listener.close()
+        for listener in self._listeners:
+            await listener.close()
         tasks = self._tasks()
         for connection in tuple(self._connections):
             connection.shut_down()
@@ -257,15 +170,6 @@ class Server(grpc.aio.Server):
         except TimeoutError:
             return True
         return False
-
-
-def _why(error: OSError) -> str:
-    """Why a handshake failed, in OpenSSL's words where there are any."""
-    if isinstance(error, ssl.SSLCertVerificationError):
-        return error.verify_message
-    if isinstance(error, ssl.SSLError) and error.reason:
-        return error.reason.replace("_", " ").lower()
-    return str(error) or "no handshake in time"
 
 
 def _intercepted(interceptor: grpc.aio.ServerInterceptor, continuation: Any) -> Any:

@@ -1,0 +1,143 @@
+"""A TCP port that accepts connections, with or without TLS, for any protocol."""
+
+import asyncio
+import errno
+import logging
+import socket
+import ssl
+from collections.abc import Callable, Coroutine
+from functools import partial
+from typing import TypeVar
+
+from millstream.transport.peers import address_of
+from millstream.transport.resolver import split_address
+
+_log = logging.getLogger(__name__)
+#: Gives the TLS context of a new connection.
+TlsContext = Callable[[], ssl.SSLContext]
+_BACKLOG = 1024
+_HANDSHAKE_S = 10.0
+_NOT_LISTENING = (errno.EBADF, errno.EINVAL)
+# Without descriptors or memory, connections wait to be accepted.
+_OUT_OF_ROOM = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
+_ROOM_RETRY_S = 0.5
+_Connection = TypeVar("_Connection", bound=asyncio.BaseProtocol)
+
+
+class Listener:
+    """Has its port from the beginning, and accepts between ``start`` and ``close``."""
+
+    def __init__(
+        self, address: str, tls: TlsContext | None, on_refused: Callable[[str, str], None]
+    ) -> None:
+        """``on_refused`` gets the address of a client whose handshake failed, and the reason.
+        Raises RuntimeError when the address cannot be used."""
+        self._tls = tls
+        self._on_refused = on_refused
+        self._sockets: list[socket.socket] = []
+        # They accept, or set a connection up.
+        self._tasks: set[asyncio.Task[None]] = set()
+        self.port = self._bind(address)
+
+    def _bind(self, address: str) -> int:
+        host, port = split_address(address)
+        try:
+            found = socket.getaddrinfo(
+                host or None, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
+            )
+        except OSError as error:
+            raise RuntimeError(f"Failed to bind to address {address}: {error}") from None
+        both = False
+        # IPv6 first: a socket for all its addresses takes IPv4 too.
+        for family, place in sorted({(one[0], one[4]) for one in found}, reverse=True):
+            if both and family == socket.AF_INET:
+                continue
+            listener = socket.socket(family, socket.SOCK_STREAM)
+            try:
+                listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                if family == socket.AF_INET6:
+                    both = place[0] == "::" and socket.has_dualstack_ipv6()
+                    listener.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, not both)
+                listener.bind((place[0], port, *place[2:]))
+                listener.listen(_BACKLOG)  # else another program could bind to the port too
+            except OSError as error:
+                listener.close()
+                raise RuntimeError(f"Failed to bind to address {address}: {error}") from None
+            listener.setblocking(False)
+            port = listener.getsockname()[1]
+            self._sockets.append(listener)
+        return port
+
+    def start(
+        self, new_connection: Callable[[], _Connection], on_failed: Callable[[_Connection], None]
+    ) -> None:
+        """``on_failed`` gets the connections that could not be set up."""
+        for listener in self._sockets:
+            self._spawn(self._accept(listener, partial(self._greet, new_connection, on_failed)))
+
+    async def close(self) -> None:
+        """Give the port up. Connections that are set up go on."""
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+        for listener in self._sockets:
+            listener.close()
+
+    def _spawn(self, work: Coroutine[None, None, None]) -> None:
+        task = asyncio.get_running_loop().create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    async def _accept(
+        self, listener: socket.socket, greet: Callable[[socket.socket], Coroutine[None, None, None]]
+    ) -> None:
+        loop = asyncio.get_running_loop()
+        while True:
+            try:
+                endpoint, _ = await loop.sock_accept(listener)
+            except OSError as error:
+                if error.errno in _NOT_LISTENING:
+                    return
+                if error.errno not in _OUT_OF_ROOM:
+                    await asyncio.sleep(0)
+                    continue  # the client went away before it was accepted
+                _log.warning("no connection can be accepted: %s", error)
+                await asyncio.sleep(_ROOM_RETRY_S)
+                continue
+            self._spawn(greet(endpoint))
+
+    async def _greet(
+        self,
+        new_connection: Callable[[], _Connection],
+        on_failed: Callable[[_Connection], None],
+        endpoint: socket.socket,
+    ) -> None:
+        """Begin a connection; with TLS that takes a handshake."""
+        loop = asyncio.get_running_loop()
+        connection, tls = new_connection(), self._tls
+        peer = ""
+        try:
+            peer = address_of(endpoint.getpeername())
+            if tls is None:
+                await loop.connect_accepted_socket(lambda: connection, endpoint)
+            else:
+                await loop.connect_accepted_socket(
+                    lambda: connection, endpoint, ssl=tls(), ssl_handshake_timeout=_HANDSHAKE_S
+                )
+        except asyncio.CancelledError:
+            endpoint.close()
+            raise
+        except OSError as error:
+            endpoint.close()
+            on_failed(connection)
+            if isinstance(error, ssl.SSLError | TimeoutError):
+                self._on_refused(peer, f"TLS: {_why(error)}")
+
+
+def _why(error: OSError) -> str:
+    """Why a handshake failed, in OpenSSL's words where there are any."""
+    if isinstance(error, ssl.SSLCertVerificationError):
+        return error.verify_message
+    if isinstance(error, ssl.SSLError) and error.reason:
+        return error.reason.replace("_", " ").lower()
+    return str(error) or "no handshake in time"
