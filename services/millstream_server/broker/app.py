@@ -81,7 +81,7 @@ class BrokerApp:
         config.validate()
         self._config = config
         self._identity = identity
-        self._path = path
+        self.path = path
         self._clock = clock
         self._random = random
         self._executor = executor
@@ -188,7 +188,7 @@ class BrokerApp:
             checks=self._thread("batch-check"),
         )
         self.replicas = Replicas(context)
-        self._appender = Appender(self.replicas)
+        self.appender = Appender(self.replicas)
         self._followed = FollowedPartitions(
             context, self._identity.cluster_id, self._leader_stub, self._random
         )
@@ -205,16 +205,17 @@ class BrokerApp:
         self._compacting = Compacting(self.replicas, self._thread("log-compaction"))
         self._upkeep = Upkeep(self.replicas, self._reconciler, self._metrics, self._upkeep_thread)
         routing = Routing(config, self._identity.node_id, cluster)
+        self.offsets = Offsets(self.replicas, routing, self._peers)
         self._servicer = BrokerServicer(
             self.replicas,
-            self._appender,
-            Publishing(config, self._appender, routing, self._peers, self._clock, self._random),
+            self.appender,
+            Publishing(config, self.appender, routing, self._peers, self._clock, self._random),
             Subscribing(self.replicas, routing, self._peers),
-            Offsets(self.replicas, routing, self._peers),
+            self.offsets,
             self._callers,
-            self._path,
+            self.path,
         )
-        self._metrics.attach(self.replicas, self._path)
+        self._metrics.attach(self.replicas, self.path)
 
     def _leader_stub(self, node_id: int) -> "replication_pb_grpc.ReplicationServiceAsyncStub":
         return self._peers.replication_stub(self._cluster.image, node_id)
@@ -308,7 +309,7 @@ class BrokerApp:
             self._team.close()
 
     async def _drain(self) -> None:
-        self._appender.close()
+        self.appender.close()
         timeout_s = self._config.drain_timeout_ms / 1000
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(timeout_s):

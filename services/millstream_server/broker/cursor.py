@@ -102,9 +102,7 @@ class Cursor(PushedPartition):
         """About how many bytes may be read now, by the mean size of the log's records."""
         if self.loaded is not None:
             return len(self.loaded.data)
-        log = self.replica.log
-        records = max(1, log.written_end_offset - log.start_offset)
-        return (self.end_offset - self.offset) * log.size_bytes // records
+        return self.replica.bytes_from(self.offset, self.end_offset)
 
     def advance(self, run: Run) -> tuple[bytes, ...]:
         """The run is sent: move on; returns its entry."""

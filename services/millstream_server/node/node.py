@@ -19,6 +19,9 @@ from millstream_server.cluster.metadata_plane import NodeRegistration
 from millstream_server.cluster.metadata_servicer import MetadataServicer
 from millstream_server.cluster.view import ClusterView
 from millstream_server.coordinator.app import CoordinatorApp
+from millstream_server.kafka.port.limits import Limits
+from millstream_server.kafka.port.server import KafkaServer
+from millstream_server.kafka.routes import node_routes
 from millstream_server.metadata.app import MetadataApp, quorum_on_disk
 from millstream_server.node import settings
 from millstream_server.node.config import NodeConfig
@@ -83,6 +86,7 @@ class Node:
         self._tls: RenewedTls | None = None
         self._callers: Callers = UnknownCallers()
         self._server: GrpcServer | None = None
+        self._kafka: KafkaServer | None = None
         self._metadata: MetadataApp | None = None
         self._broker: BrokerApp | None = None
         self._coordinator: CoordinatorApp | None = None
@@ -96,6 +100,11 @@ class Node:
         """Port of the gRPC server; 0 before the start."""
         return self._server.port if self._server is not None else 0
 
+    @property
+    def kafka_port(self) -> int:
+        """Port of Kafka's protocol; 0 without one, and before the start."""
+        return self._kafka.port if self._kafka is not None else 0
+
     async def start(self) -> None:
         """Recover the data on the disk, then serve. Raises NodeStartError or DataFolderError."""
         self._descriptor_limit = raise_descriptor_limit()
@@ -103,6 +112,7 @@ class Node:
         cluster_id = self._own_cluster_id()
         self._tls = self._load_tls(cluster_id)
         self._server = self._bind(cluster_id)
+        self._kafka = self._bind_kafka(self._server)
         identity = self._identity(cluster_id, self._server.port)
         _log.info("starting", node_id=identity.node_id, roles=sorted(identity.roles))
         try:
@@ -222,6 +232,29 @@ class Node:
                 "choose another port"
             ) from None
 
+    def _bind_kafka(self, server: GrpcServer) -> KafkaServer | None:
+        config = self._config
+        if not config.speaks_kafka:
+            return None
+        try:
+            kafka = KafkaServer(
+                config.kafka_listener,
+                Limits(
+                    config.request_max_bytes,
+                    config.kafka_max_connections,
+                    config.kafka_connections_max_idle_ms,
+                ),
+                tls=self._tls.server_context if self._tls is not None else None,
+                on_refused=server.refused.note_connection,
+            )
+        except RuntimeError:
+            raise NodeStartError(
+                f"cannot listen on {config.kafka_listener}: another program is using it; "
+                "choose another kafka.listener"
+            ) from None
+        self._metrics.register(kafka)
+        return kafka
+
     def _topic_name(self, topic_id: bytes) -> str:
         topic = self._view.image.topics.get(topic_id) if self._view is not None else None
         return topic.name if topic is not None else topic_id.hex()
@@ -229,18 +262,19 @@ class Node:
     def _identity(self, cluster_id: str, port: int) -> NodeIdentity:
         config = self._config
         host, advertised = split_address(config.advertised_listeners or config.listeners)
-        if host in EVERYWHERE:
-            _log.warning(
-                "clients on other machines cannot connect to this node: set advertised.listeners "
-                "to an address that they can reach",
-                advertised=join_address(host, advertised or port),
-            )
+        _warn_if_unreachable("advertised.listeners", host, advertised or port)
+        kafka_host, kafka_port = "", 0
+        if self._kafka is not None:
+            kafka_host, kafka_port = config.kafka_address(self._kafka.port)
+            _warn_if_unreachable("kafka.advertised.listener", kafka_host, kafka_port)
         identity = NodeIdentity(
             cluster_id=cluster_id,
             node_id=config.node_id,
             incarnation_id=self._random.randbytes(16),
             host=host,
             port=advertised or port,
+            kafka_host=kafka_host,
+            kafka_port=kafka_port,
             rack=config.rack,
             roles=frozenset(config.process_roles),
             version=metadata.version("millstream"),
@@ -355,6 +389,11 @@ class Node:
             await self._broker.start()
         if self._coordinator is not None:
             await self._coordinator.start()
+        if self._kafka is not None:
+            config = settings.cluster_config(self._config)
+            self._kafka.start(
+                node_routes(self._view, config, identity.node_id, self._broker, self._coordinator)
+            )
         # From here on, a slow step is no reason for a startup probe to restart the process.
         self._started = True
         await server.set_serving(STARTUP)
@@ -385,6 +424,8 @@ class Node:
             await self._groups.stop()
         if self._broker is not None:
             await self._broker.stop()
+        if self._kafka is not None:
+            await self._kafka.stop(_GRACE_S)
         if self._public_metadata is not None:
             self._public_metadata.stop()
         if self._view is not None:
@@ -393,6 +434,15 @@ class Node:
             await self._metadata.stop()
         if self._server is not None:
             await self._server.stop(_GRACE_S)
+
+
+def _warn_if_unreachable(key: str, host: str, port: int) -> None:
+    if host in EVERYWHERE:
+        _log.warning(
+            f"clients on other machines cannot connect to this node: set {key} "
+            "to an address that they can reach",
+            advertised=join_address(host, port),
+        )
 
 
 __all__ = ["DataFolderError", "Node", "NodeStartError"]

@@ -74,7 +74,7 @@ class GrpcServer:
         without it the port is plaintext. ``web`` makes what serves browsers, given where to report
         refusals. Raises RuntimeError when the address is in use."""
         self._reflection = reflection
-        refused = RefusedPeers(registry)
+        self.refused = refused = RefusedPeers(registry)
         self.server = make_server(
             (
                 MetricsInterceptor(GrpcServerMetrics(registry)),

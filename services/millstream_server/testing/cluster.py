@@ -13,6 +13,7 @@ import structlog
 
 from millstream import Admin
 from millstream_server.node.config import NodeConfig
+from millstream_server.runtime.addresses import join_address, split_address
 from millstream_server.testing.moving_clock import MovingClock
 from millstream_server.testing.node_thread import NodeThread
 
@@ -79,6 +80,7 @@ class Cluster:
             "offsets.topic.replication.factor": min(3, brokers),
             "offsets.topic.num.partitions": 4,
             "flush.mode": "page_cache",
+            "kafka.listener": "127.0.0.1:0",
             "log.retention.check.interval.ms": _CHECK_MS,
             "offsets.retention.check.interval.ms": _CHECK_MS,
             **(config or {}),
@@ -117,9 +119,12 @@ class Cluster:
             }
         )
         node = self._nodes[node_id] = NodeThread(config, self._clock)
-        # It comes back at the same address.
-        listeners = f"127.0.0.1:{node.port}"
-        self._configs[node_id] = config.model_copy(update={"listeners": listeners})
+        # It comes back at the same addresses.
+        addresses = {"listeners": f"127.0.0.1:{node.port}"}
+        if node.kafka_port:
+            host, _ = split_address(config.kafka_listener)
+            addresses["kafka_listener"] = join_address(host, node.kafka_port)
+        self._configs[node_id] = config.model_copy(update=addresses)
         return node
 
     @property
@@ -127,6 +132,12 @@ class Cluster:
         """Where clients connect."""
         configs = self._configs.values()
         return ",".join(one.listeners for one in configs if "broker" in one.process_roles)
+
+    @property
+    def kafka_bootstrap(self) -> str:
+        """Where Kafka clients connect."""
+        brokers = (one for one in self._configs.values() if "broker" in one.process_roles)
+        return ",".join(one.kafka_listener for one in brokers if one.kafka_listener)
 
     # ---- faults
 

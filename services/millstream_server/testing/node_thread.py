@@ -73,6 +73,11 @@ class NodeThread:
         """Port of its gRPC server."""
         return self._node.port
 
+    @property
+    def kafka_port(self) -> int:
+        """Port of its Kafka listener; 0 if it has none."""
+        return self._node.kafka_port
+
     def wait_ready(self) -> None:
         """Wait until it serves."""
         self._run(self._node.become_ready())

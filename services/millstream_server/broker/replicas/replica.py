@@ -401,6 +401,14 @@ class Replica:
             return end.end_offset
         return None
 
+    def bytes_from(self, offset: int, end_offset: int | None = None) -> int:
+        """About how many bytes lie between two offsets, by the mean size of the log's records. The
+        end is by default the high watermark."""
+        log = self.log
+        end_offset = self.state.high_watermark if end_offset is None else end_offset
+        records = max(1, log.written_end_offset - log.start_offset)
+        return (end_offset - offset) * log.size_bytes // records
+
     def is_warm(self, offset: int) -> bool:
         """True if reading there is fit for the event loop."""
         return self.log.reads_from_memory(offset)

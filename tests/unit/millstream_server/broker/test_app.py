@@ -330,7 +330,7 @@ async def test_a_stop_answers_what_waits_and_ends_streams_with_a_reason(
     await fetch.read()
     await until(lambda: broker.replica("logs").state.waiting == 1)
     stopping = asyncio.create_task(broker.stop())
-    await until(lambda: broker.app._appender._closed)
+    await until(lambda: broker.app.appender._closed)
     await produce.write(produce_request(topic_id, batch_of(b"late"), correlation_id=2))
     late = await produce.read()
     assert isinstance(late, pb.ProduceResponse)

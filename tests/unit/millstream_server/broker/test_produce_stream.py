@@ -401,7 +401,7 @@ async def test_acks_none_is_slowed_down_not_dropped_while_others_fill_the_broker
     first, silent = Producing(node), Producing(node)
     await first.send(topic_id, batch_of(b"v" * 2000), correlation_id=1)
     async with asyncio.timeout(10):
-        while not node.app._appender.budget.used:  # noqa: ASYNC110
+        while not node.app.appender.budget.used:  # noqa: ASYNC110
             await asyncio.sleep(0)
     await silent.send(topic_id, batch_of(b"v" * 2500), acks=pb.ACKS_NONE)
     await silent.send(topic_id, batch_of(b"w"), correlation_id=2)

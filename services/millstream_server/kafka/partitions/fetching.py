@@ -1,0 +1,197 @@
+"""Fetch: waits until there are records or the time is up, then answers with what is committed.
+
+There are no fetch sessions: the response's session id 0 tells clients to name all their partitions
+in every request (KIP-227).
+"""
+
+import asyncio
+from functools import partial
+
+from millstream_server.broker.nearest import nearest_replica
+from millstream_server.broker.replicas.refusal import Refusal
+from millstream_server.broker.replicas.replica import Replica
+from millstream_server.kafka.partitions.leaders import Leaders, partition_code, wait_for_take_over
+from millstream_server.kafka.partitions.reading import Reading, Wanted
+from millstream_server.kafka.port.exchange import Exchange
+from millstream_server.kafka.protocol.messages import fetch
+from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
+
+_FIRST_WITH_TOPIC_IDS = 13
+# Clients ask for 50 MiB, and a response stays in memory until it is taken.
+_RESPONSE_BYTES_MAX = 8 * 1024 * 1024
+
+
+def begin_fetch(leaders: Leaders, request: fetch.FetchRequest, exchange: Exchange) -> None:
+    """See ``DirectRoute``."""
+    if request.session_epoch > 0:
+        exchange.answer(fetch.FetchResponse(error_code=ErrorCode.FETCH_SESSION_ID_NOT_FOUND))
+    elif _is_coming(leaders, request):
+        exchange.go_on_with(_begin_later(leaders, request, exchange))
+    else:
+        _Fetch(leaders, request, exchange).begin()
+
+
+async def _begin_later(leaders: Leaders, request: fetch.FetchRequest, exchange: Exchange) -> None:
+    await wait_for_take_over(partial(_is_coming, leaders, request))
+    _Fetch(leaders, request, exchange).begin()
+
+
+def _is_coming(leaders: Leaders, request: fetch.FetchRequest) -> bool:
+    for topic in request.topics:
+        topic_id = leaders.topic_id(topic.topic, topic.topic_id)
+        for asked in topic.partitions:
+            if leaders.is_coming(topic_id, asked.partition, asked.current_leader_epoch):
+                return True
+    return False
+
+
+class _Fetch:
+    """One request. A ``Reader`` of its replicas while it waits."""
+
+    def __init__(self, leaders: Leaders, request: fetch.FetchRequest, exchange: Exchange) -> None:
+        self._leaders = leaders
+        self._context = leaders.context
+        self._request = request
+        self._exchange = exchange
+        self._response = fetch.FetchResponse()
+        self._wanted: dict[Replica, Wanted] = {}
+        self._timer: asyncio.TimerHandle | None = None
+
+    def begin(self) -> None:
+        request = self._request
+        self._response.responses = topics = list[fetch.FetchableTopicResponse]()
+        may_wait = request.max_wait_ms > 0
+        for topic in request.topics:
+            topic_id = self._leaders.topic_id(topic.topic, topic.topic_id)
+            results: list[fetch.PartitionData] = []
+            topics.append(fetch.FetchableTopicResponse(topic_id, results, topic.topic))
+            for asked in topic.partitions:
+                results.append(fetch.PartitionData(asked.partition, records=()))
+                may_wait &= self._add(topic_id, asked, results[-1])
+        if not may_wait or not self._wanted or self._has_enough():
+            self._read()
+            return
+        for replica in self._wanted:
+            replica.readers[self] = None
+        wait_ms = min(request.max_wait_ms, self._context.config.fetch_wait_ms_max)
+        self._timer = self._context.call_later(wait_ms / 1000, self._time_is_up)
+        self._exchange.on_abandoned = self._stop_waiting
+        self._exchange.on_hurried = self._wake
+
+    def _add(
+        self, topic_id: bytes, asked: fetch.FetchPartition, result: fetch.PartitionData
+    ) -> bool:
+        """False if the client has to know the result at once."""
+        offset, has_rack = asked.fetch_offset, bool(self._request.rack_id)
+        try:
+            replica = self._leaders.find(
+                topic_id, asked.partition, asked.current_leader_epoch, or_follower=has_rack
+            )
+            if offset < replica.start_offset:  # the leader may still have it
+                replica.check_readable()
+            replica.check_offset(offset)
+        except Refusal as refusal:
+            self._refuse(topic_id, result, refusal)
+            return False
+        if has_rack and (nearest := self._nearest(replica)) is not None:
+            result.preferred_read_replica = nearest
+            _tell_progress(replica, result)
+            return False
+        self._wanted[replica] = Wanted(replica, offset, asked.partition_max_bytes, result)
+        return True
+
+    def _nearest(self, replica: Replica) -> int | None:
+        if not replica.state.leading:
+            return None
+        image = self._context.cluster.image
+        known = image.partition(replica.state.topic_id, replica.state.number)
+        node_id = nearest_replica(image, known, self._context.node_id, self._request.rack_id)
+        node = image.node(node_id)
+        return node_id if node is not None and node.kafka_port else None
+
+    def _has_enough(self) -> bool:
+        missing = self._request.min_bytes
+        for replica, one in self._wanted.items():
+            if one.offset < replica.state.high_watermark:
+                missing -= max(1, replica.bytes_from(one.offset))
+                if missing <= 0:
+                    break
+        return missing <= 0
+
+    # Waiting
+
+    def moved(self) -> None:
+        """See ``Reader``."""
+        if self._has_enough():
+            self._wake()
+
+    def lost(self, refusal: Refusal) -> None:
+        """See ``Reader``."""
+        if self._timer is not None:
+            for replica in [one for one in self._wanted if self not in one.readers]:
+                self._give_up(replica, refusal)
+            self._wake()
+
+    def _wake(self) -> None:
+        if self._stop_waiting():  # not at once: a replica is in the middle of its work
+            self._exchange.go_on_soon(self._read)
+
+    def _time_is_up(self) -> None:
+        self._stop_waiting()
+        try:
+            self._context.check_session()
+        except Refusal as refusal:  # another leader may have the records that do not come here
+            for replica, one in tuple(self._wanted.items()):
+                if one.offset >= replica.state.high_watermark:
+                    self._give_up(replica, refusal)
+        self._exchange.go_on_soon(self._read)
+
+    def _stop_waiting(self) -> bool:
+        if self._timer is None:
+            return False
+        self._timer.cancel()
+        self._timer = None
+        for replica in self._wanted:
+            replica.readers.pop(self, None)
+        return True
+
+    # Answering
+
+    def _read(self) -> None:
+        most = 1 if self._exchange.connection.short_of_memory else _RESPONSE_BYTES_MAX
+        reading = Reading(self._context, self._wanted.values(), min(self._request.max_bytes, most))
+        if reading.at_once():
+            self._answer(reading)
+        else:
+            self._exchange.go_on_with(self._read_rest(reading))
+
+    async def _read_rest(self, reading: Reading) -> None:
+        await reading.on_threads()
+        self._answer(reading)
+
+    def _answer(self, reading: Reading) -> None:
+        for one, refusal in reading.failed:
+            self._give_up(one.replica, refusal)
+        for replica, one in self._wanted.items():
+            _tell_progress(replica, one.result)
+        self._exchange.answer(self._response)
+
+    def _give_up(self, replica: Replica, refusal: Refusal) -> None:
+        self._refuse(replica.state.topic_id, self._wanted.pop(replica).result, refusal)
+
+    def _refuse(self, topic_id: bytes, result: fetch.PartitionData, refusal: Refusal) -> None:
+        self._context.counters.errors["fetch", refusal.reason] += 1
+        by_id = self._exchange.call.version >= _FIRST_WITH_TOPIC_IDS
+        result.error_code = partition_code(refusal, by_id=by_id)
+        result.high_watermark = -1
+        if found := self._leaders.elsewhere(topic_id, result.partition_index, result.error_code):
+            leader, endpoint = found
+            result.current_leader = fetch.LeaderIdAndEpoch(*leader)
+            if (place := fetch.NodeEndpoint(*endpoint)) not in self._response.node_endpoints:
+                self._response.node_endpoints = (*self._response.node_endpoints, place)
+
+
+def _tell_progress(replica: Replica, result: fetch.PartitionData) -> None:
+    # Without transactions all is stable, and librdkafka reads only that far.
+    result.high_watermark = result.last_stable_offset = replica.state.high_watermark
+    result.log_start_offset = replica.start_offset

@@ -1,0 +1,82 @@
+"""Finds the replicas that requests name, and tells clients where to turn if they are not here."""
+
+import asyncio
+from collections.abc import Callable
+
+from millstream_server.broker.replicas.refusal import Refusal
+from millstream_server.broker.replicas.registry import Replicas
+from millstream_server.broker.replicas.replica import Replica
+from millstream_server.kafka.protocol.errors import code_of
+from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
+from millstream_server.kafka.protocol.wire import NO_UUID
+
+# A client may hear of a new leader a moment before that one is ready. After an error it would wait
+# for up to half a second, so its request waits here instead.
+_TAKE_OVER_S = 0.25
+_LOOK_S = 0.005
+_MOVED = (ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.FENCED_LEADER_EPOCH)
+
+
+class Leaders:
+    """An ``epoch`` is the leader epoch that the client believes in; negative: any."""
+
+    def __init__(self, replicas: Replicas) -> None:
+        self._replicas = replicas
+        self.context = replicas.context
+
+    def topic_id(self, name: str, given: bytes = NO_UUID) -> bytes:
+        """Newer requests give the id, and an empty name. An unknown name has the id of no topic."""
+        return self.context.cluster.image.topic_ids.get(name, given)
+
+    def find(
+        self, topic_id: bytes, number: int, epoch: int = -1, *, or_follower: bool = False
+    ) -> Replica:
+        """Raises Refusal."""
+        replica = self._replicas.find_any(topic_id, number)
+        replica.check_fetchable(epoch if epoch >= 0 else None)
+        if not or_follower:
+            replica.check_readable()
+        return replica
+
+    def is_coming(self, topic_id: bytes, number: int, epoch: int = -1) -> bool:
+        """True if this broker does not lead the partition, but may in a moment."""
+        replica = self._replicas.by_key.get((topic_id, number))
+        if replica is not None and replica.state.leading:
+            return epoch > replica.state.leader_epoch
+        known = self.context.cluster.image.partition(topic_id, number)
+        return (
+            known is None or known.leader_id == self.context.node_id or epoch > known.leader_epoch
+        )
+
+    def elsewhere(
+        self, topic_id: bytes, number: int, code: int
+    ) -> tuple[tuple[int, int], tuple[int, str, int, str | None]] | None:
+        """The leader's id and epoch, and its id, host, port and rack, for a client whose error
+        means that it should go there (KIP-951)."""
+        image = self.context.cluster.image
+        known = image.partition(topic_id, number)
+        if code not in _MOVED or known is None or known.leader_id == self.context.node_id:
+            return None
+        leader = image.node(known.leader_id)
+        if leader is None or not leader.kafka_port:
+            return None
+        endpoint = (leader.node_id, leader.kafka_host, leader.kafka_port, leader.rack or None)
+        return (leader.node_id, known.leader_epoch), endpoint
+
+
+async def wait_for_take_over(is_coming: Callable[[], bool]) -> None:
+    """Wait while a leader is coming, but not for long."""
+    loop = asyncio.get_running_loop()
+    deadline_s = loop.time() + _TAKE_OVER_S
+    while (began_s := loop.time()) < deadline_s and is_coming():
+        looked_s = loop.time() - began_s  # that takes a while for thousands of partitions
+        await asyncio.sleep(_LOOK_S + 10 * looked_s)
+
+
+def partition_code(refusal: Refusal, *, by_id: bool = False) -> ErrorCode:
+    """``by_id``: the request names topics by their ids."""
+    if refusal.reason == "LEADER_NOT_AVAILABLE":  # Java's consumer ends if a fetch gets that code
+        return ErrorCode.NOT_LEADER_OR_FOLLOWER
+    if refusal.reason == "UNKNOWN_TOPIC" and by_id:
+        return ErrorCode.UNKNOWN_TOPIC_ID
+    return code_of(refusal.reason)

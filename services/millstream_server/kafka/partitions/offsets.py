@@ -1,0 +1,133 @@
+"""ListOffsets, and OffsetForLeaderEpoch, by which consumers notice a log that was cut (KIP-320)."""
+
+from functools import partial
+
+from millstream_server.broker.jobs import run_job
+from millstream_server.broker.replicas.refusal import Refusal
+from millstream_server.broker.replicas.replica import Replica
+from millstream_server.kafka.partitions.leaders import Leaders, partition_code, wait_for_take_over
+from millstream_server.kafka.protocol.api import Call
+from millstream_server.kafka.protocol.messages import list_offsets
+from millstream_server.kafka.protocol.messages import offset_for_leader_epoch as epoch_ends
+from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
+from millstream_server.storage.errors import StorageError
+
+# What a client asks for in the place of a time.
+_LATEST, _EARLIEST, _NEWEST_TIME, _EARLIEST_LOCAL = -1, -2, -3, -4
+_FIRST_WITH_OFFSET_NOT_AVAILABLE = 5
+
+
+class OffsetLookups:
+    """Only leaders answer."""
+
+    def __init__(self, leaders: Leaders) -> None:
+        self._leaders = leaders
+        self._context = leaders.context
+
+    async def of_times(
+        self, request: list_offsets.ListOffsetsRequest, call: Call
+    ) -> list_offsets.ListOffsetsResponse:
+        """The first offset, the end, or the first record of a time."""
+        began_s = self._context.loop_time()
+        await self._wait_for(
+            [
+                (topic.name, asked.partition_index, asked.current_leader_epoch)
+                for topic in request.topics
+                for asked in topic.partitions
+            ]
+        )
+        topics = []
+        for topic in request.topics:
+            found = [await self._offset(topic.name, asked, call) for asked in topic.partitions]
+            topics.append(list_offsets.ListOffsetsTopicResponse(topic.name, found))
+        self._context.counters.durations["list_offsets"].observe(
+            self._context.loop_time() - began_s
+        )
+        return list_offsets.ListOffsetsResponse(topics=topics)
+
+    async def of_epochs(
+        self, request: epoch_ends.OffsetForLeaderEpochRequest, _: Call
+    ) -> epoch_ends.OffsetForLeaderEpochResponse:
+        """Where the epoch of a consumer's last record ends in this log."""
+        await self._wait_for(
+            [
+                (topic.topic, asked.partition, asked.current_leader_epoch)
+                for topic in request.topics
+                for asked in topic.partitions
+            ]
+        )
+        return epoch_ends.OffsetForLeaderEpochResponse(
+            topics=[
+                epoch_ends.OffsetForLeaderTopicResult(
+                    topic.topic, [self._epoch_end(topic.topic, asked) for asked in topic.partitions]
+                )
+                for topic in request.topics
+            ]
+        )
+
+    async def _wait_for(self, partitions: list[tuple[str, int, int]]) -> None:
+        leaders = self._leaders
+        await wait_for_take_over(
+            lambda: any(
+                leaders.is_coming(leaders.topic_id(name), number, epoch)
+                for name, number, epoch in partitions
+            )
+        )
+
+    async def _offset(
+        self, topic: str, asked: list_offsets.ListOffsetsPartition, call: Call
+    ) -> list_offsets.ListOffsetsPartitionResponse:
+        result = list_offsets.ListOffsetsPartitionResponse(asked.partition_index)
+        try:
+            replica = self._leaders.find(
+                self._leaders.topic_id(topic), asked.partition_index, asked.current_leader_epoch
+            )
+            result.offset, result.timestamp = await self._look_up(replica, asked.timestamp)
+        except Refusal as refusal:
+            self._context.counters.errors["list_offsets", refusal.reason] += 1
+            result.error_code = partition_code(refusal)
+            too_old = call.version < _FIRST_WITH_OFFSET_NOT_AVAILABLE
+            if too_old and result.error_code == ErrorCode.OFFSET_NOT_AVAILABLE:
+                result.error_code = ErrorCode.NOT_LEADER_OR_FOLLOWER
+        else:
+            epoch = replica.log.epochs.epoch_of(result.offset)
+            result.leader_epoch = -1 if epoch is None else epoch
+        return result
+
+    async def _look_up(self, replica: Replica, time: int) -> tuple[int, int]:
+        """Offset and timestamp; -1 for what there is not. Raises Refusal."""
+        if time in (_EARLIEST, _EARLIEST_LOCAL):
+            return replica.start_offset, -1
+        end_offset = replica.end_offset_for_clients()
+        if time == _LATEST:
+            return end_offset, -1
+        if time == _NEWEST_TIME:
+            find = partial(replica.log.find_newest, end_offset)
+        elif time >= 0:
+            find = partial(replica.log.find_offset, time, end_offset)
+        else:  # a place in tiered storage
+            return -1, -1
+        try:
+            found = await run_job(self._context.reads, find)
+        except StorageError as error:
+            raise replica.read_refusal(error) from None
+        self._context.check_session()
+        return (-1, -1) if found is None else (found.offset, found.timestamp_ms)
+
+    def _epoch_end(
+        self, topic: str, asked: epoch_ends.OffsetForLeaderPartition
+    ) -> epoch_ends.EpochEndOffset:
+        result = epoch_ends.EpochEndOffset(partition=asked.partition)
+        try:
+            replica = self._leaders.find(
+                self._leaders.topic_id(topic), asked.partition, asked.current_leader_epoch
+            )
+        except Refusal as refusal:
+            result.error_code = partition_code(refusal)
+            return result
+        if 0 <= asked.leader_epoch <= replica.state.leader_epoch:
+            log = replica.log
+            end = log.epochs.end_of(asked.leader_epoch, log.end_offset)
+            # An epoch that is older than all known ones has no records here.
+            result.leader_epoch, result.end_offset = end or (asked.leader_epoch, log.start_offset)
+        return result

@@ -1,0 +1,222 @@
+"""Produce: one append for each partition, through the same ``Appender`` as every other write.
+
+Kafka reads a connection's next request when it has answered the last. Here the next begins as soon
+as the appends have their places, so a producer's batches share syncs and pushes to followers.
+"""
+
+import asyncio
+from functools import partial
+
+from millstream.v1 import broker_service_pb2 as pb
+from millstream_server.broker.appender import Appender
+from millstream_server.broker.kafka_intake import wrap
+from millstream_server.broker.limits import ByteBudget
+from millstream_server.broker.replicas.appends import Append
+from millstream_server.broker.replicas.refusal import Refusal
+from millstream_server.kafka.partitions.leaders import Leaders, partition_code, wait_for_take_over
+from millstream_server.kafka.partitions.sequence_gaps import (
+    PartitionName,
+    SequenceGaps,
+    Sequences,
+    sequences_of,
+)
+from millstream_server.kafka.port.exchange import Exchange
+from millstream_server.kafka.protocol.messages import produce
+from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
+
+_ACKS = {0: pb.ACKS_NONE, 1: pb.ACKS_LEADER, -1: pb.ACKS_ALL}
+# Reasons for which a batch is refused however often it is sent.
+_FINAL = {
+    "CORRUPT_BATCH": ErrorCode.CORRUPT_MESSAGE,
+    "INTERNAL_TOPIC": ErrorCode.INVALID_TOPIC_EXCEPTION,
+    "INVALID_REQUEST": ErrorCode.INVALID_RECORD,
+    "RECORD_TOO_LARGE": ErrorCode.MESSAGE_TOO_LARGE,
+    "REQUEST_TOO_LARGE": ErrorCode.MESSAGE_TOO_LARGE,
+    "UNSUPPORTED": ErrorCode.UNSUPPORTED_FOR_MESSAGE_FORMAT,
+    "UNSUPPORTED_CODEC": ErrorCode.UNSUPPORTED_COMPRESSION_TYPE,
+}
+# Of those, the ones that also end the connection, with a line in the log.
+_CLOSING = _FINAL.keys() - {"INTERNAL_TOPIC", "RECORD_TOO_LARGE"}
+_FIRST_WITH_TOPIC_IDS = 13
+_ROOM_RETRY_S = 0.01
+
+
+class _Pending:
+    """A request with unanswered partitions."""
+
+    __slots__ = ("exchange", "left", "received_at_s", "request", "response")
+
+    def __init__(
+        self, request: produce.ProduceRequest, exchange: Exchange, received_at_s: float
+    ) -> None:
+        self.request = request
+        self.exchange = exchange
+        self.received_at_s = received_at_s
+        self.response = produce.ProduceResponse()
+        # One more than its partitions while these are being submitted.
+        self.left = 1
+
+
+class Producing:
+    """The Produce requests of one connection."""
+
+    def __init__(self, appender: Appender, leaders: Leaders) -> None:
+        self._appender = appender
+        self._leaders = leaders
+        self._counters = appender.counters
+        self._time = leaders.context.loop_time
+        self._budget = ByteBudget(
+            appender.config.inflight_bytes_connection_max, "connection", appender.budget
+        )
+        self._gaps = SequenceGaps()
+
+    def begin(self, request: produce.ProduceRequest, exchange: Exchange) -> None:
+        """See ``DirectRoute``."""
+        pending = _Pending(request, exchange, self._time())
+        if request.acks not in _ACKS:
+            exchange.answer(all_refused(request, ErrorCode.INVALID_REQUIRED_ACKS))
+        elif self._budget.has_room(exchange.request_bytes) and not self._is_coming(request):
+            self._submit_all(pending)
+        else:
+            exchange.go_on_with(self._submit_later(pending))
+            if not request.acks:  # such a client may close as soon as it has sent
+                exchange.on_abandoned = None
+
+    def _is_coming(self, request: produce.ProduceRequest) -> bool:
+        for topic in request.topic_data:
+            topic_id = self._leaders.topic_id(topic.name, topic.topic_id)
+            for partition in topic.partition_data:
+                if self._leaders.is_coming(topic_id, partition.index):
+                    return True
+        return False
+
+    async def _submit_later(self, pending: _Pending) -> None:
+        await wait_for_take_over(partial(self._is_coming, pending.request))
+        while not self._budget.has_room(pending.exchange.request_bytes):
+            self._counters.throttle_ms += int(1000 * _ROOM_RETRY_S)
+            await asyncio.sleep(_ROOM_RETRY_S)
+        self._submit_all(pending)
+
+    def _submit_all(self, pending: _Pending) -> None:
+        exchange = pending.exchange
+        self._budget.take(exchange.request_bytes, 0)
+        pending.response.responses = topics = list[produce.TopicProduceResponse]()
+        may_follow = True
+        for topic in pending.request.topic_data:
+            topic_id = self._leaders.topic_id(topic.name, topic.topic_id)
+            results: list[produce.PartitionProduceResponse] = []
+            topics.append(produce.TopicProduceResponse(topic_id, results, topic.name))
+            for partition in topic.partition_data:
+                results.append(produce.PartitionProduceResponse(partition.index))
+                name = (topic.name or topic_id, partition.index)
+                may_follow &= self._submit(pending, topic_id, name, partition.records, results[-1])
+        pending.request.topic_data = ()  # the appends have their own copies
+        if may_follow:
+            exchange.connection.let_next_begin(exchange)
+        self._count_down(pending)
+
+    def _submit(
+        self,
+        pending: _Pending,
+        topic_id: bytes,
+        name: PartitionName,
+        records: memoryview | None,
+        result: produce.PartitionProduceResponse,
+    ) -> bool:
+        """False if the producer's next batch has to wait for this one's fate, since the log would
+        take it with any sequence."""
+        pending.left += 1
+        sequences = sequences_of(records)
+        done = partial(self._done, pending, name, sequences, result)
+        append = Append(
+            topic_id,
+            result.index,
+            (),
+            acks=_ACKS[pending.request.acks],
+            timeout_ms=max(0, pending.request.timeout_ms),
+            received_at_s=pending.received_at_s,
+            done=done,
+            from_kafka=True,
+        )
+        try:
+            if sequences is not None and (earlier := self._gaps.take(name, sequences)):
+                raise earlier
+            replica = self._leaders.find(topic_id, result.index)
+            append.encoded = wrap(records or b"")
+        except Refusal as refusal:
+            done(append, refusal)
+            return True
+        known = sequences is None or replica.log.producers.get(sequences.producer_id) is not None
+        self._appender.submit(append)
+        return known
+
+    def _done(
+        self,
+        pending: _Pending,
+        name: PartitionName,
+        sequences: Sequences | None,
+        result: produce.PartitionProduceResponse,
+        append: Append,
+        refusal: Refusal | None,
+    ) -> None:
+        if refusal is not None:
+            if sequences is not None:
+                if refusal.reason == "OUT_OF_ORDER_SEQUENCE":
+                    refusal = self._gaps.take(name, sequences) or refusal
+                if refusal.reason not in _FINAL and not refusal.indeterminate:
+                    self._gaps.note(name, sequences, refusal)
+            self._refuse(pending, append.topic_id, result, refusal)
+        elif append.base_offset is None:
+            result.error_code, result.base_offset = ErrorCode.DUPLICATE_SEQUENCE_NUMBER, -1
+        else:
+            result.base_offset = append.base_offset
+            result.log_start_offset = append.log_start_offset
+            if append.log_append_time:
+                result.log_append_time_ms = append.append_timestamp_ms
+        self._count_down(pending)
+
+    def _refuse(
+        self,
+        pending: _Pending,
+        topic_id: bytes,
+        result: produce.PartitionProduceResponse,
+        refusal: Refusal,
+    ) -> None:
+        self._counters.errors["produce", refusal.reason] += 1
+        by_id = pending.exchange.call.version >= _FIRST_WITH_TOPIC_IDS
+        result.error_code = _FINAL.get(refusal.reason) or partition_code(refusal, by_id=by_id)
+        result.base_offset = -1
+        if refusal.reason != "UNKNOWN_TOPIC":  # that message names an id, not the topic
+            result.error_message = refusal.message
+        if found := self._leaders.elsewhere(topic_id, result.index, result.error_code):
+            leader, endpoint = found
+            result.current_leader = produce.LeaderIdAndEpoch(*leader)
+            if (place := produce.NodeEndpoint(*endpoint)) not in pending.response.node_endpoints:
+                pending.response.node_endpoints = (*pending.response.node_endpoints, place)
+        # With acks=0, a closed connection is all that tells a client to look for the leader.
+        if refusal.reason in _CLOSING or not pending.request.acks:
+            pending.exchange.connection.refuse(f"a batch was refused: {refusal.message}")
+
+    def _count_down(self, pending: _Pending) -> None:
+        pending.left -= 1
+        if not pending.left:
+            self._budget.give_back(pending.exchange.request_bytes)
+            self._counters.durations["produce"].observe(self._time() - pending.received_at_s)
+            pending.exchange.answer(pending.response if pending.request.acks else None)
+
+
+def all_refused(request: produce.ProduceRequest, code: ErrorCode) -> produce.ProduceResponse:
+    """The same error for every partition."""
+    return produce.ProduceResponse(
+        [
+            produce.TopicProduceResponse(
+                topic.topic_id,
+                [
+                    produce.PartitionProduceResponse(one.index, code, -1)
+                    for one in topic.partition_data
+                ],
+                topic.name,
+            )
+            for topic in request.topic_data
+        ]
+    )

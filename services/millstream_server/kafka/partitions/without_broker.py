@@ -1,0 +1,60 @@
+"""A coordinator is listed as a broker, since librdkafka needs that, but it leads no partition.
+
+It still has to serve these requests: some clients take one node's versions for those of all.
+"""
+
+from millstream_server.kafka.partitions.producing import all_refused
+from millstream_server.kafka.port.exchange import DirectRoute, Exchange
+from millstream_server.kafka.protocol.messages import fetch, list_offsets, produce
+from millstream_server.kafka.protocol.messages import offset_for_leader_epoch as epoch_ends
+from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
+
+_CODE = ErrorCode.NOT_LEADER_OR_FOLLOWER
+
+
+def _produce(request: produce.ProduceRequest, exchange: Exchange) -> None:
+    if not request.acks:
+        exchange.connection.refuse("records were sent to a node that is no broker")
+    exchange.answer(all_refused(request, _CODE) if request.acks else None)
+
+
+def _fetch(request: fetch.FetchRequest, exchange: Exchange) -> None:
+    topics = [
+        fetch.FetchableTopicResponse(
+            topic.topic_id,
+            [fetch.PartitionData(one.partition, _CODE, -1, records=()) for one in topic.partitions],
+            topic.topic,
+        )
+        for topic in request.topics
+    ]
+    exchange.answer(fetch.FetchResponse(responses=topics))
+
+
+def _list_offsets(request: list_offsets.ListOffsetsRequest, exchange: Exchange) -> None:
+    result = list_offsets.ListOffsetsPartitionResponse
+    topics = [
+        list_offsets.ListOffsetsTopicResponse(
+            topic.name, [result(one.partition_index, _CODE) for one in topic.partitions]
+        )
+        for topic in request.topics
+    ]
+    exchange.answer(list_offsets.ListOffsetsResponse(topics=topics))
+
+
+def _epoch_ends(request: epoch_ends.OffsetForLeaderEpochRequest, exchange: Exchange) -> None:
+    result = epoch_ends.EpochEndOffset
+    topics = [
+        epoch_ends.OffsetForLeaderTopicResult(
+            topic.topic, [result(_CODE, one.partition) for one in topic.partitions]
+        )
+        for topic in request.topics
+    ]
+    exchange.answer(epoch_ends.OffsetForLeaderEpochResponse(topics=topics))
+
+
+ROUTES = (
+    DirectRoute(produce.API, lambda: _produce),
+    DirectRoute(fetch.API, lambda: _fetch),
+    DirectRoute(list_offsets.API, lambda: _list_offsets),
+    DirectRoute(epoch_ends.API, lambda: _epoch_ends),
+)

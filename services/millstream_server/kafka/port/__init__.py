@@ -1,0 +1,1 @@
+"""Connections on the Kafka port: their requests in order, and their limits."""

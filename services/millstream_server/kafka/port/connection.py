@@ -1,0 +1,251 @@
+"""One connection: begins its requests one after another, and sends their responses in order.
+
+A request begins when the one before it is answered, or has allowed it to. While a whole request
+waits, nothing more is read, so a client that sends too fast or reads too slowly is held up by TCP.
+"""
+
+import asyncio
+import socket
+from collections import deque
+from collections.abc import Callable
+from typing import Any, Protocol, cast
+
+import structlog
+
+from millstream.transport.peers import address_of
+from millstream_server.kafka.port.exchange import DirectRoute, Exchange
+from millstream_server.kafka.port.frames import Frames
+from millstream_server.kafka.port.limits import Limits
+from millstream_server.kafka.port.routes import Routes
+from millstream_server.kafka.protocol.api import Call
+from millstream_server.kafka.protocol.wire import MalformedRequestError, Pieces
+from millstream_server.runtime.callers import certified_name
+
+_log = structlog.get_logger()
+# After so long with the requests of one connection, the others have their turn.
+_TURN_S = 0.005
+# Pieces that are smaller on average are cheaper to join than to send one by one.
+_PIECE_BYTES_MIN = 2048
+
+
+class Port(Protocol):
+    """What the connections of a port share."""
+
+    limits: Limits
+    routes: Routes
+    held_bytes: int
+    # Logs and counts why a client's connection is closed; takes its address and the reason.
+    on_refused: Callable[[str, str], None]
+
+    def admit(self, connection: "Connection") -> None:
+        """Keep a new connection, or drop it."""
+
+    def forget(self, connection: "Connection") -> None:
+        """The connection has ended."""
+
+    def hold(self, more_bytes: int) -> None:
+        """A connection holds so many bytes more, or fewer. May drop any connection."""
+
+
+class Connection(asyncio.Protocol):
+    """Implements ``Carrier``."""
+
+    def __init__(self, port: Port) -> None:
+        self._port = port
+        self._loop = asyncio.get_running_loop()
+        self._frames = Frames(port.limits.request_bytes_max)
+        self._handlers: dict[DirectRoute, Callable[[Any, Exchange], None]] = {}
+        # Whose responses are not sent yet, oldest first.
+        self._exchanges: deque[Exchange] = deque()
+        # The one that the next request waits for.
+        self._current: Exchange | None = None
+        self.held_bytes = 0
+        self._unsent_bytes = 0
+        self._active_s = self._loop.time()
+        self._reading = True
+        self._writing = True
+        # True while requests are being begun, or are about to be.
+        self._has_turn = False
+        self._closing = False
+        self._closed = False
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """See ``asyncio.Protocol``."""
+        self._transport = cast("asyncio.Transport", transport)
+        self._address = transport.get_extra_info("peername") or ("", 0)
+        self._caller = certified_name(transport.get_extra_info("peercert"))
+        if (endpoint := transport.get_extra_info("socket")) is not None:
+            endpoint.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self._port.admit(self)
+
+    def data_received(self, data: bytes) -> None:
+        """See ``asyncio.Protocol``."""
+        if not self._closing:
+            self._frames.feed(data)
+            self._take_turn()
+
+    def pause_writing(self) -> None:
+        """See ``asyncio.Protocol``."""
+        self._writing = False
+
+    def resume_writing(self) -> None:
+        """See ``asyncio.Protocol``."""
+        self._writing = True
+        self._ask_for_turn()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        """See ``asyncio.Protocol``."""
+        if self._closed:
+            return
+        self._closing = self._closed = True
+        self._port.forget(self)
+        while self._exchanges:
+            if (abandon := self._exchanges.popleft().on_abandoned) is not None:
+                abandon()
+        self._current = None
+
+    # Requests
+
+    def _ask_for_turn(self) -> None:
+        # Not at once: an answer may come from the middle of a replica's work.
+        if not self._has_turn:
+            self._has_turn = True
+            self._loop.call_soon(self._take_turn)
+
+    def _take_turn(self) -> None:
+        self._has_turn = True
+        self._active_s = began_s = self._loop.time()
+        try:
+            while (waiting := not self._closing and self._frames.has_request()) and self._free():
+                if self._loop.time() - began_s > _TURN_S:
+                    break
+                self._begin(self._frames.take_request())
+        except MalformedRequestError as error:
+            self.refuse(str(error))
+        self._has_turn = False
+        if self._closing:
+            return
+        if waiting:
+            self._keep_waiting()
+        elif not self._reading:
+            self._reading = True
+            self._transport.resume_reading()
+        self._count_held()
+
+    def _free(self) -> bool:
+        return (
+            self._current is None
+            and self._writing
+            and len(self._exchanges) < self._port.limits.unanswered_max
+        )
+
+    def _keep_waiting(self) -> None:
+        if self._reading:
+            self._reading = False
+            self._transport.pause_reading()
+        if self._free():
+            self._ask_for_turn()
+        self._hurry()
+
+    def _hurry(self) -> None:
+        if self._current is not None and self._current.on_hurried is not None:
+            self._current.on_hurried()
+
+    def _begin(self, data: memoryview) -> None:
+        route, version, correlation_id, client_id, request = self._port.routes.read(data)
+        call = Call(version, client_id, self._address[0], self._caller)
+        self._current = exchange = Exchange(self, route.api, correlation_id, call, len(data))
+        self._exchanges.append(exchange)
+        handler = self._handlers.get(route)
+        if handler is None:
+            handler = self._handlers[route] = route.new_handler()
+        exchange.run(handler, request, exchange)
+
+    def let_next_begin(self, exchange: Exchange) -> None:
+        """See ``Carrier``."""
+        if self._current is exchange:
+            self._current = None
+        if not self._reading:
+            self._ask_for_turn()
+
+    # Responses
+
+    def answered(self) -> None:
+        """See ``Carrier``. One that waits behind others keeps the next request waiting, so large
+        responses do not pile up."""
+        exchanges = self._exchanges
+        while exchanges and (response := exchanges[0].response) is not None:
+            self.let_next_begin(exchanges.popleft())
+            if response and not self._transport.is_closing():
+                self._send(response)
+        self._active_s = self._loop.time()
+        self._count_held()
+        if self._closing and not exchanges:
+            self._transport.close()
+
+    def _send(self, pieces: Pieces) -> None:
+        if int.from_bytes(pieces[0][:4]) < _PIECE_BYTES_MIN * len(pieces):
+            self._transport.write(b"".join(pieces))
+        else:
+            self._transport.writelines(pieces)
+
+    # Limits
+
+    @property
+    def short_of_memory(self) -> bool:
+        """See ``Carrier``."""
+        return 2 * self._port.held_bytes > self._port.limits.held_bytes_max
+
+    def _count_held(self) -> None:
+        if self._closed:
+            return
+        self._unsent_bytes = 0 if self._writing else self._transport.get_write_buffer_size()
+        held = self._frames.held_bytes + self._unsent_bytes
+        if self._current is not None:
+            held += self._current.request_bytes
+        if more := held - self.held_bytes:
+            self.held_bytes = held
+            self._port.hold(more)
+
+    def check_progress(self, now_s: float) -> None:
+        """Close the connection if it has been idle or stuck for too long."""
+        limits, unsent_before = self._port.limits, self._unsent_bytes
+        self._count_held()
+        if self._unsent_bytes < unsent_before:
+            self._active_s = now_s
+        quiet_ms = 1000 * (now_s - self._active_s)
+        stalled = quiet_ms > limits.stall_ms_max
+        if stalled and not self._writing:
+            self.drop(f"the client took nothing of its responses for {limits.stall_ms_max} ms")
+        elif stalled and self._reading and self._frames.held_bytes:
+            self.drop(f"the rest of a request did not come within {limits.stall_ms_max} ms")
+        elif quiet_ms > limits.idle_ms_max and not self._exchanges:
+            _log.info("idle connection closed", peer=address_of(self._address))
+            self.abort()
+
+    # Closing
+
+    def shut_down(self) -> None:
+        """Begin no more requests, and close once the others are answered."""
+        self._closing = True
+        self._hurry()
+        if not self._exchanges:
+            self._transport.close()
+
+    def refuse(self, reason: str) -> None:
+        """See ``Carrier``."""
+        if not self._closing:
+            self._port.on_refused(address_of(self._address), reason)
+            self._transport.pause_reading()
+            self.shut_down()
+
+    def drop(self, reason: str) -> None:
+        """Log the reason, and close at once."""
+        self.refuse(reason)
+        self.abort()
+
+    def abort(self) -> None:
+        """See ``Carrier``."""
+        if not self._closed:
+            self._transport.abort()
+            self.connection_lost(None)

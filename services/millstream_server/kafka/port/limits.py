@@ -1,0 +1,19 @@
+"""What the clients of the Kafka port may take of a node."""
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class Limits:
+    """The first three are set by the node's configuration."""
+
+    request_bytes_max: int
+    connections_max: int
+    idle_ms_max: int
+    # How long a client may take nothing of a response, or send nothing more of a request.
+    stall_ms_max: int = 60_000
+    # Requests that have not begun and responses that were not taken, of all connections. Above half
+    # of it fetches get one batch each; above it, the connection that holds the most is closed.
+    held_bytes_max: int = 512 * 1024 * 1024
+    # Requests of one connection whose responses are not sent yet; beyond it, none is read.
+    unanswered_max: int = 256

@@ -1,0 +1,103 @@
+"""The Kafka port of a node: its connections, and the limits that they share."""
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Iterable, Iterator
+
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
+from prometheus_client.registry import Collector
+
+from millstream.transport.listener import Listener, TlsContext
+from millstream_server.kafka.port.connection import Connection
+from millstream_server.kafka.port.exchange import DirectRoute
+from millstream_server.kafka.port.limits import Limits
+from millstream_server.kafka.port.routes import Routes
+
+# Checks of all connections within the shortest of their time limits.
+_CHECKS_PER_LIMIT = 4
+
+
+class KafkaServer(Collector):
+    """Implements ``Port``. Has its port from the beginning, and serves after ``start``."""
+
+    def __init__(
+        self,
+        address: str,
+        limits: Limits,
+        *,
+        tls: TlsContext | None,
+        on_refused: Callable[[str, str], None],
+    ) -> None:
+        """Raises RuntimeError when the address cannot be used."""
+        self.limits = limits
+        self.on_refused = on_refused
+        self.routes = Routes(())
+        self.held_bytes = 0
+        self._listener = Listener(address, tls, on_refused)
+        self.port = self._listener.port
+        self._connections: dict[Connection, None] = {}
+        self._all_closed = asyncio.Event()
+        self._timer: asyncio.TimerHandle | None = None
+
+    def start(self, routes: Iterable[DirectRoute]) -> None:
+        """Accept connections."""
+        self.routes = Routes(routes)
+        self._listener.start(lambda: Connection(self), self.forget)
+        self._check_progress()
+
+    async def stop(self, grace_s: float) -> None:
+        """Requests that have begun get so long for their responses."""
+        await self._listener.close()
+        if self._timer is not None:
+            self._timer.cancel()
+        for connection in tuple(self._connections):
+            connection.shut_down()
+        if self._connections:
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(self._all_closed.wait(), grace_s)
+        for connection in tuple(self._connections):
+            connection.abort()
+
+    def admit(self, connection: Connection) -> None:
+        """See ``Port``."""
+        if len(self._connections) >= self.limits.connections_max:
+            connection.drop(f"kafka.max.connections={self.limits.connections_max} is reached")
+            return
+        self._connections[connection] = None
+        self._all_closed.clear()
+
+    def forget(self, connection: Connection) -> None:
+        """See ``Port``."""
+        self._connections.pop(connection, None)
+        self.held_bytes -= connection.held_bytes
+        if not self._connections:
+            self._all_closed.set()
+
+    def hold(self, more_bytes: int) -> None:
+        """See ``Port``."""
+        self.held_bytes += more_bytes
+        if self.held_bytes > self.limits.held_bytes_max:
+            largest = max(self._connections, key=lambda connection: connection.held_bytes)
+            largest.drop(
+                f"Kafka's clients hold more than {self.limits.held_bytes_max} bytes of memory, "
+                "and this one holds the most"
+            )
+
+    def _check_progress(self) -> None:
+        loop = asyncio.get_running_loop()
+        shortest_s = min(self.limits.idle_ms_max, self.limits.stall_ms_max) / 1000
+        self._timer = loop.call_later(shortest_s / _CHECKS_PER_LIMIT, self._check_progress)
+        for connection in tuple(self._connections):
+            connection.check_progress(loop.time())
+
+    def collect(self) -> Iterator[Metric]:
+        """See ``Collector``."""
+        yield GaugeMetricFamily(
+            "millstream_kafka_connections", "Connections to the Kafka port.", len(self._connections)
+        )
+        requests = CounterMetricFamily(
+            "millstream_kafka_requests", "Requests on the Kafka port.", labels=("request",)
+        )
+        for name, count in self.routes.counts.items():
+            requests.add_metric((name,), count)
+        yield requests

@@ -1,0 +1,23 @@
+"""All requests that a node serves on its Kafka port."""
+
+from millstream_server.broker.app import BrokerApp
+from millstream_server.cluster.config import ClusterConfig
+from millstream_server.cluster.metadata_plane import NodePlane
+from millstream_server.coordinator.app import CoordinatorApp
+from millstream_server.kafka.admin.routes import admin_routes
+from millstream_server.kafka.partitions.routes import partition_routes
+from millstream_server.kafka.port.exchange import DirectRoute, by_tasks
+
+
+def node_routes(
+    plane: NodePlane,
+    config: ClusterConfig,
+    node_id: int,
+    broker: BrokerApp | None,
+    coordinator: CoordinatorApp | None,
+) -> list[DirectRoute]:
+    """The same on every node, whichever of the two roles it has."""
+    return [
+        *partition_routes(broker),
+        *map(by_tasks, admin_routes(plane, config, node_id, broker)),
+    ]

@@ -1,0 +1,270 @@
+"""Order and limits on the Kafka port, with handlers that the tests drive."""
+
+import asyncio
+import contextlib
+import dataclasses
+import struct
+from random import Random
+
+import pytest
+from kio.schema.api_versions.v3 import ApiVersionsRequest
+from kio.schema.errors import ErrorCode
+from kio.schema.sasl_handshake.v1 import SaslHandshakeRequest
+from kio.schema.sync_group.v0 import SyncGroupRequest
+from structlog.testing import capture_logs
+
+from millstream_server.kafka.port.exchange import DirectRoute, by_tasks
+from millstream_server.kafka.port.frames import Frames
+from millstream_server.kafka.port.limits import Limits
+from millstream_server.kafka.port.server import KafkaServer
+from millstream_server.kafka.protocol.api import Route
+from millstream_server.kafka.protocol.messages import list_groups, produce, sync_group
+from tests.fakes.kafka_client import decoded_response, encoded_request
+from tests.fakes.waiting import until
+
+_MIB = 1024 * 1024
+_VERSIONS = ApiVersionsRequest(client_software_name="test", client_software_version="1")
+_HELD = SyncGroupRequest(group_id="g", generation_id=1, member_id="m", assignments=())
+
+
+def framed(data):
+    return struct.pack(">i", len(data)) + data
+
+
+def bare(key, version):
+    return framed(struct.pack(">hhih", key, version, 1, -1))
+
+
+def held(*correlation_ids):
+    return b"".join(framed(encoded_request(_HELD, number)) for number in correlation_ids)
+
+
+class Port:
+    """SyncGroup waits in ``exchanges`` for the test's answer. ListGroups has a bug."""
+
+    def __init__(self, **limits):
+        self.reasons, self.exchanges, self.writers = [], [], []
+        self.server = KafkaServer(
+            "127.0.0.1:0",
+            dataclasses.replace(Limits(_MIB, 100, 600_000), **limits),
+            tls=None,
+            on_refused=lambda _, reason: self.reasons.append(reason),
+        )
+        routes = [DirectRoute(one.API, lambda: self._hold) for one in (sync_group, produce)]
+        self.server.start([*routes, by_tasks(Route(list_groups.API, self._fail))])
+
+    def _hold(self, _, exchange):
+        self.exchanges.append(exchange)
+
+    async def _fail(self, *_):
+        raise KeyError("a bug")
+
+    async def send(self, data):
+        """On a new connection; returns its reader."""
+        reader, writer = await asyncio.open_connection("127.0.0.1", self.server.port)
+        self.writers.append(writer)
+        writer.write(data)
+        return reader
+
+    async def begun(self, count):
+        """The exchanges, once there are so many and the port has served another client since."""
+        await until(lambda: len(self.exchanges) >= count)
+        await response(await self.send(bare(18, 0)), 18, 0)
+        assert len(self.exchanges) == count
+        return self.exchanges
+
+
+@pytest.fixture
+async def open_port():
+    ports = []
+    yield lambda **limits: ports.append(Port(**limits)) or ports[-1]
+    for port in ports:
+        await port.server.stop(0)
+        for writer in port.writers:
+            writer.close()
+        assert port.server.held_bytes == 0
+
+
+async def response(reader, key=14, version=0):
+    size = int.from_bytes(await reader.readexactly(4))
+    return decoded_response(await reader.readexactly(size), key, version)
+
+
+async def closed(reader):
+    with contextlib.suppress(ConnectionError):
+        return await reader.read() == b""
+    return True
+
+
+def answer(exchange, size=0):
+    exchange.answer(sync_group.SyncGroupResponse(assignment=bytes(size)))
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_requests_come_out_whole_however_their_bytes_arrive(seed):
+    random = Random(seed)
+    requests = [random.randbytes(random.choice((10, 11, 500, 5000))) for _ in range(50)]
+    data, frames, found = b"".join(map(framed, requests)), Frames(5000), []
+    while data:
+        size = random.choice((1, 3, 100, 2000, 9000))
+        frames.feed(data[:size])
+        data = data[size:]
+        while frames.has_request():
+            found.append(bytes(frames.take_request()))
+    assert (found, frames.held_bytes) == (requests, 0)
+
+
+async def test_versions_are_those_of_the_routes_and_produce_is_offered_from_zero(open_port):
+    _, found = await response(await open_port().send(framed(encoded_request(_VERSIONS))), 18, 3)
+    offered = {one.api_key: (one.min_version, one.max_version) for one in found.api_keys}
+    assert offered == {0: (0, 13), 14: (0, 5), 16: (0, 5), 17: (0, 1), 18: (0, 4)}
+
+
+async def test_a_newer_client_is_told_the_versions_in_the_oldest_form_and_can_go_on(open_port):
+    reader = await open_port().send(bare(18, 99) + bare(18, 0))
+    (_, first), (_, second) = await response(reader, 18), await response(reader, 18)
+    assert (first.error_code, second.error_code) == (ErrorCode.unsupported_version, ErrorCode.none)
+    assert first.api_keys == second.api_keys
+
+
+async def test_sasl_gets_its_own_error_and_a_line_in_the_log(open_port):
+    port = open_port()
+    reader = await port.send(framed(encoded_request(SaslHandshakeRequest(mechanism="PLAIN"))))
+    assert (await response(reader, 17, 1))[1].error_code == ErrorCode.unsupported_sasl_mechanism
+    assert await closed(reader)
+    assert port.reasons == ["SASL is not supported: set security.protocol to PLAINTEXT or SSL"]
+
+
+@pytest.mark.parametrize(
+    ("data", "reason"),
+    [
+        (b"PRI * HTTP/2.0\r\n", "the client speaks gRPC or HTTP"),
+        (b"\x16\x03\x01\x02\x00", "the client speaks TLS"),
+        (struct.pack(">i", _MIB + 1), "exceeds request.max.bytes=1048576"),
+        (struct.pack(">i", -5), "a request cannot have -5 bytes"),
+        (framed(b""), "a request cannot have 0 bytes"),
+        (bare(26, 0), "the request EndTxn is not supported"),
+        (bare(999, 0), "the request 999 is not supported"),
+        (bare(0, 2), "version 2 of Produce is not supported, only 3 to 13"),
+        (bare(14, 0), "a request SyncGroup of version 0 is malformed: it is cut off"),
+    ],
+)
+async def test_what_is_no_request_closes_its_connection_with_the_reason(open_port, data, reason):
+    port = open_port()
+    assert await closed(await port.send(data))
+    [logged] = port.reasons
+    assert reason in logged
+
+
+async def test_requests_before_a_malformed_one_are_still_answered(open_port):
+    port = open_port()
+    reader = await port.send(held(1) + framed(b""))
+    answer(*await port.begun(1))
+    assert (await response(reader))[0] == 1
+    assert await closed(reader)
+
+
+async def test_a_request_waits_for_the_one_before_it_and_responses_keep_their_order(open_port):
+    port = open_port()
+    reader = await port.send(held(1, 2, 3))
+    [first] = await port.begun(1)
+    first.connection.let_next_begin(first)
+    answer((await port.begun(2))[1])
+    answer(first)
+    answer((await port.begun(3))[2])
+    assert [(await response(reader))[0] for _ in range(3)] == [1, 2, 3]
+
+
+async def test_only_so_many_requests_are_unanswered(open_port):
+    port = open_port(unanswered_max=2)
+    await port.send(held(1, 2, 3))
+    for count in (1, 2):
+        last = (await port.begun(count))[-1]
+        last.connection.let_next_begin(last)
+    answer((await port.begun(2))[0])
+    assert await port.begun(3)
+
+
+async def test_thousands_of_requests_at_once_are_all_answered(open_port):
+    reader = await open_port().send(3000 * bare(18, 0))
+    assert {(await response(reader, 18))[0] for _ in range(3000)} == {1}
+
+
+async def test_a_handler_hears_that_its_client_is_gone(open_port):
+    port, gone = open_port(), asyncio.Event()
+    await port.send(held(1))
+    [exchange] = await port.begun(1)
+    exchange.on_abandoned = gone.set
+    port.writers[0].close()
+    assert await gone.wait()
+    answer(exchange)
+
+
+async def test_a_bug_ends_one_connection_and_is_logged(open_port):
+    port = open_port()
+    with capture_logs() as lines:
+        assert await closed(await port.send(bare(16, 0)))
+    assert [(line["event"], line["request"]) for line in lines] == [
+        ("a Kafka request failed", "ListGroups")
+    ]
+    await port.begun(0)
+
+
+async def test_a_connection_too_many_is_closed(open_port):
+    port = open_port(connections_max=1)
+    await response(await port.send(bare(18, 0)), 18)
+    assert await closed(await port.send(b""))
+    assert port.reasons == ["kafka.max.connections=1 is reached"]
+
+
+async def test_an_idle_connection_is_closed_but_not_one_that_waits_for_us(open_port):
+    port = open_port(idle_ms_max=200)
+    waiting = await port.send(held(1))
+    await until(lambda: port.exchanges)
+    assert await closed(await port.send(b""))
+    answer(port.exchanges[0])
+    assert (await response(waiting))[0] == 1
+
+
+async def test_half_a_request_is_not_kept_for_long(open_port):
+    port = open_port(stall_ms_max=50)
+    assert await closed(await port.send(held(1)[:-1]))
+    assert port.reasons == ["the rest of a request did not come within 50 ms"]
+
+
+async def test_a_slow_reader_holds_up_its_own_requests_until_it_reads(open_port):
+    port = open_port()
+    reader = await port.send(held(1, 2))
+    answer((await port.begun(1))[0], 32 * _MIB)
+    await port.begun(1)
+    assert len((await response(reader))[1].assignment) == 32 * _MIB
+    await port.begun(2)
+
+
+async def test_a_client_that_reads_nothing_is_closed(open_port):
+    port = open_port(stall_ms_max=50)
+    await port.send(held(1))
+    answer((await port.begun(1))[0], 32 * _MIB)
+    await until(lambda: port.reasons)
+    assert port.reasons == ["the client took nothing of its responses for 50 ms"]
+
+
+async def test_without_memory_the_connection_that_holds_the_most_is_closed(open_port):
+    port = open_port(held_bytes_max=10_000)
+    greedy = await port.send(framed(bytes(20_000))[:9_990])
+    await until(lambda: port.server.held_bytes > 9_980)
+    modest = await port.send(held(1))
+    assert await closed(greedy)
+    answer(*await port.begun(1))
+    assert (await response(modest))[0] == 1
+    assert "this one holds the most" in port.reasons[0]
+
+
+async def test_a_port_that_stops_answers_what_has_begun(open_port):
+    port = open_port()
+    reader = await port.send(held(1, 2))
+    [exchange] = await port.begun(1)
+    exchange.on_hurried = lambda: answer(exchange)
+    await port.server.stop(60)
+    assert (await response(reader))[0] == 1
+    assert await closed(reader)
