@@ -110,6 +110,7 @@ def _by_sequence(state: ProducerState | None, header: BatchHeader, expired: bool
     # Sequences wrap, so the batch is before or after the known ones, whichever is nearer.
     behind = (state.batches[0].first_sequence - last) % SEQUENCE_MODULUS
     ahead = (sequence - state.batches[-1].last_sequence) % SEQUENCE_MODULUS
+    ahead = min(ahead, SEQUENCE_MODULUS // 2)  # one that overlaps them is not before them
     complete = len(state.batches) < BATCHES_KEPT and state.batches[0].first_sequence == 0
     if 0 < behind < ahead and not complete:  # if all batches are known, none is before the first
         return _DUPLICATE

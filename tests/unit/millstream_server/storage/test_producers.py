@@ -51,6 +51,8 @@ SIX = [header(10 * n, 10, offset=10 * n) for n in range(6)]
         ([header(0, epoch=2)], header(0, epoch=1), Decision.INVALID_EPOCH),
         (SIX, header(0, 10), Decision.DUPLICATE),
         (SIX, header(10, 10), Decision.DUPLICATE_HIT),
+        (SIX, header(55, 10), Decision.OUT_OF_ORDER),
+        (SIX, header(50), Decision.OUT_OF_ORDER),
         (SIX, header(60), Decision.APPEND),
         ([header(40, 10), header(50, 10)], header(30, 10), Decision.DUPLICATE),
         ([header(M - 2, 2)], header(0), Decision.APPEND),
