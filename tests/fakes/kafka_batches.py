@@ -21,6 +21,7 @@ _FIELDS = {
     "base_timestamp": (27, ">q"),
     "max_timestamp": (35, ">q"),
     "producer_id": (43, ">q"),
+    "producer_epoch": (51, ">h"),
     "count": (57, ">i"),
 }
 
