@@ -159,7 +159,7 @@ def checked(
                 max_ms = _check_all(records, header, record_bytes_max)
         except PayloadTooLargeError:
             raise Refusal(
-                "RECORD_TOO_LARGE",
+                "REQUEST_TOO_LARGE",
                 f"the records for a partition exceed {UNCOMPRESSED_BYTES_MAX} bytes uncompressed",
             ) from None
         except (CorruptRecordsError, DecompressionError) as error:

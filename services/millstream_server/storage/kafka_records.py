@@ -113,70 +113,101 @@ def decode(data: bytes, count: int, name_errors: str, *, strict: bool = False) -
     header ``MALFORMED_HEADER``.
     """
     walk(data, 0, count)
-    keys: list[bytes | None] = []
-    values: list[bytes | None] = []
-    times: list[int] = []
-    headers: list[_Headers] = [()] * count
-    headers_left = _BATCH_HEADERS_MAX
+    decoder = _Decoder(data, count, name_errors)
     position = 0
-    while (position := _decode_plain(data, position, keys, values, times)) < len(data):
-        length, start = _number(data, position)
+    while (position := decoder.add_small(position)) < len(data):
+        position = decoder.add_any(position, strict)
+    times = decoder.times if any(decoder.times) else None
+    headers = decoder.headers if any(decoder.headers) else None
+    return Columns(decoder.keys, decoder.values, times, headers, None)
+
+
+class _Decoder:
+    """Fills columns. Its methods take the position of a record, and return that of the next."""
+
+    def __init__(self, data: bytes, count: int, name_errors: str) -> None:
+        self._data = data
+        self._name_errors = name_errors
+        self._headers_left = _BATCH_HEADERS_MAX
+        self.keys: list[bytes | None] = []
+        self.values: list[bytes | None] = []
+        self.times: list[int] = []
+        self.headers: list[_Headers] = [()] * count
+
+    def add_any(self, position: int, strict: bool) -> int:
+        """Add one record."""
+        length, start = _number(self._data, position)
         try:
-            record = read_record(data, position, headers_left, name_errors)
-            headers_left -= len(record.headers)
+            record = read_record(self._data, position, self._headers_left, self._name_errors)
+            self._headers_left -= len(record.headers)
         except CorruptRecordsError as error:
             if strict:
                 raise
             reason = (MALFORMED_HEADER, str(error).encode())
-            record = Record(0, 0, None, data[start : start + length], (reason,))
-        headers[len(keys)] = record.headers
-        keys.append(record.key)
-        values.append(record.value)
-        times.append(record.timestamp_delta_ms)
-        position = start + length
-    return Columns(
-        keys, values, times if any(times) else None, headers if any(headers) else None, None
-    )
+            record = Record(0, 0, None, self._data[start : start + length], (reason,))
+        self.headers[len(self.keys)] = record.headers
+        self.keys.append(record.key)
+        self.values.append(record.value)
+        self.times.append(record.timestamp_delta_ms)
+        return start + length
 
+    def add_small(self, start: int) -> int:
+        """Add records as long as they are sound, with small numbers and no null value: three times
+        as fast."""
+        data, keys, values, times = self._data, self.keys, self.values, self.times
+        try:
+            while True:
+                low = data[start]
+                if low < 0x80:
+                    at, last = start + 2, start + (low >> 1)
+                elif (high := data[start + 1]) < 0x80:
+                    at, last = start + 3, start + (low >> 1) + high * 64 - 63
+                else:
+                    return start
+                time = data[at]
+                if time >= 0x80:
+                    at += 1
+                    time += data[at] * 128 - 128
+                at += 2 if data[at + 1] < 0x80 else 3 if data[at + 2] < 0x80 else 4  # the offset
+                size = data[at]
+                if time >= 0x4000 or data[at - 1] >= 0x80 or (size != 1 and size & 0x81):
+                    return start
+                end = at + 1 + (size >> 1)
+                key = None if size == 1 else data[at + 1 : end]
+                size, at = data[end], end + 1
+                if size >= 0x80:
+                    size += data[at] * 128 - 128
+                    at += 1
+                end = at + (size >> 1)
+                if size & 1 or ((end != last or data[end]) and not self._small_headers(end, last)):
+                    return start
+                keys.append(key)
+                values.append(data[at:end])
+                times.append(~(time >> 1) if time & 1 else time >> 1)
+                start = last + 1
+        except IndexError:
+            return start
 
-def _decode_plain(
-    data: bytes, start: int, keys: list[bytes | None], values: list[bytes | None], times: list[int]
-) -> int:
-    """Add records to the lists as long as they are of the most common kind: without headers, and
-    with small numbers. Returns where the next record begins."""
-    try:
-        while True:
-            low = data[start]
-            if low < 0x80:
-                at, last = start + 2, start + (low >> 1)
-            elif (high := data[start + 1]) < 0x80:
-                at, last = start + 3, start + (low >> 1) + high * 64 - 63
-            else:
-                return start
-            if data[last]:
-                return start
-            time = data[at]
-            if time >= 0x80:
-                at += 1
-                time += data[at] * 128 - 128
-            at += 2 if data[at + 1] < 0x80 else 3 if data[at + 2] < 0x80 else 4
-            size = data[at]
-            if time >= 0x4000 or data[at - 1] >= 0x80 or (size != 1 and size & 0x81):
-                return start
-            key_end = at + 1 + (size >> 1)
-            key = None if size == 1 else data[at + 1 : key_end]
-            size, at = data[key_end], key_end + 1
-            if size >= 0x80:
-                size += data[at] * 128 - 128
-                at += 1
-            if size != (last - at) * 2:
-                return start
-            keys.append(key)
-            values.append(data[at:last])
-            times.append(~(time >> 1) if time & 1 else time >> 1)
-            start = last + 1
-    except IndexError:
-        return start
+    def _small_headers(self, at: int, last: int) -> bool:
+        """Add the headers that fill a record up to its last byte; False if they do not, or if a
+        number is negative or takes more than a byte."""
+        data, found = self._data, []
+        numbers = data[at]
+        for _ in range(numbers >> 1):
+            name_size = data[at + 1]
+            name_end = at + 2 + (name_size >> 1)
+            name = data[at + 2 : name_end].decode("utf-8", self._name_errors)
+            size = data[name_end]
+            numbers |= name_size | size
+            at = name_end + (size >> 1)
+            if at > last:
+                return False
+            found.append((name, data[name_end + 1 : at + 1]))
+        if at != last or numbers & 0x81 or len(found) > self._headers_left:
+            return False
+        self._headers_left -= len(found)
+        self.headers[len(self.keys)] = tuple(found)
+        return True
 
 
 def encode(records: Iterable[Fields]) -> bytes:

@@ -59,9 +59,9 @@ class Conversions:
         self._under_way: dict[_Key, Lock] = {}
         self._lock = Lock()
 
-    def for_kafka(self, replica: Source, run: Run) -> list[bytes | memoryview]:
-        """The run as Kafka's batches, in pieces; only its first batches if it is much work. They
-        may be larger than the run. Raises StorageError and Refusal."""
+    def for_kafka(self, replica: Source, run: Run) -> tuple[list[bytes | memoryview], int]:
+        """The run as Kafka's batches, in pieces, and the offset after them: only its first batches
+        if it is much work. They may be larger than the run. Raises StorageError and Refusal."""
         log, dated = replica.log, replica.settings.log_append_time
         pieces: list[bytes | memoryview] = []
         size = records = 0
@@ -74,8 +74,8 @@ class Conversions:
                 size += part.plain_bytes
             records += header.record_count
             if size >= _CALL_BYTES or records >= _CALL_RECORDS:
-                break
-        return pieces
+                return pieces, header.next_offset
+        return pieces, run.next_offset
 
     def is_quick(self, replica: Source, run: Run) -> bool:
         """True if ``for_grpc`` is fit for the event loop. Raises as that does."""

@@ -86,7 +86,7 @@ class Reading:
         pieces = unwrap(run.data, one.replica.settings.log_append_time)
         if pieces is not None:
             return pieces, run.next_offset
-        return self._context.conversions.for_kafka(one.replica, run), run.next_offset
+        return self._context.conversions.for_kafka(one.replica, run)
 
     def _keep(self, one: Wanted, pieces: Pieces, next_offset: int) -> int:
         """Only the first records of a response may exceed its limit, so that every batch can be

@@ -95,7 +95,7 @@ def test_what_is_refused(name):
 def test_decompression_is_bounded_for_all_batches_together(codec):
     half = kafka_batch([Sent(bytes(MIB // 2))] * 17, codec)
     assert len(taken_in(half)) == 1
-    assert refused(half * 2) == "RECORD_TOO_LARGE"
+    assert refused(half * 2) == "REQUEST_TOO_LARGE"
 
 
 @pytest.mark.parametrize("codec", [0, 3])
@@ -178,15 +178,18 @@ def test_the_short_way_through_a_record_finds_what_the_long_one_does():
     for _ in range(10_000):
         key, value = random.choice([None, b"", b"k"]), bytes(random.choice([0, 2, 70, 9000]))
         time, offset = (random.choice([0, 70, 9000]) for _ in range(2))
-        data = kafka_records.encode([(time, offset, key, value, ())])
-        data = mangled(random, data[:14]) + data[14:]
+        headers = random.choice([(), [("n", b"v"), ("", None)], [("n", bytes(70))]])
+        data = kafka_records.encode([(time, offset, key, value, headers)])
+        cut = random.choice([14, len(data)])
+        data = mangled(random, data[:cut]) + data[cut:]
         try:
             kafka_records.walk(data, 0, 1)
-            record = kafka_records.read_record(data, 0, 99)
+            record = kafka_records.read_record(data, 0, 9999, "replace")
         except CorruptRecordsError:
             with pytest.raises(CorruptRecordsError):
                 kafka_records.decode(data, 1, "replace", strict=True)
             continue
-        keys, values, times, *_ = kafka_records.decode(data, 1, "replace", strict=True)
+        keys, values, times, pairs, _ = kafka_records.decode(data, 1, "replace", strict=True)
+        assert (pairs or [()]) == [record.headers]
         assert (keys, values) == ([record.key], [record.value])
         assert (times or [0]) == [record.timestamp_delta_ms]

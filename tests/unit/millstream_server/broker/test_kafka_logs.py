@@ -79,10 +79,11 @@ class Mixed(Appender):
     def pieces(self):
         pieces, offset = [], 0
         while offset < self.log.end_offset:
-            more = self.conversions.for_kafka(self, self.run(offset))
+            more, next_offset = self.conversions.for_kafka(self, self.run(offset))
             for batch in kafka_batches_in(more):
                 assert batch.base_offset == offset
                 offset = batch.next_offset
+            assert next_offset == offset
             pieces += more
         return pieces
 
@@ -226,7 +227,8 @@ def test_a_batch_that_grows_beyond_the_limits_of_sdks_comes_in_parts():
 def test_one_call_converts_only_so_much():
     mixed = Mixed()
     mixed.append(*[columnar([Sent(bytes(600_000))], 4)] * 5)
-    assert len(mixed.conversions.for_kafka(mixed, mixed.run())) == 2
+    pieces, next_offset = mixed.conversions.for_kafka(mixed, mixed.run())
+    assert len(pieces) == next_offset == 2
 
 
 def test_conversions_are_kept_within_a_bound_and_never_stale():
