@@ -5,7 +5,7 @@ from dataclasses import replace
 from millstream_server.coordinator.assignors import ASSIGNORS, DEFAULT_ASSIGNOR
 from millstream_server.coordinator.config import CoordinatorConfig
 from millstream_server.coordinator.membership import JoinRequest
-from millstream_server.coordinator.records import MemberMetadata
+from millstream_server.coordinator.records import ClassicMember, MemberMetadata
 from millstream_server.coordinator.refusal import Refusal
 from millstream_server.coordinator.topic_pattern import PatternError, TopicPattern
 
@@ -25,27 +25,24 @@ class Admission:
                 f"the group id has {size} bytes; 1 to {self._config.id_bytes_max} are allowed",
             )
 
-    def check_join(self, request: JoinRequest) -> JoinRequest:
+    def check_join(self, request: JoinRequest, *, needs_topics: bool = True) -> JoinRequest:
         """The request with defaults filled in and its timeouts within the limits.
 
         Raises Refusal INVALID_GROUP_ID, UNSUPPORTED_ASSIGNOR or INVALID_REQUEST.
         """
         self.check_group_id(request.group_id)
         metadata = request.metadata
-        for name, text in (
-            ("member_id", request.member_id),
-            ("instance_id", metadata.instance_id),
-            ("client_id", metadata.client_id),
-            ("rack", metadata.rack),
-        ):
-            if len(text.encode()) > self._config.id_bytes_max:
-                limit = self._config.id_bytes_max
-                raise Refusal("INVALID_REQUEST", f"{name}: longer than {limit} bytes")
+        self._check_ids(
+            member_id=request.member_id,
+            instance_id=metadata.instance_id,
+            client_id=metadata.client_id,
+            rack=metadata.rack,
+        )
         assignor = metadata.assignor or DEFAULT_ASSIGNOR
         if assignor not in ASSIGNORS:
             known = ", ".join(sorted(ASSIGNORS))
             raise Refusal("UNSUPPORTED_ASSIGNOR", f"no assignor {assignor!r}; there are {known}")
-        if not metadata.topics and not metadata.topic_pattern:
+        if needs_topics and not metadata.topics and not metadata.topic_pattern:
             raise Refusal("INVALID_REQUEST", "topics: name at least one, or set topic_pattern")
         return replace(
             request,
@@ -61,6 +58,36 @@ class Admission:
                 ),
             ),
         )
+
+    def check_classic_member(self, protocol_type: str, member: ClassicMember) -> ClassicMember:
+        """The member with its rebalance timeout within the limits. Its session timeout cannot be
+        changed, because it would not be told.
+
+        Raises Refusal INVALID_SESSION_TIMEOUT, INCONSISTENT_GROUP_PROTOCOL or INVALID_REQUEST.
+        """
+        config, metadata = self._config, member.metadata
+        lowest, highest = config.session_timeout_ms_min, config.session_timeout_ms_max
+        if not lowest <= metadata.session_timeout_ms <= highest:
+            raise Refusal(
+                "INVALID_SESSION_TIMEOUT",
+                f"session.timeout.ms is {metadata.session_timeout_ms}, not {lowest} to {highest}",
+            )
+        if not protocol_type or not 0 < len(member.protocols) <= config.protocols_per_member_max:
+            raise Refusal(
+                "INCONSISTENT_GROUP_PROTOCOL",
+                f"a member needs a protocol type and 1 to {config.protocols_per_member_max} "
+                "protocols",
+            )
+        self._check_ids(
+            instance_id=metadata.instance_id,
+            client_id=metadata.client_id,
+            protocol_type=protocol_type,
+        )
+        for name, _ in member.protocols:
+            self._check_ids(protocol=name)
+        asked_ms = max(0, metadata.rebalance_timeout_ms) or metadata.session_timeout_ms
+        timeout_ms = min(asked_ms, config.rebalance_timeout_ms_max)
+        return replace(member, metadata=replace(metadata, rebalance_timeout_ms=timeout_ms))
 
     def check_topics(self, topics: tuple[str, ...]) -> tuple[str, ...]:
         """The topic names, sorted and without duplicates. Raises Refusal INVALID_REQUEST."""
@@ -91,6 +118,12 @@ class Admission:
                 "REQUEST_TOO_LARGE",
                 f"{count} offsets; at most {self._config.offsets_per_commit_max} are allowed",
             )
+
+    def _check_ids(self, **ids: str) -> None:
+        limit = self._config.id_bytes_max
+        for name, text in ids.items():
+            if len(text.encode()) > limit:
+                raise Refusal("INVALID_REQUEST", f"{name}: longer than {limit} bytes")
 
     def _session_timeout_ms(self, metadata: MemberMetadata) -> int:
         asked = metadata.session_timeout_ms or self._config.session_timeout_ms

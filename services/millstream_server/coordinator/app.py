@@ -53,18 +53,19 @@ class CoordinatorApp:
         self._channels = BrokerChannels(lambda: NodeChannels(dial))
         self._logs = logs or BrokerShardLogs(lambda: cluster.image, self._channels, config)
         self._end_offsets = EndOffsets(lambda: cluster.image, self._channels, config, clock)
-        self._shards = Shards(config, identity, cluster, self._logs, clock, self._new_shard)
-        self._cut_logs = CutLogs(self._shards, self._end_offsets)
+        self.shards = Shards(config, identity, cluster, self._logs, clock, self._new_shard)
+        self._cut_logs = CutLogs(self.shards, self._end_offsets)
+        self.admission = Admission(config)
         # Called by ``GroupFront``.
-        self.calls = CoordinatorCalls(self._shards, Admission(config), self._end_offsets, config)
+        self.calls = CoordinatorCalls(self.shards, self.admission, self._end_offsets, config)
         self._unsubscribe: list[Unsubscribe] = []
         self._tasks: list[asyncio.Task[None]] = []
 
     async def start(self) -> None:
         """Follow the image and take over the shards that are leased to this node."""
-        followers = (self._shards.follow, self._cut_logs.follow)
+        followers = (self.shards.follow, self._cut_logs.follow)
         self._unsubscribe = [self._cluster.subscribe(follow) for follow in followers]
-        self._metrics.attach(self._shards, self._end_offsets)
+        self._metrics.attach(self.shards, self._end_offsets)
         loop = asyncio.get_running_loop()
         self._tasks = [loop.create_task(self._cut_logs.run())]
         if self._config.lag_interval_ms:
@@ -73,7 +74,7 @@ class CoordinatorApp:
     async def wait_until_it_serves(self, timeout_ms: int) -> None:
         """Return once all shards of this node are loaded, or after ``timeout_ms``."""
         deadline_ms = self._clock.monotonic_ms() + timeout_ms
-        while loading := self._shards.count()[1]:
+        while loading := self.shards.count()[1]:
             if self._clock.monotonic_ms() >= deadline_ms:
                 _log.warning("ready before all shards are loaded", shard_count=loading)
                 return
@@ -84,14 +85,14 @@ class CoordinatorApp:
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
-        await self._shards.drain()
+        await self.shards.drain()
         if self._unsubscribe:
             if not await self._cluster.drain(timeout_ms=self._config.stop_timeout_ms):
                 _log.warning("stopping before all groups were handed over")
             for unsubscribe in self._unsubscribe:
                 unsubscribe()
             self._unsubscribe = []
-        await self._shards.close()
+        await self.shards.close()
         self._metrics.detach()
         await self._end_offsets.close()
         await self._logs.close()
@@ -110,10 +111,10 @@ class CoordinatorApp:
             await asyncio.sleep(self._config.lag_interval_ms / 1000)
             groups = [
                 group
-                for shard in self._shards.serving()
+                for shard in self.shards.serving()
                 for group in shard.core.state.groups.values()
             ]
-            known = self._shards.topics.by_id
+            known = self.shards.topics.by_id
             partitions = {
                 partition
                 for group in groups

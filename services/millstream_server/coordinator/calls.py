@@ -177,16 +177,7 @@ class CoordinatorCalls:
         return pb.DeleteOffsetsResponse()
 
     async def _list_groups(self, request: pb.ListGroupsRequest) -> pb.ListGroupsResponse:
-        states = messages.group_states(request.states)
-        loading = self._shards.count()[1]
-        if loading:  # the list would lack their groups
-            raise ServiceError("COORDINATOR_LOADING", f"{loading} shards are being loaded")
-        groups = [
-            summary
-            for shard in list(self._shards.serving())
-            for summary in await shard.call(lambda core, _: core.groups.list_groups(states))
-        ]
-        groups.sort(key=lambda summary: summary.group_id)
+        groups = await self._shards.list_groups(messages.group_states(request.states))
         return group_page(list(map(messages.group_summary, groups)), request)
 
     async def _describe_group(self, request: pb.DescribeGroupRequest) -> pb.DescribeGroupResponse:

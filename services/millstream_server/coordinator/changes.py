@@ -84,6 +84,8 @@ class Result(Generic[T]):
     divisible: bool = False
     # Set if reply and pushes say nothing but what a member of this group has to know.
     membership_of: str = ""
+    # (ticket, reply or Refusal) for requests that were held, see ``ShardRuntime.hold``.
+    answers: Sequence[tuple[int, object]] = ()
 
 
 class Changes:
@@ -93,6 +95,7 @@ class Changes:
         self._state = state
         self.records: list[Record] = []
         self.pushes: list[Push] = []
+        self.answers: list[tuple[int, object]] = []
 
     def emit(self, record: Record) -> None:
         """Apply a record and add it to the result."""
@@ -103,6 +106,10 @@ class Changes:
         """Send a message on a stream, or end the stream with a refusal."""
         self.pushes.append(Push(stream, message))
 
+    def answer(self, ticket: int, reply: object) -> None:
+        """Answer a request that is held, maybe with a Refusal."""
+        self.answers.append((ticket, reply))
+
     def result(self, reply: T, *, divisible: bool = False, membership_of: str = "") -> Result[T]:
         """The result with everything collected so far."""
-        return Result(reply, self.records, self.pushes, divisible, membership_of)
+        return Result(reply, self.records, self.pushes, divisible, membership_of, self.answers)

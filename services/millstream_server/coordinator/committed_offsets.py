@@ -3,6 +3,8 @@
 A committed offset stands for a set of processed offsets: [0, offset) and separate ranges after it.
 A commit adds to this set and never removes anything. Only a reset replaces the set, and increments
 its generation. If the log itself lost records, the set begins anew with what exists.
+
+Kafka's protocol has one request for both, which overwrites the offset.
 """
 
 from collections.abc import Iterable, Sequence
@@ -137,6 +139,28 @@ def after_reset(
     generation = 1 if known is None else known.generation + 1
     return CommittedOffset(
         offset, commit.leader_epoch, commit.metadata, wall_ms, generation, ranges
+    )
+
+
+def after_overwrite(
+    known: CommittedOffset | None,
+    commit: OffsetCommit,
+    bounds: LogBounds | None,
+    limits: OffsetLimits,
+    wall_ms: int,
+) -> CommittedOffset | None:
+    """The committed offset after a commit by Kafka's rules. One that takes anything back counts as
+    a reset, and a negative offset means that there is none.
+
+    Raises Refusal INVALID_REQUEST for too much metadata.
+    """
+    _check(commit, bounds, limits)
+    if commit.offset < 0:
+        return None
+    known = known or CommittedOffset(0)
+    goes_back = commit.offset < (known.ranges[-1][1] if known.ranges else known.offset)
+    return CommittedOffset(
+        commit.offset, commit.leader_epoch, commit.metadata, wall_ms, known.generation + goes_back
     )
 
 

@@ -24,6 +24,11 @@ class CoordinatorConfig:
     # Changes of a group within this time share a group epoch, so that a group whose members start
     # at the same time is assigned once (invariant 40).
     rebalance_delay_ms: int = 50
+    # The first generation of a classic group begins when no member has joined for this long. One
+    # that comes later has to wait for the next heartbeat of all others.
+    classic_gathering_ms: int = 100
+    # Heartbeat interval for members that learn of changes only by asking, in a small stable group.
+    polling_interval_ms: int = 500
     # If the timer of a session fires this late, this process was stalled, and heartbeats may be
     # waiting to be read. The member then gets more time.
     stall_ms: int = 500
@@ -41,6 +46,15 @@ class CoordinatorConfig:
     offset_metadata_bytes_max: int = 4_096
     ranges_per_offset_max: int = 1_000
     id_bytes_max: int = 255
+    # The largest record that the log takes. A classic member's protocols have to fit into one, and
+    # so has its assignment.
+    record_bytes_max: int = 1024 * 1024
+    protocols_per_member_max: int = 32
+    # Protocols and assignments of all classic members.
+    classic_bytes_per_group_max: int = 16 * 1024 * 1024
+    classic_bytes_per_shard_max: int = 64 * 1024 * 1024
+    # Member ids that were given out, and with which nobody has joined yet. The oldest is dropped.
+    pending_members_per_shard_max: int = 10_000
     streams_max: int = 20_000
     # Most messages of a stream that are not answered yet, and most messages not sent yet.
     stream_unanswered_max: int = 100

@@ -9,6 +9,9 @@ transitions between them::
     RECONCILING  the target assignment exists; members release and take over partitions
     STABLE       every member has the group epoch and owns its target
 
+A classic group (see ``classic_rebalancing``) has members of another kind, and never both kinds. It
+counts as ASSIGNING while they join, and as RECONCILING while they wait for their leader.
+
 Only the ``apply_…`` methods change a group, both for requests and during replay. They accept
 whatever the log contains: the checks are in ``membership``, ``rebalancing`` and
 ``offset_requests``.
@@ -18,6 +21,9 @@ from enum import Enum
 
 from millstream_server.coordinator.records import (
     NO_PARTITIONS,
+    ClassicGroup,
+    ClassicMember,
+    ClassicPhase,
     CommittedOffset,
     CurrentAssignment,
     GroupMetadata,
@@ -59,6 +65,11 @@ TRANSITIONS: dict[tuple[GroupState, GroupEvent], GroupState] = {
     (_S.RECONCILING, _E.EMPTIED): _S.EMPTY,
     (_S.STABLE, _E.EMPTIED): _S.EMPTY,
 }
+_CLASSIC_STATES = {
+    ClassicPhase.JOINING: _S.ASSIGNING,
+    ClassicPhase.SYNCING: _S.RECONCILING,
+    ClassicPhase.SETTLED: _S.STABLE,
+}
 
 
 class Group:
@@ -79,8 +90,29 @@ class Group:
         self.owners: dict[Partition, str] = {}
         # Members that do not own exactly their target yet.
         self.unreconciled: set[str] = set()
+        # Of a classic group: members and assignments by member id, member id by instance id.
+        self.classic_members: dict[str, ClassicMember] = {}
+        self.classic_assignments: dict[str, bytes] = {}
+        self.classic_instances: dict[str, str] = {}
+        # Size of their protocols and assignments.
+        self.classic_bytes = 0
 
     # Properties
+
+    @property
+    def classic(self) -> ClassicGroup | None:
+        """None unless the group's members, or its last ones, are classic ones."""
+        return self.metadata.classic if self.metadata is not None else None
+
+    @property
+    def member_count(self) -> int:
+        """Number of members of either kind."""
+        return len(self.members) + len(self.classic_members)
+
+    @property
+    def assignor(self) -> str:
+        """Name of the assignor last used, or of a classic group's protocol."""
+        return self.metadata.assignor if self.metadata is not None else ""
 
     @property
     def group_epoch(self) -> int:
@@ -95,6 +127,8 @@ class Group:
     @property
     def state(self) -> GroupState:
         """See the module's docstring."""
+        if self.classic_members and self.classic is not None:
+            return _CLASSIC_STATES[self.classic.phase]
         if not self.members:
             return GroupState.EMPTY
         if self.group_epoch > self.target_epoch:
@@ -105,7 +139,12 @@ class Group:
     def is_gone(self) -> bool:
         """True if the group has no data left."""
         return self.metadata is None and not (
-            self.members or self.targets or self.currents or self.committed_offsets
+            self.members
+            or self.targets
+            or self.currents
+            or self.committed_offsets
+            or self.classic_members
+            or self.classic_assignments
         )
 
     def target(self, member_id: str) -> Partitions:
@@ -175,6 +214,26 @@ class Group:
             self.committed_offsets.pop(partition, None)
         else:
             self.committed_offsets[partition] = value
+
+    def apply_classic_member(self, member_id: str, value: ClassicMember | None) -> None:
+        """Apply the record of a classic member."""
+        old = self.classic_members.pop(member_id, None)
+        if old is not None:
+            self.classic_bytes -= old.size
+            if self.classic_instances.get(old.metadata.instance_id) == member_id:
+                del self.classic_instances[old.metadata.instance_id]
+        if value is not None:
+            self.classic_members[member_id] = value
+            self.classic_bytes += value.size
+            if value.metadata.instance_id:
+                self.classic_instances[value.metadata.instance_id] = member_id
+
+    def apply_classic_assignment(self, member_id: str, value: bytes | None) -> None:
+        """Apply the assignment of a classic member."""
+        self.classic_bytes -= len(self.classic_assignments.pop(member_id, b""))
+        if value is not None:
+            self.classic_assignments[member_id] = value
+            self.classic_bytes += len(value)
 
     def _check_reconciled(self, member_id: str) -> None:
         if member_id not in self.members:

@@ -1,9 +1,10 @@
 """Handlers that list, describe and delete groups."""
 
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from millstream_server.coordinator.changes import Changes, GroupChange, Result
+from millstream_server.coordinator.consumer_protocol import partitions_of, topics_of
 from millstream_server.coordinator.group import Group, GroupState
 from millstream_server.coordinator.rebalancing import Rebalancer
 from millstream_server.coordinator.records import (
@@ -23,6 +24,8 @@ class GroupSummary:
     group_id: str
     state: GroupState
     member_count: int
+    # See ``classic_type``.
+    classic_type: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +63,7 @@ class GroupRequests:
         """The groups in one of these states; without states: all groups."""
         return Result(
             [
-                GroupSummary(group_id, group.state, len(group.members))
+                GroupSummary(group_id, group.state, group.member_count, classic_type(group))
                 for group_id, group in sorted(self._state.groups.items())
                 if not states or group.state in states
             ]
@@ -68,33 +71,30 @@ class GroupRequests:
 
     def describe(self, group_id: str) -> Result[GroupDescription]:
         """A group with its members. Raises Refusal UNKNOWN_GROUP."""
-        group = self._known(group_id)
-        return Result(
-            GroupDescription(
-                group_id,
-                group.state,
-                group.group_epoch,
-                group.metadata.assignor if group.metadata is not None else "",
-                [
-                    MemberDescription(
-                        member_id,
-                        metadata,
-                        group.current(member_id).member_epoch,
-                        group.current(member_id).held,
-                        group.target(member_id),
-                    )
-                    for member_id, metadata in sorted(group.members.items())
-                ],
-                self._rebalancer.history(group_id),
+        group = self.known(group_id)
+        members = [
+            MemberDescription(
+                member_id,
+                metadata,
+                group.current(member_id).member_epoch,
+                group.current(member_id).held,
+                group.target(member_id),
             )
+            for member_id, metadata in sorted(group.members.items())
+        ]
+        members += (self._classic_member(group, one) for one in sorted(group.classic_members))
+        assignor = f"classic:{group.assignor}" if group.classic_members else group.assignor
+        history = self._rebalancer.history(group_id)
+        return Result(
+            GroupDescription(group_id, group.state, group.group_epoch, assignor, members, history)
         )
 
     def delete(self, group_id: str) -> Result[None]:
         """Delete a group and its committed offsets. Raises Refusal UNKNOWN_GROUP or
         GROUP_NOT_EMPTY."""
-        group = self._known(group_id)
-        if group.members:
-            raise Refusal("GROUP_NOT_EMPTY", f"the group has {len(group.members)} members")
+        group = self.known(group_id)
+        if group.member_count:
+            raise Refusal("GROUP_NOT_EMPTY", f"the group has {group.member_count} members")
         changes = Changes(self._state)
         for topic_id, number in sorted(group.committed_offsets):
             changes.emit(CommittedOffsetRecord(group_id, topic_id, number, None))
@@ -104,8 +104,23 @@ class GroupRequests:
         # After a crash in between, the group has fewer committed offsets and can be deleted again.
         return changes.result(None, divisible=True)
 
-    def _known(self, group_id: str) -> Group:
+    def known(self, group_id: str) -> Group:
+        """The group. Raises Refusal UNKNOWN_GROUP."""
         group = self._state.group(group_id)
         if group is None:
             raise Refusal("UNKNOWN_GROUP", f"no group {group_id!r} is known")
         return group
+
+    def _classic_member(self, group: Group, member_id: str) -> MemberDescription:
+        member = group.classic_members[member_id]
+        metadata = replace(member.metadata, topics=topics_of(group, member) or ())
+        owned = partitions_of(group, member_id, self._rebalancer.topics)
+        return MemberDescription(member_id, metadata, group.group_epoch, owned, owned)
+
+
+def classic_type(group: Group) -> str | None:
+    """The protocol type of a classic group, None for any other. As in Kafka, a group that never had
+    members counts as a classic one with an empty type."""
+    if group.metadata is None:
+        return ""
+    return None if group.classic is None else group.classic.protocol_type

@@ -8,11 +8,14 @@ from collections.abc import Callable, Iterator, Mapping
 
 from millstream_server.coordinator.added_partitions import note_created
 from millstream_server.coordinator.changes import Changes, Moment, Reason, Result
+from millstream_server.coordinator.classic_membership import ClassicMembership
+from millstream_server.coordinator.classic_rebalancing import ClassicRebalancer
 from millstream_server.coordinator.config import CoordinatorConfig
 from millstream_server.coordinator.group import Group
 from millstream_server.coordinator.group_requests import GroupRequests
 from millstream_server.coordinator.membership import Membership
 from millstream_server.coordinator.offset_requests import OffsetRequests
+from millstream_server.coordinator.polling_membership import PollingMembership
 from millstream_server.coordinator.rebalancing import RebalanceObserver, Rebalancer
 from millstream_server.coordinator.records import (
     CurrentAssignmentRecord,
@@ -20,6 +23,8 @@ from millstream_server.coordinator.records import (
     TargetAssignmentRecord,
 )
 from millstream_server.coordinator.sessions import (
+    CLASSIC_PHASE,
+    CLASSIC_SESSION,
     EXPIRY,
     REBALANCE,
     RELEASE,
@@ -48,6 +53,15 @@ class GroupShard:
         self._rebalancer = Rebalancer(self.sessions, observer, config.rebalance_delay_ms)
         self.membership = Membership(
             self.state, self.sessions, self._rebalancer, config, new_member_id
+        )
+        self.polling = PollingMembership(
+            self.state, self.sessions, self.membership, self._rebalancer, config
+        )
+        self._classic_rebalancer = ClassicRebalancer(
+            self.state, self.sessions.timers, self._rebalancer, observer, config
+        )
+        self.classic = ClassicMembership(
+            self.state, self._classic_rebalancer, config, new_member_id
         )
         self.offsets = OffsetRequests(self.state, self.membership, self._rebalancer, config)
         self.groups = GroupRequests(self.state, self._rebalancer)
@@ -84,6 +98,7 @@ class GroupShard:
                 self._rebalancer.watch_release(group, member_id, now)
             if group.members and group.group_epoch > group.target_epoch:
                 self._rebalancer.expect_target(group, Reason.RECONNECTED, now)
+            self._classic_rebalancer.loaded(group, changes, now)
         self._expect_expiry(now)
         self._rebalance_where_topics_changed(frozenset(), former, changes, now)
         return changes.result(None)
@@ -109,6 +124,10 @@ class GroupShard:
                 yield self.membership.on_session_timer(group_id, member_id, due_ms, now)
             elif kind == RELEASE:
                 yield self.membership.on_release_timer(group_id, member_id)
+            elif kind == CLASSIC_SESSION:
+                yield self._classic_rebalancer.on_session_timer(group_id, member_id, due_ms, now)
+            elif kind == CLASSIC_PHASE:
+                yield self._classic_rebalancer.on_phase_timer(group_id, due_ms, now)
             elif kind == REBALANCE:
                 changes = Changes(self.state)
                 group = self.state.group(group_id)

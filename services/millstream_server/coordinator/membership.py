@@ -15,6 +15,7 @@ from millstream_server.coordinator.records import (
     NO_PARTITIONS,
     CurrentAssignment,
     CurrentAssignmentRecord,
+    GroupMetadataRecord,
     MemberMetadata,
     MemberMetadataRecord,
     Partitions,
@@ -24,6 +25,10 @@ from millstream_server.coordinator.records import (
 from millstream_server.coordinator.refusal import Refusal
 from millstream_server.coordinator.sessions import MemberSession, Sessions
 from millstream_server.coordinator.shard_state import ShardState
+
+CLASSIC_IN_USE = (
+    "the group has members that use Kafka's classic protocol; stop them first, or use another group"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,7 +91,7 @@ class Membership:
         """Add a member, or let one rejoin.
 
         Raises Refusal UNKNOWN_MEMBER, FENCED_MEMBER_EPOCH, FENCED_INSTANCE, UNRELEASED_INSTANCE,
-        GROUP_FULL or THROTTLED.
+        GROUP_FULL, THROTTLED or INVALID_REQUEST.
         """
         group = self._state.group(request.group_id)
         held_by = self._holder_of_instance(group, request)
@@ -102,7 +107,11 @@ class Membership:
             return self._replace_static_member(
                 group, held_by, member_id, request, stream, changes, now
             )
-        self._check_room(group)
+        if group is not None and group.classic_members:
+            raise Refusal("INVALID_REQUEST", f"group_id: {CLASSIC_IN_USE}")
+        check_room(self._state, group, self._config)
+        if group is not None and group.metadata is not None and group.classic is not None:
+            changes.emit(GroupMetadataRecord(group.group_id, replace(group.metadata, classic=None)))
         changes.emit(MemberMetadataRecord(request.group_id, member_id, request.metadata))
         changes.emit(CurrentAssignmentRecord(request.group_id, member_id, CurrentAssignment()))
         group = self._state.groups[request.group_id]
@@ -263,15 +272,6 @@ class Membership:
             )
         return holder
 
-    def _check_room(self, group: Group | None) -> None:
-        if group is None:
-            if len(self._state.groups) >= self._config.groups_per_shard_max:
-                raise Refusal(
-                    "THROTTLED", f"the shard has {len(self._state.groups)} groups already"
-                )
-        elif len(group.members) >= self._config.members_per_group_max:
-            raise Refusal("GROUP_FULL", f"the group has {len(group.members)} members already")
-
     def _rejoin(
         self,
         group: Group,
@@ -395,6 +395,15 @@ class Membership:
             changes.emit(record)
         self._rebalancer.request(group, reason, changes, now, member=member)
         self._rebalancer.advance(group, changes, now)
+
+
+def check_room(state: ShardState, group: Group | None, config: CoordinatorConfig) -> None:
+    """Raises Refusal GROUP_FULL or THROTTLED unless a member may be added. None: to a new group."""
+    if group is None:
+        if len(state.groups) >= config.groups_per_shard_max:
+            raise Refusal("THROTTLED", f"the shard has {len(state.groups)} groups already")
+    elif group.member_count >= config.members_per_group_max:
+        raise Refusal("GROUP_FULL", f"the group has {group.member_count} members already")
 
 
 def _check_rebalance_timeout(session: MemberSession | None, member_id: str) -> None:

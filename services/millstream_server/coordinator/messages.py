@@ -14,6 +14,7 @@ from millstream_server.coordinator.records import (
     MemberMetadata,
     Partition,
     Partitions,
+    by_topic,
 )
 from millstream_server.coordinator.refusal import Refusal
 from millstream_server.coordinator.topics import TopicIndex
@@ -56,12 +57,9 @@ def topic_partitions(
     partitions: Iterable[Partition], topics: TopicIndex
 ) -> list[pb.TopicPartitions]:
     """Partitions grouped by topic, with the topic's name if it is known."""
-    by_topic: dict[bytes, list[int]] = {}
-    for topic_id, number in sorted(partitions):
-        by_topic.setdefault(topic_id, []).append(number)
     return [
         pb.TopicPartitions(topic=name_of(topic_id, topics), topic_id=topic_id, partitions=numbers)
-        for topic_id, numbers in by_topic.items()
+        for topic_id, numbers in by_topic(partitions).items()
     ]
 
 

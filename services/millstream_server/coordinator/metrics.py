@@ -98,7 +98,7 @@ class _GroupCollector(Collector):
         )
         groups = list(self._groups())
         for group in groups:
-            members.add_metric([group.group_id], len(group.members))
+            members.add_metric([group.group_id], group.member_count)
             state = group.state
             for one in GroupState:
                 states.add_metric([group.group_id, one.value], float(one is state))

@@ -1,6 +1,7 @@
 """Handlers that commit, fetch, reset, delete and expire committed offsets."""
 
 from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import replace
 
 import structlog
 
@@ -11,10 +12,12 @@ from millstream_server.coordinator.committed_offsets import (
     OffsetLimits,
     after_commit,
     after_cut,
+    after_overwrite,
     after_reset,
     is_expired,
 )
 from millstream_server.coordinator.config import CoordinatorConfig
+from millstream_server.coordinator.consumer_protocol import topics_of
 from millstream_server.coordinator.group import Group
 from millstream_server.coordinator.membership import Membership
 from millstream_server.coordinator.rebalancing import Rebalancer
@@ -36,7 +39,7 @@ Outcomes = Sequence[Refusal | None]
 CommittedOffsets = Sequence[tuple[Partition, CommittedOffset]]
 _Change = Callable[
     [CommittedOffset | None, OffsetCommit, LogBounds | None, OffsetLimits, int],
-    CommittedOffset,
+    CommittedOffset | None,
 ]
 
 
@@ -100,6 +103,15 @@ class OffsetRequests:
         group = self._without_members(group_id)
         return self._change(group_id, group, after_reset, commits, bounds, now)
 
+    def overwrite(
+        self, group_id: str, commits: Sequence[OffsetCommit], now: Moment, *, by_member: bool
+    ) -> Result[Outcomes]:
+        """Commit by Kafka's rules: any offset, whatever the log holds. ``by_member``: the caller
+        has checked that a member asks. Raises Refusal GROUP_NOT_EMPTY or THROTTLED."""
+        group = self._state.group(group_id) if by_member else self._without_members(group_id)
+        result = self._change(group_id, group, after_overwrite, commits, {}, now)
+        return replace(result, divisible=True)
+
     def fetch(
         self, group_id: str, wanted: Collection[Partition] | None
     ) -> Result[CommittedOffsets]:
@@ -127,6 +139,13 @@ class OffsetRequests:
         if any(topic_id in subscribed for topic_id, _ in partitions):
             raise Refusal("GROUP_NOT_EMPTY", "a member of the group subscribes to the topic")
         return self._forget(group, partitions)
+
+    def delete_unused(self, group: Group, partitions: Collection[Partition]) -> Result[set[bytes]]:
+        """Delete committed offsets, except in topics that members subscribe to. The reply has the
+        ids of those."""
+        subscribed = self._subscribed(group)
+        result = self._forget(group, [one for one in partitions if one[0] not in subscribed])
+        return Result(subscribed, result.records, divisible=True)
 
     def cut(self, bounds: Bounds, now: Moment) -> Result[None]:
         """Logs were cut, maybe: move back committed offsets that are beyond the end of theirs."""
@@ -169,7 +188,7 @@ class OffsetRequests:
                 changes.emit(CommittedOffsetRecord(group.group_id, topic_id, number, None))
             if (
                 group.metadata is not None
-                and not group.members
+                and not group.member_count
                 and not group.committed_offsets
                 and empty_since_ms + retention_ms <= now.wall_ms
             ):
@@ -179,8 +198,8 @@ class OffsetRequests:
 
     def _without_members(self, group_id: str) -> Group | None:
         group = self._state.group(group_id)
-        if group is not None and group.members:
-            raise Refusal("GROUP_NOT_EMPTY", f"the group has {len(group.members)} members")
+        if group is not None and group.member_count:
+            raise Refusal("GROUP_NOT_EMPTY", f"the group has {group.member_count} members")
         if group is None and len(self._state.groups) >= self._config.groups_per_shard_max:
             raise Refusal("THROTTLED", f"the shard has {len(self._state.groups)} groups already")
         return group
@@ -207,7 +226,7 @@ class OffsetRequests:
             except Refusal as refusal:
                 outcomes.append(refusal)
                 continue
-            if known is not None and committed.generation == known.generation:
+            if known and committed and committed.generation == known.generation:
                 self._tell_if_cut(group_id, partition, known, committed)
             changes.emit(CommittedOffsetRecord(group_id, *partition, committed))
             outcomes.append(None)
@@ -248,4 +267,10 @@ class OffsetRequests:
         subscribed: set[bytes] = set()
         for member in group.members.values():
             subscribed |= self._rebalancer.topics.subscribed(member)
+        known = self._rebalancer.topics.by_name
+        for classic_member in group.classic_members.values():
+            names = topics_of(group, classic_member)
+            if names is None:  # it may use any
+                return {topic_id for topic_id, _ in group.committed_offsets}
+            subscribed.update(known[name].topic_id for name in names if name in known)
         return subscribed

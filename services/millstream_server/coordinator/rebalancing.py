@@ -129,11 +129,18 @@ class Rebalancer:
         *,
         member: tuple[str, MemberMetadata] | None = None,
         topics: tuple[str, ...] = (),
+        epoch: int = 0,
     ) -> None:
-        """Add a change to the history of a group."""
+        """Add a change to the history of a group. ``epoch``: the one that it leads to, if the group
+        does not have that yet."""
         member_id, client_id = ("", "") if member is None else (member[0], member[1].client_id)
         change = GroupChange(
-            now.wall_ms, reason, group.group_epoch, member_id, client_id, topics[:_TOPICS_TOLD]
+            now.wall_ms,
+            reason,
+            epoch or group.group_epoch,
+            member_id,
+            client_id,
+            topics[:_TOPICS_TOLD],
         )
         self._history.setdefault(group.group_id, deque(maxlen=_CHANGES_KEPT)).append(change)
 

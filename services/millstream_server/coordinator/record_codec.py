@@ -5,6 +5,11 @@ from collections.abc import Iterable
 from google.protobuf.message import DecodeError
 
 from millstream_server.coordinator.records import (
+    ClassicAssignmentRecord,
+    ClassicGroup,
+    ClassicMember,
+    ClassicMemberRecord,
+    ClassicPhase,
     CommittedOffset,
     CommittedOffsetRecord,
     CurrentAssignment,
@@ -16,6 +21,7 @@ from millstream_server.coordinator.records import (
     Partitions,
     Record,
     TargetAssignmentRecord,
+    by_topic,
 )
 from millstream_server.v1 import group_record_pb2 as pb
 
@@ -37,7 +43,11 @@ def encode_record(record: Record) -> tuple[bytes, bytes | None]:
         value = pb.TargetAssignmentValue(partitions=_encode_partitions(record.value))
         return key, value.SerializeToString()
     if isinstance(record, MemberMetadataRecord):
-        return key, _encode_member(record.value)
+        return key, _encode_member(record.value).SerializeToString()
+    if isinstance(record, ClassicMemberRecord):
+        return key, _encode_classic_member(record.value)
+    if isinstance(record, ClassicAssignmentRecord):
+        return key, pb.ClassicAssignmentValue(assignment=record.value).SerializeToString()
     return key, _encode_group(record.value)
 
 
@@ -58,7 +68,9 @@ def decode_record(key: bytes | None, value: bytes | None) -> Record:
             group = None if value is None else _decode_group(value)
             return GroupMetadataRecord(parsed.group.group_id, group)
         if kind == "member":
-            member = None if value is None else _decode_member(value)
+            member = (
+                None if value is None else _decode_member(pb.MemberMetadataValue.FromString(value))
+            )
             return MemberMetadataRecord(parsed.member.group_id, parsed.member.member_id, member)
         if kind == "target_assignment":
             name = parsed.target_assignment
@@ -68,6 +80,16 @@ def decode_record(key: bytes | None, value: bytes | None) -> Record:
             name = parsed.current_assignment
             current = None if value is None else _decode_current(value)
             return CurrentAssignmentRecord(name.group_id, name.member_id, current)
+        if kind == "classic_member":
+            name = parsed.classic_member
+            classic = None if value is None else _decode_classic_member(value)
+            return ClassicMemberRecord(name.group_id, name.member_id, classic)
+        if kind == "classic_assignment":
+            name = parsed.classic_assignment
+            given = (
+                None if value is None else pb.ClassicAssignmentValue.FromString(value).assignment
+            )
+            return ClassicAssignmentRecord(name.group_id, name.member_id, given)
     except DecodeError as error:
         raise UnknownRecordError(f"a record of the shard cannot be parsed: {error}") from None
     raise UnknownRecordError("a record of the shard has a key of an unknown kind")
@@ -87,14 +109,17 @@ def _encode_key(record: Record) -> pb.GroupRecordKey:
         return pb.GroupRecordKey(member=name)
     if isinstance(record, TargetAssignmentRecord):
         return pb.GroupRecordKey(target_assignment=name)
+    if isinstance(record, ClassicMemberRecord):
+        return pb.GroupRecordKey(classic_member=name)
+    if isinstance(record, ClassicAssignmentRecord):
+        return pb.GroupRecordKey(classic_assignment=name)
     return pb.GroupRecordKey(current_assignment=name)
 
 
 def _encode_partitions(partitions: Partitions) -> list[pb.PartitionSet]:
-    by_topic: dict[bytes, list[int]] = {}
-    for topic_id, number in sorted(partitions):
-        by_topic.setdefault(topic_id, []).append(number)
-    return [pb.PartitionSet(topic_id=key, partitions=some) for key, some in by_topic.items()]
+    return [
+        pb.PartitionSet(topic_id=key, partitions=some) for key, some in by_topic(partitions).items()
+    ]
 
 
 def _decode_partitions(sets: Iterable[pb.PartitionSet]) -> Partitions:
@@ -112,6 +137,7 @@ def _encode_group(value: GroupMetadata) -> bytes:
             pb.KnownTopic(topic_id=topic_id, partition_count=count)
             for topic_id, count in value.known_topics
         ],
+        classic=None if value.classic is None else _encode_classic_group(value.classic),
     ).SerializeToString()
 
 
@@ -124,10 +150,36 @@ def _decode_group(data: bytes) -> GroupMetadata:
         value.topics_fingerprint,
         value.empty_since_ms,
         tuple((topic.topic_id, topic.partition_count) for topic in value.known_topics),
+        _decode_classic_group(value.classic) if value.HasField("classic") else None,
     )
 
 
-def _encode_member(value: MemberMetadata) -> bytes:
+def _encode_classic_group(value: ClassicGroup) -> pb.ClassicGroup:
+    return pb.ClassicGroup(
+        protocol_type=value.protocol_type,
+        phase=pb.ClassicPhase.ValueType(value.phase.value),
+        leader_id=value.leader_id,
+    )
+
+
+def _decode_classic_group(value: pb.ClassicGroup) -> ClassicGroup:
+    return ClassicGroup(value.protocol_type, ClassicPhase(value.phase), value.leader_id)
+
+
+def _encode_classic_member(value: ClassicMember) -> bytes:
+    return pb.ClassicMemberValue(
+        metadata=_encode_member(value.metadata),
+        protocols=[pb.ClassicProtocol(name=name, metadata=data) for name, data in value.protocols],
+    ).SerializeToString()
+
+
+def _decode_classic_member(data: bytes) -> ClassicMember:
+    value = pb.ClassicMemberValue.FromString(data)
+    protocols = tuple((one.name, one.metadata) for one in value.protocols)
+    return ClassicMember(_decode_member(value.metadata), protocols)
+
+
+def _encode_member(value: MemberMetadata) -> pb.MemberMetadataValue:
     return pb.MemberMetadataValue(
         instance_id=value.instance_id,
         client_id=value.client_id,
@@ -138,11 +190,10 @@ def _encode_member(value: MemberMetadata) -> bytes:
         assignor=value.assignor,
         session_timeout_ms=value.session_timeout_ms,
         rebalance_timeout_ms=value.rebalance_timeout_ms,
-    ).SerializeToString()
+    )
 
 
-def _decode_member(data: bytes) -> MemberMetadata:
-    value = pb.MemberMetadataValue.FromString(data)
+def _decode_member(value: pb.MemberMetadataValue) -> MemberMetadata:
     return MemberMetadata(
         value.instance_id,
         value.client_id,

@@ -4,12 +4,40 @@ There is one type for each thing that changes independently. A record with the v
 deletes it and becomes a tombstone in the log.
 """
 
+from collections.abc import Iterable
 from dataclasses import dataclass
+from enum import Enum
 
 # (topic id, partition number)
 Partition = tuple[bytes, int]
 Partitions = frozenset[Partition]
 NO_PARTITIONS: Partitions = frozenset()
+
+
+def by_topic(partitions: Iterable[Partition]) -> dict[bytes, list[int]]:
+    """Partition numbers by topic id, both ascending."""
+    numbers: dict[bytes, list[int]] = {}
+    for topic_id, number in sorted(partitions):
+        numbers.setdefault(topic_id, []).append(number)
+    return numbers
+
+
+class ClassicPhase(Enum):
+    """How far a classic group is with its rebalance, see ``classic_rebalancing``."""
+
+    SETTLED = 0
+    JOINING = 1
+    SYNCING = 2
+
+
+@dataclass(frozen=True, slots=True)
+class ClassicGroup:
+    """What only classic groups have."""
+
+    # What the group is for, such as "consumer" or "connect".
+    protocol_type: str = ""
+    phase: ClassicPhase = ClassicPhase.SETTLED
+    leader_id: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,6 +55,8 @@ class GroupMetadata:
     empty_since_ms: int = 0
     # (topic id, number of partitions) at the last assignment, sorted.
     known_topics: tuple[tuple[bytes, int], ...] = ()
+    # Set for a classic group. Both epochs are then its generation, and the assignor its protocol.
+    classic: ClassicGroup | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,6 +73,25 @@ class MemberMetadata:
     assignor: str = ""
     session_timeout_ms: int = 0
     rebalance_timeout_ms: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class ClassicMember:
+    """A member of a classic group, as it last joined."""
+
+    # Without subscription and assignor: those are in the protocols.
+    metadata: MemberMetadata
+    # (name, what the leader is told if it is chosen), the preferred one first.
+    protocols: tuple[tuple[str, bytes], ...]
+
+    @property
+    def size(self) -> int:
+        """Bytes of its protocols."""
+        return sum(len(name.encode()) + len(data) for name, data in self.protocols)
+
+    def offer(self, protocol: str) -> bytes:
+        """What it sent for a protocol; empty if it does not offer it."""
+        return dict(self.protocols).get(protocol, b"")
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,10 +173,30 @@ class CommittedOffsetRecord:
     value: CommittedOffset | None
 
 
+@dataclass(frozen=True, slots=True)
+class ClassicMemberRecord:
+    """A member of a classic group joined, changed or left."""
+
+    group_id: str
+    member_id: str
+    value: ClassicMember | None
+
+
+@dataclass(frozen=True, slots=True)
+class ClassicAssignmentRecord:
+    """What the leader of a classic group gave a member."""
+
+    group_id: str
+    member_id: str
+    value: bytes | None
+
+
 Record = (
     GroupMetadataRecord
     | MemberMetadataRecord
     | TargetAssignmentRecord
     | CurrentAssignmentRecord
     | CommittedOffsetRecord
+    | ClassicMemberRecord
+    | ClassicAssignmentRecord
 )

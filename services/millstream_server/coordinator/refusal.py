@@ -5,7 +5,8 @@ from millstream_server.runtime.shortening import shortened
 
 class Refusal(Exception):
     """A request, or one of its offsets, is refused; nothing was changed. ``reason`` is a name from
-    ``errors.proto``."""
+    ``errors.proto``. Handlers that only Kafka's clients reach also use Kafka's names, for errors
+    that are not in that table."""
 
     def __init__(self, reason: str, message: str) -> None:
         message = shortened(message)

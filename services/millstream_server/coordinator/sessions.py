@@ -15,9 +15,10 @@ from millstream_server.coordinator.records import (
 )
 from millstream_server.coordinator.timers import Timers
 
-# ("session" | "release" | "rebalance" | "expiry", group id, member id).
+# (kind, group id, member id).
 TimerKey = tuple[str, str, str]
 SESSION, RELEASE, REBALANCE, EXPIRY = "session", "release", "rebalance", "expiry"
+CLASSIC_SESSION, CLASSIC_PHASE = "classic session", "classic phase"
 
 
 @dataclass(slots=True)

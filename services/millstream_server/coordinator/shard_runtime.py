@@ -13,6 +13,7 @@ import asyncio
 from collections.abc import Callable
 from enum import Enum
 from functools import partial
+from itertools import count
 from typing import Any, Protocol, TypeVar
 
 import structlog
@@ -82,6 +83,9 @@ class ShardRuntime:
         self.core = new_shard()
         # Streams of members by their number.
         self.streams: dict[int, StreamSink] = {}
+        # Requests that wait for other members, by their ticket.
+        self._held: dict[int, Done] = {}
+        self._tickets = count()
         self._node_id = node_id
         self._partition = log
         self._config = config
@@ -125,20 +129,28 @@ class ShardRuntime:
         self._outbox.put(result, partial(self._finish, result, done))
         self._arm()
 
-    async def call(self, handler: Handler[T]) -> T:
+    async def call(self, handler: Handler[T], *, essential: bool = False) -> T:
         """Run a handler and wait until its records are stored. Raises ServiceError."""
         future: asyncio.Future[T] = self._loop.create_future()
-
-        def done(reply: T, error: ServiceError | None) -> None:
-            if future.done():
-                return
-            if error is not None:
-                future.set_exception(error)
-            else:
-                future.set_result(reply)
-
-        self.submit(handler, done)
+        self.submit(handler, partial(_settle, future), essential=essential)
         return await future
+
+    async def hold(self, handler_for: Callable[[int], Handler[Any]]) -> Any:
+        """Run the handler for a new ticket. Unless it has a reply, wait until a result that answers
+        this ticket is stored. Raises ServiceError."""
+        future: asyncio.Future[Any] = self._loop.create_future()
+        ticket = next(self._tickets)
+        self._held[ticket] = partial(_settle, future)
+
+        def done(reply: Any, error: ServiceError | None) -> None:
+            if reply is not None or error is not None:
+                _settle(future, reply, error)
+
+        try:
+            self.submit(handler_for(ticket), done)
+            return await future
+        finally:
+            del self._held[ticket]
 
     def change(self, handler: Handler[None]) -> None:
         """Tell the groups of a change in the cluster. Does nothing unless the shard is served: they
@@ -280,6 +292,8 @@ class ShardRuntime:
             stream.end(
                 ServiceError("NOT_COORDINATOR", f"shard {self.lease.shard} is not served here")
             )
+        for done in self._held.values():
+            done(None, ServiceError("UNAVAILABLE", "the coordinator gave up the shard"))
 
     # Results and timers
 
@@ -293,6 +307,9 @@ class ShardRuntime:
         done(result.reply, None)
         for push in result.pushes:
             self._deliver(push)
+        for ticket, reply in result.answers:
+            if ticket in self._held:
+                self._held[ticket](reply, None)
 
     def _deliver(self, push: Push) -> None:
         stream = self.streams.get(push.stream)
@@ -330,3 +347,12 @@ class ShardRuntime:
             self._fail(bug)
             return
         self._arm()
+
+
+def _settle(future: asyncio.Future[T], reply: T, error: ServiceError | None) -> None:
+    if future.done():
+        return
+    if error is not None:
+        future.set_exception(error)
+    else:
+        future.set_result(reply)

@@ -2,6 +2,7 @@
 
 from millstream_server.coordinator.group import Group
 from millstream_server.coordinator.records import (
+    ClassicMemberRecord,
     CommittedOffsetRecord,
     CurrentAssignmentRecord,
     GroupMetadataRecord,
@@ -16,6 +17,8 @@ class ShardState:
 
     def __init__(self) -> None:
         self.groups: dict[str, Group] = {}
+        # The sum over all groups.
+        self.classic_bytes = 0
 
     def group(self, group_id: str) -> Group | None:
         """The group with this id, or None."""
@@ -38,5 +41,12 @@ class ShardState:
             group.apply_member(record.member_id, record.value)
         elif isinstance(record, GroupMetadataRecord):
             group.apply_group(record.value)
+        else:
+            self.classic_bytes -= group.classic_bytes
+            if isinstance(record, ClassicMemberRecord):
+                group.apply_classic_member(record.member_id, record.value)
+            else:
+                group.apply_classic_assignment(record.member_id, record.value)
+            self.classic_bytes += group.classic_bytes
         if record.value is None and group.is_gone:
             del self.groups[record.group_id]

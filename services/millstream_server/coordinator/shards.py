@@ -5,7 +5,7 @@ previous process, whose writes in the same epoch may still be in flight (invaria
 """
 
 import asyncio
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 
 import structlog
 
@@ -13,6 +13,8 @@ from millstream_metadata.delta import Delta
 from millstream_metadata.image import Image
 from millstream_server.cluster.metadata_plane import NodePlane
 from millstream_server.coordinator.config import CoordinatorConfig
+from millstream_server.coordinator.group import GroupState
+from millstream_server.coordinator.group_requests import GroupSummary
 from millstream_server.coordinator.group_shard import GroupShard
 from millstream_server.coordinator.log_ports import ShardLogs
 from millstream_server.coordinator.shard_runtime import ShardPhase, ShardRuntime
@@ -82,6 +84,20 @@ class Shards:
         """Number of shards of this node that are served, and that are not served yet."""
         served = sum(1 for _ in self.serving())
         return served, len(self._runtimes) - served
+
+    async def list_groups(self, states: Collection[GroupState]) -> list[GroupSummary]:
+        """The groups of this node in one of these states, by id; without states: all. Raises
+        ServiceError."""
+        loading = self.count()[1]
+        if loading:  # the list would lack their groups
+            raise ServiceError("COORDINATOR_LOADING", f"{loading} shards are being loaded")
+        groups = [
+            summary
+            for shard in list(self.serving())
+            for summary in await shard.call(lambda core, _: core.groups.list_groups(states))
+        ]
+        groups.sort(key=lambda summary: summary.group_id)
+        return groups
 
     def follow(self, delta: Delta) -> None:
         """Apply a change of the image."""

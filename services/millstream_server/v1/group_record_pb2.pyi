@@ -12,6 +12,7 @@ from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
+from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -22,6 +23,30 @@ else:
     from typing_extensions import TypeAlias as _TypeAlias, Never as _Never
 
 DESCRIPTOR: _descriptor.FileDescriptor
+
+class _ClassicPhase:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _ClassicPhaseEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ClassicPhase.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    CLASSIC_PHASE_UNSPECIFIED: _ClassicPhase.ValueType  # 0
+    """No rebalance is under way: the group is stable or empty."""
+    CLASSIC_PHASE_JOINING: _ClassicPhase.ValueType  # 1
+    """The members have to join again."""
+    CLASSIC_PHASE_SYNCING: _ClassicPhase.ValueType  # 2
+    """The generation has begun, and its leader has to send the assignments."""
+
+class ClassicPhase(_ClassicPhase, metaclass=_ClassicPhaseEnumTypeWrapper):
+    """How far a classic group is with its rebalance."""
+
+CLASSIC_PHASE_UNSPECIFIED: ClassicPhase.ValueType  # 0
+"""No rebalance is under way: the group is stable or empty."""
+CLASSIC_PHASE_JOINING: ClassicPhase.ValueType  # 1
+"""The members have to join again."""
+CLASSIC_PHASE_SYNCING: ClassicPhase.ValueType  # 2
+"""The generation has begun, and its leader has to send the assignments."""
+Global___ClassicPhase: _TypeAlias = ClassicPhase  # noqa: Y015
 
 @_typing.final
 class GroupRecordKey(_message.Message):
@@ -34,6 +59,8 @@ class GroupRecordKey(_message.Message):
     TARGET_ASSIGNMENT_FIELD_NUMBER: _builtins.int
     CURRENT_ASSIGNMENT_FIELD_NUMBER: _builtins.int
     POSITION_FIELD_NUMBER: _builtins.int
+    CLASSIC_MEMBER_FIELD_NUMBER: _builtins.int
+    CLASSIC_ASSIGNMENT_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def group(self) -> Global___GroupKey:
         """A group; its value is a `GroupMetadataValue`."""
@@ -54,6 +81,14 @@ class GroupRecordKey(_message.Message):
     def position(self) -> Global___PositionKey:
         """A committed position; its value is a `CommittedPositionValue`."""
 
+    @_builtins.property
+    def classic_member(self) -> Global___MemberKey:
+        """A member of a classic group; its value is a `ClassicMemberValue`."""
+
+    @_builtins.property
+    def classic_assignment(self) -> Global___MemberKey:
+        """What the leader of a classic group gave a member; its value is a `ClassicAssignmentValue`."""
+
     def __init__(
         self,
         *,
@@ -62,12 +97,14 @@ class GroupRecordKey(_message.Message):
         target_assignment: Global___MemberKey | None = ...,
         current_assignment: Global___MemberKey | None = ...,
         position: Global___PositionKey | None = ...,
+        classic_member: Global___MemberKey | None = ...,
+        classic_assignment: Global___MemberKey | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["current_assignment", b"current_assignment", "group", b"group", "kind", b"kind", "member", b"member", "position", b"position", "target_assignment", b"target_assignment"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["classic_assignment", b"classic_assignment", "classic_member", b"classic_member", "current_assignment", b"current_assignment", "group", b"group", "kind", b"kind", "member", b"member", "position", b"position", "target_assignment", b"target_assignment"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["current_assignment", b"current_assignment", "group", b"group", "kind", b"kind", "member", b"member", "position", b"position", "target_assignment", b"target_assignment"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["classic_assignment", b"classic_assignment", "classic_member", b"classic_member", "current_assignment", b"current_assignment", "group", b"group", "kind", b"kind", "member", b"member", "position", b"position", "target_assignment", b"target_assignment"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["group", "member", "target_assignment", "current_assignment", "position"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["group", "member", "target_assignment", "current_assignment", "position", "classic_member", "classic_assignment"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
@@ -163,6 +200,7 @@ class GroupMetadataValue(_message.Message):
     TOPICS_FINGERPRINT_FIELD_NUMBER: _builtins.int
     EMPTY_SINCE_MS_FIELD_NUMBER: _builtins.int
     KNOWN_TOPICS_FIELD_NUMBER: _builtins.int
+    CLASSIC_FIELD_NUMBER: _builtins.int
     group_epoch: _builtins.int
     """Counts the changes of members, subscriptions and topics that ask for another target assignment."""
     target_epoch: _builtins.int
@@ -179,6 +217,12 @@ class GroupMetadataValue(_message.Message):
     def known_topics(self) -> _containers.RepeatedCompositeFieldContainer[Global___KnownTopic]:
         """How many partitions the topics had for which targets were made, by topic id: what is added later is read from its start."""
 
+    @_builtins.property
+    def classic(self) -> Global___ClassicGroup:
+        """Set for a group of Kafka's classic protocol. Both epochs are then its generation, and `assignor` is the protocol chosen for
+        it. A version that does not know this field sees a group without members, and drops the field when one joins.
+        """
+
     def __init__(
         self,
         *,
@@ -188,14 +232,123 @@ class GroupMetadataValue(_message.Message):
         topics_fingerprint: _builtins.int = ...,
         empty_since_ms: _builtins.int = ...,
         known_topics: _abc.Iterable[Global___KnownTopic] | None = ...,
+        classic: Global___ClassicGroup | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["classic", b"classic"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["assignor", b"assignor", "empty_since_ms", b"empty_since_ms", "group_epoch", b"group_epoch", "known_topics", b"known_topics", "target_epoch", b"target_epoch", "topics_fingerprint", b"topics_fingerprint"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["assignor", b"assignor", "classic", b"classic", "empty_since_ms", b"empty_since_ms", "group_epoch", b"group_epoch", "known_topics", b"known_topics", "target_epoch", b"target_epoch", "topics_fingerprint", b"topics_fingerprint"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___GroupMetadataValue: _TypeAlias = GroupMetadataValue  # noqa: Y015
+
+@_typing.final
+class ClassicGroup(_message.Message):
+    """What only classic groups have."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PROTOCOL_TYPE_FIELD_NUMBER: _builtins.int
+    PHASE_FIELD_NUMBER: _builtins.int
+    LEADER_ID_FIELD_NUMBER: _builtins.int
+    protocol_type: _builtins.str
+    """What the group is for, such as "consumer" or "connect"."""
+    phase: Global___ClassicPhase.ValueType
+    """How far the rebalance is."""
+    leader_id: _builtins.str
+    """Id of the member that assigns in this generation. Empty: none."""
+    def __init__(
+        self,
+        *,
+        protocol_type: _builtins.str = ...,
+        phase: Global___ClassicPhase.ValueType = ...,
+        leader_id: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["leader_id", b"leader_id", "phase", b"phase", "protocol_type", b"protocol_type"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ClassicGroup: _TypeAlias = ClassicGroup  # noqa: Y015
+
+@_typing.final
+class ClassicMemberValue(_message.Message):
+    """A member of a classic group, as it last joined."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    METADATA_FIELD_NUMBER: _builtins.int
+    PROTOCOLS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def metadata(self) -> Global___MemberMetadataValue:
+        """Its instance, client and timeouts."""
+
+    @_builtins.property
+    def protocols(self) -> _containers.RepeatedCompositeFieldContainer[Global___ClassicProtocol]:
+        """The protocols that it offers, the preferred one first."""
+
+    def __init__(
+        self,
+        *,
+        metadata: Global___MemberMetadataValue | None = ...,
+        protocols: _abc.Iterable[Global___ClassicProtocol] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["metadata", b"metadata"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["metadata", b"metadata", "protocols", b"protocols"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ClassicMemberValue: _TypeAlias = ClassicMemberValue  # noqa: Y015
+
+@_typing.final
+class ClassicProtocol(_message.Message):
+    """A way of assigning that a member of a classic group offers."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    METADATA_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """Name, such as "range"."""
+    metadata: _builtins.bytes
+    """What the leader is told about the member if this protocol is chosen."""
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        metadata: _builtins.bytes = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["metadata", b"metadata", "name", b"name"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ClassicProtocol: _TypeAlias = ClassicProtocol  # noqa: Y015
+
+@_typing.final
+class ClassicAssignmentValue(_message.Message):
+    """What the leader of a classic group gave a member. It counts while no rebalance is under way."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ASSIGNMENT_FIELD_NUMBER: _builtins.int
+    assignment: _builtins.bytes
+    """As the leader sent it."""
+    def __init__(
+        self,
+        *,
+        assignment: _builtins.bytes = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["assignment", b"assignment"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ClassicAssignmentValue: _TypeAlias = ClassicAssignmentValue  # noqa: Y015
 
 @_typing.final
 class KnownTopic(_message.Message):

@@ -67,7 +67,7 @@ class Groups:
         for machine in self._world.coordinators:
             if not machine.serves:
                 continue
-            shards = machine.app._shards
+            shards = machine.app.shards
             for runtime in shards.serving():
                 for group in runtime.core.state.groups.values():
                     self._look_at(group, machine.host, shards.topics)
