@@ -1,0 +1,160 @@
+"""JoinGroup, SyncGroup, Heartbeat and LeaveGroup."""
+
+from millstream_server.coordinator.changes import Moment, Result
+from millstream_server.coordinator.classic_membership import ClassicJoin, IdGiven, Sender
+from millstream_server.coordinator.classic_rebalancing import Joined, Synced
+from millstream_server.coordinator.group_shard import GroupShard
+from millstream_server.coordinator.records import ClassicMember, MemberMetadata
+from millstream_server.coordinator.refusal import Refusal
+from millstream_server.kafka.groups.errors import code_for, log_if_lasting
+from millstream_server.kafka.groups.local_groups import LocalGroups, each
+from millstream_server.kafka.protocol.api import Call
+from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
+from millstream_server.kafka.protocol.messages.heartbeat import HeartbeatRequest, HeartbeatResponse
+from millstream_server.kafka.protocol.messages.join_group import (
+    JoinGroupRequest,
+    JoinGroupResponse,
+    JoinGroupResponseMember,
+)
+from millstream_server.kafka.protocol.messages.leave_group import (
+    LeaveGroupRequest,
+    LeaveGroupResponse,
+    MemberIdentity,
+    MemberResponse,
+)
+from millstream_server.kafka.protocol.messages.sync_group import SyncGroupRequest, SyncGroupResponse
+
+# What a response that names several members says beside each; anything else is about them all.
+_ABOUT_ONE_MEMBER = (ErrorCode.NONE, ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.FENCED_INSTANCE_ID)
+
+
+async def join(groups: LocalGroups, request: JoinGroupRequest, call: Call) -> JoinGroupResponse:
+    """Answered when the next generation has begun."""
+    member = ClassicMember(
+        MemberMetadata(
+            instance_id=request.group_instance_id or "",
+            client_id=call.client_id,
+            client_host=call.host,
+            session_timeout_ms=request.session_timeout_ms,
+            rebalance_timeout_ms=request.rebalance_timeout_ms,
+        ),
+        tuple((one.name, bytes(one.metadata)) for one in request.protocols),
+    )
+    try:
+        checked = ClassicJoin(
+            request.group_id,
+            request.member_id,
+            request.protocol_type,
+            groups.admission.check_classic_member(request.protocol_type, member),
+            joins_in_two_steps=call.version >= 4,
+            can_skip_assignment=call.version >= 9,
+        )
+        reply: Joined | IdGiven = await groups.hold(
+            request.group_id,
+            lambda ticket: lambda core, now: core.classic.join(checked, ticket, now),
+        )
+    except Refusal as refusal:
+        log_if_lasting(refusal, request.group_id, call)
+        return _not_joined(code_for(refusal), request.member_id, call)
+    if isinstance(reply, IdGiven):
+        return _not_joined(ErrorCode.MEMBER_ID_REQUIRED, reply.member_id, call)
+    return JoinGroupResponse(
+        generation_id=reply.generation,
+        protocol_type=reply.protocol_type,
+        protocol_name=reply.protocol,
+        leader=reply.leader_id,
+        skip_assignment=reply.skip_assignment,
+        member_id=reply.member_id,
+        members=[
+            JoinGroupResponseMember(
+                member_id=member_id, group_instance_id=instance_id or None, metadata=data
+            )
+            for member_id, instance_id, data in reply.members
+        ],
+    )
+
+
+async def sync(groups: LocalGroups, request: SyncGroupRequest, call: Call) -> SyncGroupResponse:
+    """Answered when the leader's assignments are stored."""
+    assignments = {one.member_id: bytes(one.assignment) for one in request.assignments}
+    try:
+        reply: Synced = await groups.hold(
+            request.group_id,
+            lambda ticket: (
+                lambda core, now: core.classic.sync(
+                    _sender(request),
+                    assignments,
+                    ticket,
+                    now,
+                    protocol_type=request.protocol_type,
+                    protocol=request.protocol_name,
+                )
+            ),
+        )
+    except Refusal as refusal:
+        log_if_lasting(refusal, request.group_id, call)
+        return SyncGroupResponse(error_code=_code_without_loading(refusal))
+    return SyncGroupResponse(
+        protocol_type=reply.protocol_type, protocol_name=reply.protocol, assignment=reply.assignment
+    )
+
+
+async def heartbeat(
+    groups: LocalGroups, request: HeartbeatRequest, call: Call
+) -> HeartbeatResponse:
+    """This is how members learn of a rebalance."""
+    try:
+        must_join = await groups.call(
+            request.group_id,
+            lambda core, now: core.classic.heartbeat(_sender(request), now),
+            essential=True,
+        )
+    except Refusal as refusal:
+        return HeartbeatResponse(error_code=_code_without_loading(refusal))
+    return HeartbeatResponse(error_code=ErrorCode.REBALANCE_IN_PROGRESS if must_join else 0)
+
+
+async def leave(groups: LocalGroups, request: LeaveGroupRequest, call: Call) -> LeaveGroupResponse:
+    """Tools remove members this way too, also from groups that are not classic ones."""
+
+    async def remove(member: MemberIdentity) -> MemberResponse:
+        who = request.group_id, member.member_id, member.group_instance_id or ""
+
+        def handler(core: GroupShard, now: Moment) -> Result[None]:
+            group = core.state.group(request.group_id)
+            if group is not None and group.members:
+                return core.polling.leave(*who, now, temporary=False)
+            return core.classic.leave(*who, now)
+
+        answer = MemberResponse(
+            member_id=member.member_id, group_instance_id=member.group_instance_id
+        )
+        try:
+            await groups.call(request.group_id, handler)
+        except Refusal as refusal:
+            answer.error_code = code_for(refusal)
+        return answer
+
+    if call.version < 3:
+        only = await remove(MemberIdentity(member_id=request.member_id))
+        return LeaveGroupResponse(error_code=only.error_code)
+    members = await each(remove, request.members)
+    failures = (one.error_code for one in members if one.error_code not in _ABOUT_ONE_MEMBER)
+    return LeaveGroupResponse(error_code=next(failures, 0), members=members)
+
+
+def _not_joined(code: ErrorCode, member_id: str, call: Call) -> JoinGroupResponse:
+    no_protocol = None if call.version >= 7 else ""
+    return JoinGroupResponse(error_code=code, member_id=member_id, protocol_name=no_protocol)
+
+
+def _sender(request: SyncGroupRequest | HeartbeatRequest) -> Sender:
+    instance_id = request.group_instance_id or ""
+    return Sender(request.group_id, request.member_id, request.generation_id, instance_id)
+
+
+def _code_without_loading(refusal: Refusal) -> ErrorCode:
+    """Kafka never tells syncs and heartbeats that it is loading, and clients take that as fatal."""
+    code = code_for(refusal)
+    loading = code is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
+    return ErrorCode.COORDINATOR_NOT_AVAILABLE if loading else code

@@ -1,0 +1,113 @@
+"""FindCoordinator: names the Kafka listener of the node that owns a group's shard."""
+
+import asyncio
+import contextlib
+from collections.abc import Sequence
+
+import structlog
+
+from millstream_metadata.image import Image
+from millstream_server.cluster.coordinators import check_group_id, coordinator_of, ensure_shards
+from millstream_server.cluster.metadata_plane import MetadataPlane
+from millstream_server.kafka.protocol.api import Call
+from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
+from millstream_server.kafka.protocol.messages.find_coordinator import (
+    Coordinator,
+    FindCoordinatorRequest,
+    FindCoordinatorResponse,
+)
+from millstream_server.runtime.errors import ServiceError
+from millstream_server.runtime.shortening import shortened
+
+_log = structlog.get_logger()
+_GROUP = 0
+# By key type. After other codes, clients keep asking until their time is up.
+_UNSUPPORTED = {
+    1: (
+        ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
+        "transactions are not supported; leave transactional.id unset",
+    ),
+    2: (ErrorCode.INVALID_REQUEST, "share groups are not supported"),
+}
+_FIRST_VERSION_WITH_KEYS = 4
+# Longest wait for shards to be created, and then for their owners.
+_WAIT_MS = 2_000
+
+
+class CoordinatorFinder:
+    """Answers from the image of this node."""
+
+    def __init__(self, plane: MetadataPlane) -> None:
+        self._plane = plane
+        # Coordinators without a listener that the log has told of: node epoch by node id.
+        self._told: dict[int, int] = {}
+
+    async def find(self, request: FindCoordinatorRequest, call: Call) -> FindCoordinatorResponse:
+        """The first request creates the topic that stores groups."""
+        several = call.version >= _FIRST_VERSION_WITH_KEYS
+        keys = list(dict.fromkeys(request.coordinator_keys)) if several else [request.key]
+        if request.key_type == _GROUP:
+            found = await self._of_groups(keys)
+        else:
+            unknown = ErrorCode.INVALID_REQUEST, f"key type {request.key_type} is not known"
+            code, why = _UNSUPPORTED.get(request.key_type, unknown)
+            _log.warning(
+                "refused to find a coordinator for a Kafka client",
+                reason=why,
+                client_id=shortened(call.client_id),
+                host=call.host,
+            )
+            found = [_nobody(key, code, why) for key in keys]
+        if several:
+            return FindCoordinatorResponse(coordinators=found)
+        (one,) = found
+        return FindCoordinatorResponse(
+            error_code=one.error_code,
+            error_message=one.error_message,
+            node_id=one.node_id,
+            host=one.host,
+            port=one.port,
+        )
+
+    async def _of_groups(self, group_ids: Sequence[str]) -> list[Coordinator]:
+        try:
+            image = await ensure_shards(self._plane, _WAIT_MS)
+        except ServiceError as error:
+            code = ErrorCode.COORDINATOR_NOT_AVAILABLE
+            return [_nobody(group_id, code, error.message) for group_id in group_ids]
+        shards = set(map(image.shard_of_group, group_ids))
+        with contextlib.suppress(TimeoutError, ServiceError):
+            async with asyncio.timeout(_WAIT_MS / 1000):
+                while not all(
+                    image.node(one.owner_id) for one in image.shards if one.shard in shards
+                ):
+                    image = await self._plane.wait_for_version(image.version + 1)
+        return [self._of_group(image, group_id) for group_id in group_ids]
+
+    def _of_group(self, image: Image, group_id: str) -> Coordinator:
+        try:
+            check_group_id(group_id)
+        except ServiceError as error:
+            return _nobody(group_id, ErrorCode.INVALID_GROUP_ID, error.message)
+        try:
+            _, owner = coordinator_of(image, group_id)
+        except ServiceError as error:
+            return _nobody(group_id, ErrorCode.COORDINATOR_NOT_AVAILABLE, error.message)
+        if owner.kafka_port:
+            return Coordinator(
+                key=group_id, node_id=owner.node_id, host=owner.kafka_host, port=owner.kafka_port
+            )
+        if self._told.get(owner.node_id) != owner.epoch:
+            self._told[owner.node_id] = owner.epoch
+            _log.warning(
+                "Kafka clients cannot use a group: its coordinator has no Kafka listener",
+                action="set kafka.listener on every coordinator",
+                group=group_id,
+                target_node_id=owner.node_id,
+            )
+        why = f"the group's coordinator, node {owner.node_id}, has no kafka.listener"
+        return _nobody(group_id, ErrorCode.COORDINATOR_NOT_AVAILABLE, why)
+
+
+def _nobody(key: str, code: ErrorCode, why: str) -> Coordinator:
+    return Coordinator(key=key, node_id=-1, port=-1, error_code=code, error_message=why)

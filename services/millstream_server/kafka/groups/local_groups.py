@@ -1,0 +1,123 @@
+"""Runs handlers on the shard of a group, and waits a little for a shard that is being taken over.
+
+Kafka's clients pause for up to seconds after an error, while a take-over needs a fraction of one.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable
+from functools import partial
+from typing import Any, TypeVar
+
+from google.protobuf.message import Message
+
+from millstream_server.cluster.metadata_plane import MetadataPlane
+from millstream_server.coordinator.admission import Admission
+from millstream_server.coordinator.app import CoordinatorApp
+from millstream_server.coordinator.changes import Moment, Result
+from millstream_server.coordinator.group_requests import GroupSummary
+from millstream_server.coordinator.group_shard import GroupShard
+from millstream_server.coordinator.refusal import Refusal
+from millstream_server.coordinator.shard_runtime import Handler, ShardRuntime
+from millstream_server.kafka.protocol.api import Call
+from millstream_server.runtime.audit import audited
+from millstream_server.runtime.errors import ServiceError
+
+T = TypeVar("T")
+Item = TypeVar("Item")
+
+# How long a request waits after each of the errors that say that nothing was changed. The node that
+# named this one as coordinator may have had a newer image.
+_WAIT_S = {"COORDINATOR_LOADING": 2.0, "NOT_COORDINATOR": 0.05}
+_POLL_S = 0.02
+_AT_ONCE = 200
+
+
+class LocalGroups:
+    """The groups of this node's coordinator, if it has one. All methods raise Refusal."""
+
+    def __init__(self, plane: MetadataPlane, coordinator: CoordinatorApp | None) -> None:
+        self._plane = plane
+        self._coordinator = coordinator
+
+    @property
+    def admission(self) -> Admission:
+        """The coordinator's limits."""
+        return self._own_coordinator().admission
+
+    async def call(self, group_id: str, handler: Handler[T], *, essential: bool = False) -> T:
+        """See ``ShardRuntime.call``."""
+        replying = partial(_refusal_as_reply, handler)
+        return await _outcome(lambda: self._shard(group_id).call(replying, essential=essential))
+
+    async def hold(self, group_id: str, handler_for: Callable[[int], Handler[Any]]) -> Any:
+        """See ``ShardRuntime.hold``."""
+        return await _outcome(
+            lambda: self._shard(group_id).hold(
+                lambda ticket: partial(_refusal_as_reply, handler_for(ticket))
+            )
+        )
+
+    async def call_audited(
+        self, group_id: str, handler: Handler[T], method: str, twin: Message, call: Call
+    ) -> T:
+        """Like ``call``, with the line in the audit log that the gRPC request ``twin`` gets."""
+        return await _outcome(
+            lambda: audited(
+                method,
+                twin,
+                self._shard(group_id).call(handler),
+                who=call.caller,
+                address=call.host,
+                names=bytes.hex,
+            )
+        )
+
+    async def summaries(self) -> list[GroupSummary]:
+        """All groups of this node, by id."""
+        if self._coordinator is None:
+            return []
+        return await _outcome(partial(self._coordinator.shards.list_groups, ()))
+
+    def _own_coordinator(self) -> CoordinatorApp:
+        if self._coordinator is None:
+            raise Refusal("NOT_COORDINATOR", "this node is not a group coordinator")
+        return self._coordinator
+
+    def _shard(self, group_id: str) -> ShardRuntime:
+        self.admission.check_group_id(group_id)
+        if not self._plane.image.shards:  # looking for the coordinator creates them
+            raise ServiceError("NOT_COORDINATOR", "no group has been used in this cluster yet")
+        return self._own_coordinator().shards.of_group(group_id)
+
+
+async def each(answer: Callable[[Item], Awaitable[T]], items: Iterable[Item]) -> list[T]:
+    """Answer the entries of a request, in portions that share writes and let other requests run."""
+    entries = list(items)
+    answers: list[T] = []
+    for start in range(0, len(entries), _AT_ONCE):
+        answers += await asyncio.gather(*map(answer, entries[start : start + _AT_ONCE]))
+    return answers
+
+
+def _refusal_as_reply(handler: Handler[T], core: GroupShard, now: Moment) -> Result[Any]:
+    """The shard would make a ServiceError of a refusal, which cannot have Kafka's own reasons."""
+    try:
+        return handler(core, now)
+    except Refusal as refusal:
+        return Result(refusal)
+
+
+async def _outcome(attempt: Callable[[], Awaitable[T]]) -> T:
+    now_s = asyncio.get_running_loop().time
+    start_s = now_s()
+    while True:
+        try:
+            reply = await attempt()
+        except ServiceError as error:
+            if now_s() - start_s >= _WAIT_S.get(error.reason, 0):
+                raise Refusal(error.reason, error.message) from None
+            await asyncio.sleep(_POLL_S)
+        else:
+            if isinstance(reply, Refusal):
+                raise reply
+            return reply
