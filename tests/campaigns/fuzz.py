@@ -1,5 +1,5 @@
-"""``make fuzz``: whatever a peer sends, the gRPC transport and the batch codec refuse it or make
-sense of it.
+"""``make fuzz``: whatever a peer sends, the gRPC transport, the readers of Kafka's protocol and the
+batch codecs refuse it or make sense of it.
 
 A fuzzer that knows which lines an input reached changes what good peers send, for each check of
 ``fuzzed`` in turn. Variables: MINUTES for all of them together, INPUT (a file that failed: run it
@@ -71,7 +71,7 @@ def main() -> int:
         return run_again(Path(os.environ["INPUT"]))
     begin = time.monotonic()
     folder = Path(tempfile.mkdtemp(prefix="fuzz-"))
-    seconds = integer("MINUTES", 4) * 60 // len(CHECKS)
+    seconds = integer("MINUTES", 6) * 60 // len(CHECKS)
     inputs: dict[str, int] = {}
     failures: list[str] = []
     for name in CHECKS:

@@ -23,6 +23,7 @@ from millstream.transport.frames import (
     window_update,
 )
 from millstream.transport.messages import prefix
+from tests.campaigns import fuzzed_kafka
 
 _Fields = list[tuple[str, str]]
 _SETTINGS = settings_frame({INITIAL_WINDOW_SIZE: 100, MAX_FRAME_SIZE: 20_000})
@@ -110,4 +111,6 @@ SEEDS = {
     "client": _from_server(),
     "fields": Encoder().encode(_REQUEST + _ANSWER + _STATUS),
     "batches": _batches(),
+    "kafka_requests": fuzzed_kafka.good_requests(),
+    "kafka_records": fuzzed_kafka.good_records(),
 }

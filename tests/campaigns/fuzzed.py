@@ -35,6 +35,7 @@ from millstream.transport.header_fields import (
 )
 from millstream.transport.server_connection import ServerConnection
 from millstream.transport.windows import HeldBytes
+from tests.campaigns import fuzzed_kafka
 from tests.simulation.world.loop import SimLoop
 
 # Small, so that inputs of some kilobytes reach them.
@@ -225,4 +226,6 @@ CHECKS: dict[str, Callable[[bytes], None]] = {
     "client": check_client,
     "fields": check_fields,
     "batches": check_batches,
+    "kafka_requests": fuzzed_kafka.check_requests,
+    "kafka_records": fuzzed_kafka.check_records,
 }

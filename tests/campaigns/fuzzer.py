@@ -9,7 +9,9 @@ import sys
 import atheris
 
 # What is imported here tells the fuzzer which ways an input went.
-with atheris.instrument_imports(include=["millstream.transport", "millstream.record", "hpack"]):
+with atheris.instrument_imports(
+    include=["millstream.transport", "millstream.record", "millstream_server", "hpack"]
+):
     from tests.campaigns.fuzzed import CHECKS
 
 if __name__ == "__main__":
