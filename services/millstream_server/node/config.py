@@ -12,11 +12,13 @@ from typing import Any, Literal
 from pydantic import BaseModel, ConfigDict, Field, field_validator, model_validator
 
 from millstream_server.broker.otlp.templates import check_key_template, check_topic_template
+from millstream_server.broker.replicas.config import BrokerConfig
 from millstream_server.runtime.addresses import EVERYWHERE, is_loopback, join_address, split_address
 from millstream_server.runtime.web.cors import checked_origin
 
 Role = Literal["broker", "metadata", "coordinator"]
 FlushMode = Literal["fsync", "page_cache"]
+_BROKER_DEFAULTS = BrokerConfig()
 
 
 def _key(name: str, default: Any, description: str, **limits: Any) -> Any:
@@ -309,13 +311,13 @@ class NodeConfig(BaseModel):
     )
     otlp_logs_topic: str = _key(
         "otlp.logs.topic",
-        "otlp-logs",
+        _BROKER_DEFAULTS.otlp_logs_topic,
         "Topic for logs that OpenTelemetry sends. {NAME} stands for an attribute of their "
         "resource, as in logs.{service.name}. Empty: they are refused.",
     )
     otlp_logs_key: str = _key(
         "otlp.logs.key",
-        "{service.name}",
+        _BROKER_DEFAULTS.otlp_logs_key,
         "Key of these records, with {NAME} as above. Records with the same key stay in order. "
         "Empty: no key.",
     )
