@@ -1,0 +1,67 @@
+"""Which port ``millstream up`` gives to Kafka clients. No node is started."""
+
+import socket
+
+import pytest
+
+from millstream_server.cli.main import main
+from millstream_server.local_cluster import ReservedPorts
+
+
+@pytest.fixture
+def port():
+    """The first of four free ports in a row."""
+    with ReservedPorts() as ports:
+        while True:
+            first = ports.take()
+            if all(ports.take_preferred(one) == one for one in range(first + 1, first + 4)):
+                break
+        yield first
+
+
+@pytest.fixture
+def up(port, tmp_path, monkeypatch):
+    """Returns the Kafka addresses that it would print; None if it fails."""
+    said = []
+    monkeypatch.setattr(
+        "millstream_server.cli.embedded.run_embedded",
+        lambda _, announcement: said.append(announcement.kafka_address) or 0,
+    )
+    monkeypatch.setattr(
+        "millstream_server.cli.cluster_foreground.run_cluster",
+        lambda cluster, _: said.append(cluster.kafka_bootstrap) or 0,
+    )
+
+    def run(*arguments):
+        failed = main(["up", "--data", str(tmp_path), "--port", str(port), *map(str, arguments)])
+        return None if failed else said.pop()
+
+    return run
+
+
+def test_it_follows_the_ports_of_the_brokers(up, port):
+    assert up() == f"127.0.0.1:{port + 1}"
+    assert up("--brokers", 2) == f"127.0.0.1:{port + 2},127.0.0.1:{port + 3}"
+
+
+@pytest.mark.parametrize("brokers", [0, 1])
+def test_it_can_be_chosen_or_switched_off(up, port, brokers, monkeypatch):
+    assert up("--brokers", brokers, "--kafka-port", 0) == ""
+    monkeypatch.setenv("MILLSTREAM_KAFKA__LISTENER", "")
+    assert up("--brokers", brokers) == ""
+    assert up("--brokers", brokers, "--kafka-port", port + 3) == f"127.0.0.1:{port + 3}"
+
+
+@pytest.mark.parametrize("brokers", [0, 1])
+def test_a_port_in_use_stops_the_start_only_if_it_was_asked_for(up, port, brokers, capsys):
+    with socket.create_server(("127.0.0.1", port + 1)):
+        other = up("--brokers", brokers).rpartition(":")[2]
+        assert (
+            f"{port + 1} is not free, so Kafka clients get port {other}" in capsys.readouterr().err
+        )
+        assert up("--brokers", brokers, "--kafka-port", port + 1) is None
+
+
+def test_it_makes_way_for_the_admin_port(up, port):
+    taken = f"127.0.0.1:{port + 1}"
+    assert up("-X", f"admin.listener={taken}") not in (None, "", taken)

@@ -1,0 +1,34 @@
+"""Callers share questions to the controller, but never one that began before they came."""
+
+import asyncio
+
+from millstream_server.kafka.admin.fresh_images import FreshImages
+from millstream_server.runtime.errors import ServiceError
+from tests.fakes.waiting import until
+
+
+class SlowPlane:
+    def __init__(self):
+        self.barriers = []
+
+    def in_touch(self):
+        return True
+
+    async def read_barrier(self, *, timeout_ms):
+        self.barriers.append(asyncio.get_running_loop().create_future())
+        await self.barriers[-1]
+
+
+async def test_those_who_come_during_a_question_share_the_next_one():
+    plane = SlowPlane()
+    images = FreshImages(plane)
+    first, leaving, *others = (asyncio.create_task(images.catch_up()) for _ in range(10))
+    await until(lambda: len(plane.barriers) == 1)
+    plane.barriers[0].set_exception(ServiceError("TIMED_OUT", "no controller"))
+    assert await first is False
+    await until(lambda: len(plane.barriers) == 2)
+    leaving.cancel()
+    await until(lambda: len(plane.barriers) == 3)
+    plane.barriers[2].set_result(None)
+    assert await asyncio.gather(*others) == [True] * 8
+    assert len(plane.barriers) == 3

@@ -1,0 +1,104 @@
+"""Elections, moves, deleted records and log directories, by Kafka's requests."""
+
+import pytest
+
+from millstream import Producer
+from tests.fakes.waiting import until
+
+
+def move(admin, name, replicas, number=0, **fields):
+    topic = {"name": name, "partitions": [{"partition_index": number, "replicas": replicas}]}
+    response = admin.ask("alter_partition_reassignments", topics=[topic], **fields)
+    return response.responses[0].partitions[0].error_code.name
+
+
+def elect(admin, name=None, numbers=(0,), **fields):
+    named = name and [{"topic": name, "partitions": numbers}]
+    results = admin.ask("elect_leaders", topic_partitions=named, **fields).replica_election_results
+    return {
+        topic.topic: [one.error_code.name for one in topic.partition_result] for topic in results
+    }
+
+
+def delete(admin, name, offset, number=0):
+    topic = {"name": name, "partitions": [{"partition_index": number, "offset": offset}]}
+    (result,) = admin.ask("delete_records", topics=[topic]).topics[0].partitions
+    return result.error_code.name if result.error_code else result.low_watermark
+
+
+def write(cluster, name):
+    with Producer(bootstrap_servers=cluster.bootstrap_servers) as producer:
+        for _ in range(5):
+            producer.send(name, b"value", partition=0)
+
+
+@pytest.fixture
+def lose_node_4(cluster):
+    yield lambda: cluster.kill(4)
+    cluster.restart(4)
+
+
+def test_records_are_deleted_up_to_an_offset(cluster, admin, coordinator):
+    admin.create("cut", on=[(2, 3)])
+    write(cluster, "cut")
+    assert {delete(admin, "cut", offset) for offset in (6, -2)} == {"offset_out_of_range"}
+    assert delete(admin, "cut", 1, number=-1) == "unknown_topic_or_partition"
+    assert delete(coordinator, "cut", 4) == "not_leader_or_follower"
+    assert [delete(admin, "cut", offset) for offset in (0, 2, -1)] == [0, 2, 5]
+
+
+def test_a_topic_that_is_only_compacted_keeps_its_records(admin):
+    admin.create("table", configs={"cleanup.policy": "compact"})
+    assert delete(admin, "table", -1) == "policy_violation"
+
+
+def test_a_broker_tells_the_sizes_of_its_logs(cluster, admin, coordinator):
+    admin.create("sized", on=[(2,), (2,), (3,)])
+    write(cluster, "sized")
+    asked = [{"topic": "sized", "partitions": [0, 2]}]
+    (directory,) = admin.ask("describe_log_dirs", topics=asked).results
+    (log,) = directory.topics[0].partitions
+    assert 0 < log.partition_size < directory.usable_bytes <= directory.total_bytes
+    assert "sized" in {one.name for one in admin.ask("describe_log_dirs").results[0].topics}
+    assert coordinator.ask("describe_log_dirs").results == ()
+
+
+async def test_a_partition_moves_and_gets_its_preferred_leader(admin):
+    admin.create("moved", on=[(2, 3)])
+    assert move(admin, "moved", [4, 2]) == "none"
+    await until(lambda: admin.replicas("moved") == [(4, 2)])
+    assert elect(admin)["moved"] == ["none"]
+    assert admin.topic("moved").partitions[0].leader_id == 4
+    assert elect(admin, "moved", [-1, 0]) == {
+        "moved": ["unknown_topic_or_partition", "election_not_needed"]
+    }
+
+
+def test_wrong_moves_are_refused(admin):
+    admin.create("still", on=[(2, 3)])
+    for replicas in ([], [-1], [9], [2, 2]):
+        assert move(admin, "still", replicas) == "invalid_replica_assignment"
+    assert move(admin, "still", None) == "no_reassignment_in_progress"
+    assert move(admin, "still", [2], number=1) == "unknown_topic_or_partition"
+    fixed = {"allow_replication_factor_change": False}
+    assert move(admin, "still", [2], **fixed) == "invalid_replication_factor"
+    assert admin.replicas("still") == [(2, 3)]
+
+
+async def test_elections_and_moves_wait_for_a_broker_that_is_away(admin, lose_node_4):
+    admin.create("stuck", on=[(4, 2)])
+    admin.create("alone", on=[(4,)])
+    lose_node_4()
+    await until(lambda: admin.topic("stuck").partitions[0].leader_id == 2)
+    assert elect(admin, "stuck") == {"stuck": ["preferred_leader_not_available"]}
+    assert elect(admin, election_type=1) == {"alone": ["eligible_leaders_not_available"]}
+    assert move(admin, "stuck", [3, 4]) == "none"
+    (moving,) = admin.ask("list_partition_reassignments").topics[0].partitions
+    assert (moving.replicas, moving.adding_replicas, moving.removing_replicas) == (
+        (3, 4, 2),
+        (3,),
+        (2,),
+    )
+    other = [{"name": "alone", "partition_indexes": [0]}]
+    assert admin.ask("list_partition_reassignments", topics=other).topics == ()
+    assert move(admin, "stuck", None) == "none"

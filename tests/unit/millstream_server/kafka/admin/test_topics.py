@@ -1,0 +1,118 @@
+"""Topics are created, grown and deleted by Kafka's requests."""
+
+import pytest
+import structlog
+from kio.schema.errors import ErrorCode
+
+from millstream import Admin
+
+
+def grow(admin, name, count, on=None, **fields):
+    assignments = on and [{"broker_ids": ids} for ids in on]
+    topic = {"name": name, "count": count, "assignments": assignments}
+    return admin.ask("create_partitions", topics=[topic], **fields).results[0].error_code
+
+
+def test_a_new_topic_is_seen_at_once_on_other_nodes_and_over_grpc(cluster, admin, coordinator):
+    made = admin.create("new", configs={"retention.ms": "60000"})
+    assert (made.error_code, made.num_partitions, made.replication_factor) == (0, 2, 3)
+    assert [one.name for one in made.configs if one.config_source == 1] == ["retention.ms"]
+    assert coordinator.topic("new").topic_id == made.topic_id
+    with Admin(bootstrap_servers=cluster.bootstrap_servers) as theirs:
+        assert theirs.describe_topics(["new"])[0].configs == {"retention.ms": "60000"}
+    assert admin.create("new").error_code == ErrorCode.topic_already_exists
+
+
+def test_validation_changes_nothing(admin):
+    made = admin.create("dry", on=[(2, 3)], validate_only=True)
+    assert (made.error_code, made.topic_id, made.replication_factor) == (0, None, 2)
+    assert not admin.create("dry").error_code
+    assert not grow(admin, "dry", 5, validate_only=True)
+    assert len(admin.replicas("dry")) == 2
+
+
+def test_replicas_go_where_the_client_says(admin):
+    admin.create("chosen", on=[(4, 2), (4, 3)])
+    for wrong in ([(2,)], [(2, 3), (3, 4)], [(2, -3)], [(2, 9)]):
+        assert grow(admin, "chosen", 3, wrong) == ErrorCode.invalid_replica_assignment
+    assert not grow(admin, "chosen", 3, [(4, 3)])
+    assert admin.replicas("chosen") == [(4, 2), (4, 3), (4, 3)]
+
+
+def test_topics_only_grow(admin):
+    admin.create("grown")
+    assert not grow(admin, "grown", 4)
+    assert {grow(admin, "grown", count) for count in (4, -1)} == {ErrorCode.invalid_partitions}
+    assert grow(admin, "nowhere", 4) == ErrorCode.unknown_topic_or_partition
+    assert len(admin.replicas("grown")) == 4
+
+
+@pytest.mark.parametrize(
+    ("fields", "code"),
+    [
+        ({"name": "a b"}, "invalid_topic_exception"),
+        ({"num_partitions": 0}, "invalid_partitions"),
+        ({"num_partitions": 2**31 - 1}, "invalid_partitions"),
+        ({"replication_factor": -2}, "invalid_replication_factor"),
+        ({"replication_factor": 4}, "invalid_replication_factor"),
+        ({"on": [(2,)], "num_partitions": 1}, "invalid_request"),
+        ({"on": [(2, 2)]}, "invalid_replica_assignment"),
+        ({"on": [(2,), (2, 3)]}, "invalid_replica_assignment"),
+        ({"on": [()]}, "invalid_replica_assignment"),
+        ({"on": [(1,)]}, "invalid_replica_assignment"),
+        (
+            {"assignments": [{"partition_index": 1, "broker_ids": [2]}]},
+            "invalid_replica_assignment",
+        ),
+        ({"configs": {"retention.ms": None}}, "invalid_config"),
+        ({"configs": {"retention": "1"}}, "invalid_config"),
+        ({"configs": {"max.compaction.lag.ms": "1000"}}, "invalid_config"),
+        ({"configs": {"unclean.leader.election.enable": "true"}}, "invalid_config"),
+    ],
+)
+def test_a_wrong_topic_gets_kafkas_error_and_a_sentence(admin, fields, code):
+    result = admin.create(**{"name": "wrong", **fields})
+    assert (result.error_code.name, bool(result.error_message)) == (code, True)
+    assert admin.topic("wrong").error_code == ErrorCode.unknown_topic_or_partition
+
+
+def test_settings_of_kafka_that_ask_for_nothing_new_are_accepted(admin):
+    habits = {"unclean.leader.election.enable": "False", "segment.index.bytes": "52428800"}
+    assert not admin.create("habits", configs={**habits, "retention.ms": "-1"}).error_code
+    assert admin.own_configs("habits") == {"retention.ms": "-1"}
+
+
+def test_a_topic_that_is_named_twice_fails_alone(admin):
+    topics = [{"name": name, "num_partitions": 1, "replication_factor": 1} for name in "xyx"]
+    results = admin.ask("create_topics", 2, topics=topics).topics
+    assert [(one.name, one.error_code.name) for one in results] == [
+        ("x", "invalid_request"),
+        ("y", "none"),
+    ]
+
+
+def test_topics_are_deleted_by_name_or_by_id(admin):
+    def delete(version=None, **fields):
+        return admin.ask("delete_topics", version, **fields).responses[0].error_code.name
+
+    admin.create("by-name")
+    by_id = {"topic_id": admin.create("by-id").topic_id}
+    assert delete(topics=[{**by_id, "name": "by-name"}]) == "invalid_request"
+    assert delete(1, topic_names=["by-name"]) == "none"
+    assert delete(topics=[{"name": "by-name"}]) == "unknown_topic_or_partition"
+    assert [delete(topics=[by_id]) for _ in range(2)] == ["none", "unknown_topic_id"]
+
+
+def test_changes_and_refusals_are_audited_as_over_grpc(admin, monkeypatch):
+    log = structlog.testing.CapturingLogger()
+    monkeypatch.setattr("millstream_server.runtime.audit._log", log)
+    admin.create("audited", configs={"flush.ms": "1"})
+    admin.create("audited")
+    admin.ask("delete_topics", topics=[{"name": "audited"}])
+    lines = [call.kwargs for call in log.calls]
+    assert [(one["action"], one["result"]) for one in lines] == [
+        ("CreateTopic", "refused"),
+        ("CreateTopic", "done"),
+        ("DeleteTopic", "done"),
+    ]
+    assert {(one["topic"], one["who"]) for one in lines} == {("audited", "127.0.0.1")}
