@@ -1,4 +1,4 @@
-"""The checks of ``make fuzz`` for what Kafka's clients send, and the inputs that they begin with."""
+"""The checks of ``make fuzz`` for what Kafka's clients send, and their first inputs."""
 
 from contextlib import suppress
 from random import Random
