@@ -166,9 +166,8 @@ class Producing:
                 if refusal.reason not in _FINAL and not refusal.indeterminate:
                     self._gaps.note(name, sequences, refusal)
             self._refuse(pending, append.topic_id, result, refusal)
-        elif append.base_offset is None:
-            result.error_code, result.base_offset = ErrorCode.DUPLICATE_SEQUENCE_NUMBER, -1
         else:
+            assert append.base_offset is not None  # a repeat of Kafka's is known, or refused
             result.base_offset = append.base_offset
             result.log_start_offset = append.log_start_offset
             if append.log_append_time:
