@@ -5,6 +5,7 @@ from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.metadata_plane import NodePlane
 from millstream_server.coordinator.app import CoordinatorApp
 from millstream_server.kafka.admin.routes import admin_routes
+from millstream_server.kafka.groups.routes import group_routes
 from millstream_server.kafka.partitions.routes import partition_routes
 from millstream_server.kafka.port.exchange import DirectRoute, by_tasks
 
@@ -20,4 +21,5 @@ def node_routes(
     return [
         *partition_routes(broker),
         *map(by_tasks, admin_routes(plane, config, node_id, broker)),
+        *map(by_tasks, group_routes(plane, coordinator)),
     ]
