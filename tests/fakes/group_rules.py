@@ -65,6 +65,10 @@ def contents(state: ShardState) -> dict[str, Any]:
             group.instances,
             group.owners,
             group.unreconciled,
+            group.classic_members,
+            group.classic_assignments,
+            group.classic_instances,
+            group.classic_bytes,
         )
         for group_id, group in state.groups.items()
     }

@@ -1,0 +1,170 @@
+"""Members that ask for their assignment, by example and in random lives."""
+
+from dataclasses import replace
+from random import Random
+
+import pytest
+
+from millstream_server.coordinator.group import GroupState
+from millstream_server.coordinator.membership import JoinRequest
+from millstream_server.coordinator.polling_membership import Poll
+from millstream_server.coordinator.records import MemberMetadata
+from tests.fakes.group_rules import check_group
+from tests.fakes.group_shard import JOBS, LOGS, REBALANCE_MS, StoredShard, refused
+
+
+class Member:
+    """As Kafka's clients do, it takes a new epoch at once and the partitions later, and repeats
+    what it owns only after a change or a failure."""
+
+    def __init__(self, shard, member_id, instance_id="", rebalance_ms=REBALANCE_MS):
+        self.shard, self.member_id = shard, member_id
+        self.metadata = MemberMetadata(
+            instance_id,
+            assignor="uniform",
+            session_timeout_ms=45_000,
+            rebalance_timeout_ms=rebalance_ms,
+        )
+        self.topics = ("logs",)
+        self.reset()
+
+    def reset(self):
+        self.epoch, self.reported = 0, None
+        self.using = self.told = frozenset()
+
+    def poll(self, *, lost=False):
+        polling, now = self.shard.core.polling, self.shard.now
+        if self.epoch:
+            owned = None if self.using == self.reported else self.using
+            poll = Poll(
+                "g", self.member_id, self.epoch, self.metadata.instance_id, owned, self.topics
+            )
+            result = polling.heartbeat(poll, now)
+        else:
+            metadata = replace(self.metadata, topics=self.topics)
+            result = polling.join(JoinRequest("g", self.member_id, 0, metadata), now)
+        reply = self.shard.store(result)
+        self.reported = None
+        if not lost:
+            self.epoch, self.reported = reply.member_epoch, self.using
+            self.told = self.told if reply.assigned is None else reply.assigned
+        return reply
+
+    def reconcile(self):
+        known = self.shard.topics.by_name
+        usable = {known[name].topic_id for name in self.topics if name in known}
+        self.using = frozenset(one for one in self.told if one[0] in usable)
+
+    def leave(self, *, temporary=False):
+        shard = self.shard
+        shard.store(
+            shard.core.polling.leave("g", self.member_id, "", shard.now, temporary=temporary)
+        )
+
+
+def settle(shard, *members):
+    for _ in range(10):
+        for member in members:
+            member.poll()
+            member.reconcile()
+        shard.wait(50)
+    assert shard.group.state is GroupState.STABLE
+    return members
+
+
+@pytest.fixture
+def shard():
+    return StoredShard()
+
+
+def test_a_stable_member_is_told_nothing_and_stays_after_a_take_over(shard):
+    (member,) = settle(shard, Member(shard, "a"))
+    stored = len(shard.log)
+    shard.take_over()
+    reply = member.poll()
+    assert (reply.member_epoch, reply.assigned, reply.heartbeat_interval_ms) == (1, None, 500)
+    assert len(shard.log) == stored
+
+
+def test_partitions_that_a_member_is_about_to_take_go_to_nobody_else(shard):
+    slow, other = Member(shard, "a"), Member(shard, "b")
+    slow.poll()
+    for _ in range(4):
+        shard.wait(50)
+        slow.poll()
+        reply = other.poll()
+    assert (len(slow.told), len(other.told), reply.heartbeat_interval_ms) == (4, 0, 100)
+    settle(shard, slow, other)
+    assert len(slow.using) == len(other.using) == 2
+
+
+def test_a_member_that_releases_too_late_can_begin_again_at_once(shard):
+    (slow,) = settle(shard, Member(shard, "a"))
+    other = Member(shard, "b")
+    other.poll()
+    shard.wait(50)
+    slow.poll()
+    shard.wait(REBALANCE_MS)
+    with refused("UNKNOWN_MEMBER"):
+        slow.poll()
+    assert not other.poll().assigned
+    slow.reset()
+    settle(shard, slow, other)
+
+
+def test_a_static_member_is_replaced_after_it_left_without_a_rebalance(shard):
+    old, _ = settle(shard, Member(shard, "a", "x"), Member(shard, "b"))
+    new = Member(shard, "c", "x")
+    with refused("UNRELEASED_INSTANCE"):
+        new.poll()
+    old.leave(temporary=True)
+    with refused("FENCED_MEMBER_EPOCH"):
+        old.poll()
+    new.poll()
+    assert (new.epoch, new.told) == (old.epoch, old.using)
+    with refused("FENCED_INSTANCE"):
+        old.poll()
+
+
+def test_an_epoch_is_good_for_commits_until_its_member_is_answered_another(shard):
+    stays, goes = settle(shard, Member(shard, "a"), Member(shard, "b"))
+    goes.leave()
+    shard.wait(50)
+    shard.core.polling.check_commit("g", "a", "", 1)
+    stays.poll()
+    with refused("STALE_MEMBER_EPOCH"):
+        shard.core.polling.check_commit("g", "a", "", 1)
+
+
+@pytest.mark.parametrize("seed", range(60))
+def test_no_partition_is_used_twice_and_nobody_is_fenced(shard, seed):
+    random = Random(seed)
+    members = [Member(shard, name, name * (name < "c"), rebalance_ms=45_000) for name in "abcd"]
+    settle(shard, *members)
+    for step in range(600):
+        member, luck = random.choice(members), random.random()
+        if luck < 0.55:
+            member.poll(lost=luck < 0.1)
+        elif luck < 0.8:
+            member.reconcile()
+        elif luck < 0.92:
+            shard.wait(30)
+        elif luck < 0.95:
+            member.topics = random.choice([(), ("logs",), ("jobs",), ("jobs", "logs")])
+        elif luck < 0.97:
+            if member.epoch and luck < 0.965:
+                member.leave(temporary=luck < 0.96)
+                member.member_id += "'"
+            member.reset()
+        elif luck < 0.98:
+            shard.change_topics(LOGS, replace(JOBS, topic_id=step.to_bytes(16, "big")))
+        else:
+            shard.compact()
+            shard.take_over()
+            for one in members:
+                one.reported = None
+        used = [partition for one in members for partition in one.using]
+        assert len(used) == len(set(used))
+        check_group(shard.group, shard.topics)
+    settle(shard, *members)
+    assert all(one.using == shard.group.target(one.member_id) for one in members)
