@@ -58,6 +58,8 @@ class ClusterConfig:
     topic_configs: dict[str, str] = field(default_factory=dict)
     # The part of this node's configuration that clients may read, by key.
     node_settings: dict[str, NodeSetting] = field(default_factory=dict)
+    # Only used to describe the node's address.
+    has_tls: bool = False
 
     @property
     def image_timeout_ms(self) -> int:

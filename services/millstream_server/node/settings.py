@@ -89,6 +89,7 @@ def cluster_config(config: NodeConfig) -> ClusterConfig:
         session_timeout_ms=config.broker_session_timeout_ms,
         topic_configs=topic_configs(config),
         node_settings=_node_settings(config),
+        has_tls=config.has_tls,
     )
 
 

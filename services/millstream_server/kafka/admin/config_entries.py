@@ -15,6 +15,7 @@ from millstream_server.kafka.protocol.messages.describe_configs import (
 from millstream_server.kafka.protocol.messages.describe_configs import (
     DescribeConfigsSynonym as Synonym,
 )
+from millstream_server.runtime.addresses import join_address
 
 
 class _Source(IntEnum):
@@ -84,6 +85,11 @@ def node_entries(config: ClusterConfig, image: Image) -> list[Entry]:
     of_topics = topic_config.effective({}, config.topic_configs, replication_factor=factor)
     for name, key in _DEFAULTS_OF.items():
         settings[name] = NodeSetting(of_topics[key], True, f"Default for {key} of topics.")
+    node = image.node(int(settings["node.id"].value))
+    if node is not None:
+        protocol = "SSL" if config.has_tls else "PLAINTEXT"
+        address = f"{protocol}://{join_address(node.kafka_host, node.kafka_port)}"
+        settings["advertised.listeners"] = NodeSetting(address, False, "For Kafka clients.")
     settings["broker.id"] = settings["node.id"]
     settings["delete.topic.enable"] = NodeSetting(True, True, "Topics can be deleted.")
     return [_read_only(name, settings[name]) for name in sorted(settings)]

@@ -16,6 +16,7 @@ from millstream_metadata.topic_name import check_topic_name
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.cluster.topic_lookup import auto_create
 from millstream_server.kafka.admin import listing
+from millstream_server.kafka.admin.departures import Departures
 from millstream_server.kafka.admin.fresh_images import FreshImages
 from millstream_server.kafka.protocol.api import Api, Call, Route
 from millstream_server.kafka.protocol.errors import code_of
@@ -62,6 +63,7 @@ class Discovery:
         self._stale_answers: Counter[int] = Counter()
         # For each node that was reported to have no listener, the epoch that it had then.
         self._reported: dict[int, int] = {}
+        self._departures = Departures(self._forget)
         plane.subscribe(self._image_changed)
 
     def routes(self) -> list[Route]:
@@ -81,7 +83,7 @@ class Discovery:
         if question in self._kept:
             return self._kept[question]
         self._report_missing_listeners()
-        response = _response(self._plane.image, question, errors)
+        response = _response(self._plane.image, question, errors, self._departures)
         pieces: Pieces = []
         metadata.API.writers[call.version](pieces, response)
         encoded = b"".join(pieces)
@@ -185,6 +187,7 @@ class Discovery:
         self._kept_bytes += len(encoded)
 
     def _image_changed(self, delta: Delta) -> None:
+        self._departures.image_changed(delta)
         if not delta.empty:
             self._forget()
 
@@ -225,7 +228,7 @@ def _why_missing(wanted: _Wanted) -> ErrorCode:
 
 
 def _response(
-    image: Image, question: _Question, errors: Mapping[_Wanted, ErrorCode]
+    image: Image, question: _Question, errors: Mapping[_Wanted, ErrorCode], departures: Departures
 ) -> metadata.MetadataResponse:
     nodes = listing.listed_nodes(image)
     listed = {node.node_id for node in nodes}
@@ -241,6 +244,8 @@ def _response(
         if question.topic_operations:
             found.topic_authorized_operations = listing.TOPIC_OPERATIONS
         topics.append(found)
+    named = list(filter(None, (_topic(image, one) for one in question.topics or ())))
+    nodes += departures.still_listed(image, named, question.version)
     response = metadata.MetadataResponse(
         brokers=[
             metadata.MetadataResponseBroker(

@@ -52,6 +52,8 @@ def test_a_node_shows_its_settings_and_takes_no_others(admin):
     found = admin.configs("2", BROKER)
     keys = ("broker.id", "num.partitions", "auto.create.topics.enable", "log.cleanup.policy")
     assert [found[key].value for key in keys] == ["2", "2", "true", "delete"]
+    port = admin.socket.getpeername()[1]
+    assert found["advertised.listeners"].value == f"PLAINTEXT://127.0.0.1:{port}"
     assert not {"data.dir", "tls.key.file"} & found.keys()
     assert alter(admin, "2", (SET, "num.partitions", "3"), kind=BROKER) == "invalid_request"
     assert (

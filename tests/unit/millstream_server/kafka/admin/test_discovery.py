@@ -68,6 +68,10 @@ async def test_a_killed_broker_leaves_the_list_and_returns_at_its_address(cluste
         (4,),
     )
     assert admin.ask("describe_cluster", include_fenced_brokers=True).brokers[3].is_fenced
+    # Clients that use its partitions hear of the leaders first, and later that it is gone.
+    lost = [{"name": "lost"}]
+    assert admin.ask("metadata", topics=lost).brokers == before
+    await until(lambda: admin.ask("metadata", topics=lost).brokers == before[:3])
     cluster.restart(4)
     await until(lambda: admin.ask("metadata").brokers == before)
 
