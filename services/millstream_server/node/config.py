@@ -270,7 +270,11 @@ class NodeConfig(BaseModel):
         ge=500,
     )
     group_heartbeat_interval_ms: int = _key(
-        "group.heartbeat.interval.ms", 3000, "How often group members send heartbeats.", ge=50
+        "group.heartbeat.interval.ms",
+        3000,
+        "How often group members send heartbeats. Kafka clients with group.protocol=consumer may "
+        "be told to send them more often.",
+        ge=50,
     )
     raft_election_timeout_ms: int = _key(
         "raft.election.timeout.ms",

@@ -132,4 +132,5 @@ def coordinator_config(config: NodeConfig) -> CoordinatorConfig:
         heartbeat_interval_ms=config.group_heartbeat_interval_ms,
         offsets_retention_minutes=config.offsets_retention_minutes,
         expiry_interval_ms=config.offsets_retention_check_interval_ms,
+        record_bytes_max=config.message_max_bytes,
     )
