@@ -21,5 +21,5 @@ def node_routes(
     return [
         *partition_routes(broker),
         *map(by_tasks, admin_routes(plane, config, node_id, broker)),
-        *map(by_tasks, group_routes(plane, coordinator)),
+        *map(by_tasks, group_routes(plane, node_id, coordinator)),
     ]

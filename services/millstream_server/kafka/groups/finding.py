@@ -6,9 +6,10 @@ from collections.abc import Sequence
 
 import structlog
 
-from millstream_metadata.image import Image
+from millstream_metadata.image import Image, ShardLease
 from millstream_server.cluster.coordinators import check_group_id, coordinator_of, ensure_shards
 from millstream_server.cluster.metadata_plane import MetadataPlane
+from millstream_server.kafka.groups.dead_nodes import DeadNodes
 from millstream_server.kafka.protocol.api import Call
 from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
 from millstream_server.kafka.protocol.messages.find_coordinator import (
@@ -30,14 +31,15 @@ _UNSUPPORTED = {
     2: (ErrorCode.INVALID_REQUEST, "share groups are not supported"),
 }
 _FIRST_VERSION_WITH_KEYS = 4
-# Longest wait for shards to be created, and then for their owners.
+# Longest wait for shards to be created, and then for owners that live.
 _WAIT_MS = 2_000
 
 
 class CoordinatorFinder:
     """Answers from the image of this node."""
 
-    def __init__(self, plane: MetadataPlane) -> None:
+    def __init__(self, plane: MetadataPlane, dead_nodes: DeadNodes) -> None:
+        self._dead_nodes = dead_nodes
         self._plane = plane
         # Coordinators without a listener that the log has told of: node epoch by node id.
         self._told: dict[int, int] = {}
@@ -78,11 +80,15 @@ class CoordinatorFinder:
         shards = set(map(image.shard_of_group, group_ids))
         with contextlib.suppress(TimeoutError, ServiceError):
             async with asyncio.timeout(_WAIT_MS / 1000):
-                while not all(
-                    image.node(one.owner_id) for one in image.shards if one.shard in shards
-                ):
+                while await self._lacks_owner([one for one in image.shards if one.shard in shards]):
                     image = await self._plane.wait_for_version(image.version + 1)
-        return [self._of_group(image, group_id) for group_id in group_ids]
+        return [self._of_group(self._plane.image, group_id) for group_id in group_ids]
+
+    async def _lacks_owner(self, leases: Sequence[ShardLease]) -> bool:
+        for owner in map(self._plane.image.node, {one.owner_id for one in leases}):
+            if owner is None or await self._dead_nodes.is_dead(owner):
+                return True
+        return False
 
     def _of_group(self, image: Image, group_id: str) -> Coordinator:
         try:
