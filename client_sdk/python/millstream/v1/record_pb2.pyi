@@ -99,7 +99,8 @@ class RecordBatch(_message.Message):
     readers check what the producer wrote.
     """
     attributes: _builtins.int
-    """Bits 0 to 2: codec (`Codec`). Bit 4: transactional. Bit 5: control batch. All other bits are zero.
+    """Bits 0 to 2: codec (`Codec`). Bit 4: transactional. Bit 5: control batch. All other bits are zero, but for bit 7 in
+    segment files: the payload is then a record batch of Kafka's. Clients neither send nor get that; brokers convert it.
 
     A control batch holds marks of the system instead of records. Only servers write them. Readers skip them whole, payload and
     all: their offsets are used up, so the next record has the offset after `last_offset_delta`.
