@@ -2,6 +2,7 @@
 
 import io
 import os
+import shlex
 import subprocess
 import tarfile
 from pathlib import Path
@@ -39,15 +40,24 @@ class Versions:
     """Which sources the next process of a cluster runs."""
 
     def __init__(self, released: Path) -> None:
-        self.upgraded = False
+        self._upgraded = released / "upgraded"
         self._path = os.pathsep.join(str(released / one) for one in SOURCES)
 
+    def upgrade(self) -> None:
+        self._upgraded.touch()
+
     def command(self, node: NodePlan) -> list[str]:
-        words = serve_command(node)
-        if self.upgraded:
-            return words
+        """A cluster asks for it once, so the command itself chooses at every start."""
+        new = serve_command(node)
         # The release refuses to start with a key that it does not know.
-        return ["/usr/bin/env", f"PYTHONPATH={self._path}", *words[: words.index("-X")]]
+        old = ["/usr/bin/env", f"PYTHONPATH={self._path}", *new[: new.index("-X")]]
+        upgraded = shlex.join(["test", "-e", str(self._upgraded)])
+        return ["/bin/sh", "-c", f"{upgraded} && exec {shlex.join(new)}; exec {shlex.join(old)}"]
+
+    def count_released(self, cluster: LocalCluster) -> int:
+        """How many nodes run the release. The version that they report is the installed one."""
+        commands = [Path(f"/proc/{cluster.pid(one.name)}/cmdline") for one in cluster.plan.nodes]
+        return sum("-X" not in command.read_text().split("\0") for command in commands)
 
 
 def test_no_write_is_lost_or_refused(released: Path, tmp_path: Path) -> None:
@@ -62,14 +72,16 @@ def test_no_write_is_lost_or_refused(released: Path, tmp_path: Path) -> None:
             with Admin(bootstrap_servers=servers) as admin:
                 admin.create_topics([NewTopic(TOPIC, partitions=PARTITIONS)])
             starts = {TopicPartition(TOPIC, number): 0 for number in range(PARTITIONS)}
+            assert versions.count_released(cluster) == len(plan.nodes)
             load = Load(servers, 100)
             load.start()
-            versions.upgraded = True
+            versions.upgrade()
             try:
                 for node in plan.nodes:
                     restart(cluster, node, keep_disk=True)
             finally:
                 load.stop()
+            assert versions.count_released(cluster) == 0
             assert load.failures == []
             assert len(load.acknowledged) > 100
             assert lost_records(servers, load, starts) == 0
