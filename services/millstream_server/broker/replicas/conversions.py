@@ -98,7 +98,9 @@ class Conversions:
             if bytes_max <= 0 or part.next_offset >= stop_offset:
                 break
         data = b"".join([part.data for part in taken])
-        return Run(data, taken[0].base_offset, taken[-1].next_offset)
+        first, end = taken[0].base_offset, taken[-1].next_offset
+        stored = len(run.data) * (end - first) // max(1, run.next_offset - run.first_offset)
+        return Run(data, first, end, stored_bytes=max(1, stored))
 
     def _columnar(self, log: Log, run: Run) -> Iterator[Part]:
         for frame, header in _batches(log, run):

@@ -234,7 +234,7 @@ class PushQueue(Generic[P]):
                 one.lost(one.replica.read_refusal(error))
             elif run is not None:
                 if pauses is not None:
-                    pauses.took(len(run.data), began_s, context.loop_time())
+                    pauses.took(run.stored_bytes or len(run.data), began_s, context.loop_time())
                 one.loaded = run
                 self._queue(one, first=True)
 

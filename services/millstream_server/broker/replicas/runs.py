@@ -30,6 +30,8 @@ class Run(NamedTuple):
     has_kafka: bool = False
     # The offset that was asked for: right even if the bytes are damaged.
     read_offset: int = 0
+    # If the batches were converted: about how many bytes of the file they stand for.
+    stored_bytes: int = 0
 
 
 def measure(data: bytes, offset: int) -> Run:

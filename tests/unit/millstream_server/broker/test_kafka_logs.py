@@ -224,6 +224,13 @@ def test_a_batch_that_grows_beyond_the_limits_of_sdks_comes_in_parts():
     assert read_by_sdk(b"".join(pushes)) == list(enumerate(sent))
 
 
+def test_a_converted_run_counts_as_much_as_was_written_for_it():
+    mixed = Mixed()
+    mixed.append(*[kafka([Sent(bytes(50_000))], 4)] * 4)
+    run = mixed.conversions.for_grpc(mixed, mixed.run(), 120_000, 4)
+    assert (run.next_offset, run.stored_bytes) == (2, mixed.log.size_bytes // 2)
+
+
 def test_one_call_converts_only_so_much():
     mixed = Mixed()
     mixed.append(*[columnar([Sent(bytes(600_000))], 4)] * 5)
