@@ -19,6 +19,7 @@ from typing import Any
 
 from tests.campaigns.embedded import EmbeddedNode
 from tests.compatibility.stored import PARTITIONS, Stored, store
+from tests.compatibility.stored_by_kafka import store_by_kafka
 from tests.compatibility.surface import describe
 
 RELEASED = Path(__file__).parent / "released"
@@ -46,9 +47,10 @@ def surface_of(name: str) -> dict[str, Any]:
 
 
 def until_compacted(logs: Path) -> None:
-    """Wait until logs have compacted segments, whose names have several parts."""
+    """Wait until logs have compacted segments, whose names have several parts: those of one topic,
+    and the one that Kafka's producer wrote."""
     until_s = time.monotonic() + 60
-    while len({path.parent for path in logs.glob("*/*-*-*.log")}) < PARTITIONS:
+    while len({path.parent for path in logs.glob("*/*-*-*.log")}) < PARTITIONS + 1:
         if time.monotonic() > until_s:
             raise RuntimeError("nothing was compacted")
         time.sleep(0.1)
@@ -61,6 +63,7 @@ def keep(name: str, working: Path) -> None:
     node.start()
     try:
         stored = store(node.address)
+        store_by_kafka(node.address, node.kafka_bootstrap, stored)
         until_compacted(working / "data" / "log")
     finally:
         stopped = node.stop()

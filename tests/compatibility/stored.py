@@ -3,10 +3,12 @@
 What was stored is JSON, with bytes in base64::
 
     {"topics": {name: [[partition, offset, timestamp, key, value, headers], …]},
-     "groups": {id: [[topic, partition, offset], …]}}
+     "groups": {id: [[topic, partition, offset], …]},
+     "classic": see ``stored_by_kafka``; not in the oldest}
 """
 
 import base64
+from collections.abc import Iterator
 from typing import Any
 
 from millstream import Admin, Consumer, NewTopic, Producer, TopicPartition
@@ -53,22 +55,30 @@ def store(address: str) -> Stored:
     return stored
 
 
+def records_for(topic: str, count: int) -> Iterator[tuple[Any, ...]]:
+    """Timestamp, key, value and headers of records of every kind."""
+    for number in range(count):
+        key = b"k%d" % (number % 40) if number % 7 or topic.endswith(COMPACTED) else None
+        text = f"zeile {number} ü世 ".encode() * (1 + number % 5) + bytes([number % 256])
+        value = {49: None, 48: b""}.get(number % 50, text)
+        headers = [("n", b"%d" % number), ("n", b"again"), ("leer", b"")]
+        yield _FIRST_MS + number * 1000, key, value, headers if number % 3 == 0 else []
+
+
+def as_json(time_ms: int, key: bytes | None, value: bytes | None, headers: Any) -> list[Any]:
+    """A row without its partition and offset."""
+    return [time_ms, _text(key), _text(value), [[name, _text(data)] for name, data in headers]]
+
+
 def _produce(address: str, topic: str) -> list[list[Any]]:
     codec = topic if topic in ("lz4", "zstd") else "none"
     rows, receipts = [], []
     with Producer(bootstrap_servers=address, compression_type=codec) as producer:
-        for number in range(3000):
-            key = b"k%d" % (number % 40) if number % 7 or topic == COMPACTED else None
-            text = f"zeile {number} ü世 ".encode() * (1 + number % 5) + bytes([number % 256])
-            value = {49: None, 48: b""}.get(number % 50, text)
-            headers = [("n", b"%d" % number), ("n", b"again"), ("leer", b"")]
-            headers = headers if number % 3 == 0 else []
-            time_ms = _FIRST_MS + number * 1000
+        for time_ms, key, value, headers in records_for(topic, 3000):
             receipts.append(
                 producer.send(topic, value, key=key, headers=headers, timestamp_ms=time_ms)
             )
-            said = [[name, _text(data)] for name, data in headers]
-            rows.append([time_ms, _text(key), _text(value), said])
+            rows.append(as_json(time_ms, key, value, headers))
         producer.flush()
     placed = [(receipt.result(10).partition, receipt.result(10).offset) for receipt in receipts]
     return sorted([*place, *row] for place, row in zip(placed, rows, strict=True))
@@ -115,6 +125,5 @@ def read_rest(address: str, stored: Stored) -> list[tuple[str, int, int]]:
 
 
 def _row(record: Any) -> list[Any]:
-    headers = [[name, _text(value)] for name, value in record.headers]
-    place = [record.partition, record.offset, record.timestamp_ms]
-    return [*place, _text(record.key), _text(record.value), headers]
+    fields = as_json(record.timestamp_ms, record.key, record.value, record.headers)
+    return [record.partition, record.offset, *fields]

@@ -18,6 +18,7 @@ from millstream import (
 from tests.campaigns.embedded import EmbeddedNode
 from tests.compatibility.release import NAMES, stored_by, surface_of, unpack
 from tests.compatibility.stored import COMPACTED, GROUP, read_rest, read_topic
+from tests.compatibility.stored_by_kafka import assignment_of, read_by_kafka
 from tests.compatibility.surface import describe, missing
 
 released = pytest.mark.parametrize("name", NAMES)
@@ -103,12 +104,14 @@ def test_what_it_stored_is_read_back_whole(name: str, killed: bool, tmp_path: Pa
     try:
         for topic, rows in stored["topics"].items():
             found = read_topic(node.address, topic)
-            if topic == COMPACTED:  # older values of a key may be gone, the newest may not
+            if topic.endswith(COMPACTED):  # older values of a key may be gone, the newest may not
                 assert [row for row in found if row not in rows] == []
                 newest = {row[3]: row for row in rows}
                 assert [row for row in newest.values() if row[4] and row not in found] == []
             else:
                 assert found == rows
+                if not killed:
+                    assert read_by_kafka(node.kafka_bootstrap, topic, len(rows)) == rows
         with Admin(bootstrap_servers=node.address) as admin:
             commits = {
                 (at.topic, at.partition): entry.offset
@@ -122,6 +125,8 @@ def test_what_it_stored_is_read_back_whole(name: str, killed: bool, tmp_path: Pa
             if row[1] >= commits.get((topic, row[0]), 0)
         ]
         assert read_rest(node.address, stored) == left
+        if classic := stored.get("classic"):
+            assert assignment_of(node.kafka_bootstrap, classic) == classic["assignment"]
         with Producer(bootstrap_servers=node.address) as producer:
             appended = producer.send_and_wait("plain", b"new", partition=0)
         ends = [row[1] for row in stored["topics"]["plain"] if row[0] == 0]
