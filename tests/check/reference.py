@@ -2,6 +2,7 @@
 the errors of the SDK. ``make reference``; ``check_reference`` finds what is stale."""
 
 import re
+import ssl
 import tempfile
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, fields
@@ -21,6 +22,7 @@ from millstream_server.local_cluster import LocalCluster
 from millstream_server.node.config import NodeConfig
 from tests.cluster.replicated import wait_until
 from tests.fakes.authority import Authority
+from tests.fakes.kafka_admin import KafkaAdmin
 
 DOCS = Path(__file__).resolve().parents[2] / "docs"
 UNITS = (
@@ -202,6 +204,7 @@ def serve_everything(folder: Path) -> Iterator[tuple[str, str]]:
             producer.send_and_wait("logs", b"line")
         for node in cluster.plan.nodes:
             call_as_a_node(node.address, client)
+        call_as_a_kafka_client(cluster.kafka_bootstrap, client)
         with Consumer.from_config(reading, "logs") as consumer:
             consumer.getone()
             consumer.commit()
@@ -232,6 +235,14 @@ def call_as_a_node(address: str, client: dict[str, str]) -> None:
             pass
 
 
+def call_as_a_kafka_client(address: str, client: dict[str, str]) -> None:
+    """Send a request to the Kafka port, to have it counted."""
+    tls = ssl.create_default_context(cafile=client["ssl.ca.location"])
+    tls.load_cert_chain(client["ssl.certificate.location"], client["ssl.key.location"])
+    with KafkaAdmin(address, tls=tls) as admin:
+        admin.topic("logs")
+
+
 def unit(name: str, family: Family) -> str:
     if name.endswith("_info"):
         return "always 1"
@@ -254,6 +265,9 @@ def metrics() -> str:
                     one.labels |= dict.fromkeys(sample.labels.keys() - {"le"})
     sections = []
     chosen = {"Every node": set(ROLES), **{title: {role} for role, title in ROLES.items()}}
+    chosen["Brokers and coordinators with a Kafka port"] = {"broker", "coordinator"}
+    unlisted = [name for name, one in found.items() if one.roles not in chosen.values()]
+    assert not unlisted, f"no section has {unlisted}"
     for title, roles in chosen.items():
         rows = [
             (
@@ -278,6 +292,9 @@ series `_bucket`, `_sum` and `_count`. How to scrape them, the alerts and the da
 
 A broker tells of each partition unless `metrics.level` is `topic` or `cluster`. Partitions and nodes are counted by the active
 controller as well, since what is down tells nothing.
+
+The metrics of groups include Kafka's classic groups: the state `assigning` is their PreparingRebalance, and `reconciling` their
+CompletingRebalance.
 
 {chr(10).join(sections)}"""
 

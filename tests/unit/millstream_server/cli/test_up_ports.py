@@ -1,6 +1,7 @@
 """Which port ``millstream up`` gives to Kafka clients. No node is started."""
 
 import socket
+from contextlib import suppress
 
 import pytest
 
@@ -14,7 +15,11 @@ def port():
     with ReservedPorts() as ports:
         while True:
             first = ports.take()
-            if all(ports.take_preferred(one) == one for one in range(first + 1, first + 4)):
+            with suppress(OSError, OverflowError):
+                for one in range(first + 1, first + 4):
+                    with socket.socket() as probe:  # also fails if another test has reserved it
+                        probe.bind(("127.0.0.1", one))
+                    ports.take(one)
                 break
         yield first
 
