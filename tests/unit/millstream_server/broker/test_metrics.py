@@ -21,6 +21,6 @@ class LogBesideAnother:
 async def test_a_scrape_succeeds_while_topics_are_made(broker: BrokerNode) -> None:
     logs = broker.app.directory.logs
     logs[bytes(16), 0] = LogBesideAnother(logs)  # type: ignore[assignment]
-    assert broker.scrape("millstream_log_segments", dir=broker.app._path) == 1
+    assert broker.scrape("millstream_log_segments", dir=broker.app.path) == 1
     assert len(logs) > 1
     logs.clear()
