@@ -10,11 +10,13 @@ import pytest
 from millstream.record import parse_header
 from millstream_metadata.image import ShardLease
 from millstream_server.coordinator.changes import Changes, Result
+from millstream_server.coordinator.classic_membership import ClassicJoin
 from millstream_server.coordinator.committed_offsets import OffsetCommit
 from millstream_server.coordinator.config import CoordinatorConfig
 from millstream_server.coordinator.group_shard import GroupShard
 from millstream_server.coordinator.membership import HeartbeatRequest, JoinRequest
 from millstream_server.coordinator.records import (
+    ClassicMember,
     GroupMetadata,
     GroupMetadataRecord,
     MemberMetadata,
@@ -352,3 +354,32 @@ async def test_what_changes_in_the_cluster_is_not_missed_without_a_session(
     told = []
     runtime.change(lambda core, _: told.append(core) or Result(None))
     assert told == [runtime.core]
+
+
+async def test_a_held_request_is_answered_once_stored_or_fails_with_the_shard(
+    log: FakePartitionLog, take: Take
+) -> None:
+    runtime = await serving(take(1, replace(CONFIG, classic_gathering_ms=1)))
+    metadata = MemberMetadata(session_timeout_ms=60_000, rebalance_timeout_ms=60_000)
+
+    def join(name: str) -> asyncio.Task[Any]:
+        member = ClassicMember(replace(metadata, instance_id=name), (("range", b""),))
+        request = ClassicJoin("g", "", "consumer", member)
+        return asyncio.create_task(
+            runtime.hold(lambda ticket: lambda core, now: core.classic.join(request, ticket, now))
+        )
+
+    log.answering.clear()
+    first = join("a")
+    async with asyncio.timeout(5):
+        while not any(group.group_epoch for group in runtime.core.state.groups.values()):  # noqa: ASYNC110
+            await asyncio.sleep(0.001)
+    assert not (await asyncio.wait([first], timeout=0.02))[0]
+    log.answering.set()
+    assert (await first).generation == 1
+    second = join("b")
+    await asyncio.sleep(0)
+    await committed(runtime)
+    await runtime.close()
+    with pytest.raises(ServiceError, match="gave up the shard"):
+        await second
