@@ -6,7 +6,7 @@ from millstream_server.coordinator.classic_rebalancing import Joined, Synced
 from millstream_server.coordinator.group_shard import GroupShard
 from millstream_server.coordinator.records import ClassicMember, MemberMetadata
 from millstream_server.coordinator.refusal import Refusal
-from millstream_server.kafka.groups.errors import code_for, log_if_lasting
+from millstream_server.kafka.groups.errors import code_for
 from millstream_server.kafka.groups.local_groups import LocalGroups, each
 from millstream_server.kafka.protocol.api import Call
 from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
@@ -54,7 +54,7 @@ async def join(groups: LocalGroups, request: JoinGroupRequest, call: Call) -> Jo
             lambda ticket: lambda core, now: core.classic.join(checked, ticket, now),
         )
     except Refusal as refusal:
-        log_if_lasting(refusal, request.group_id, call)
+        groups.refusals.tell(refusal, request.group_id, call)
         return _not_joined(code_for(refusal), request.member_id, call)
     if isinstance(reply, IdGiven):
         return _not_joined(ErrorCode.MEMBER_ID_REQUIRED, reply.member_id, call)
@@ -92,7 +92,7 @@ async def sync(groups: LocalGroups, request: SyncGroupRequest, call: Call) -> Sy
             ),
         )
     except Refusal as refusal:
-        log_if_lasting(refusal, request.group_id, call)
+        groups.refusals.tell(refusal, request.group_id, call)
         return SyncGroupResponse(error_code=_code_without_loading(refusal))
     return SyncGroupResponse(
         protocol_type=reply.protocol_type, protocol_name=reply.protocol, assignment=reply.assignment

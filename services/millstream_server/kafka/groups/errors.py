@@ -1,5 +1,7 @@
 """The error codes of requests about groups, and the log of what clients are not told in words."""
 
+import asyncio
+
 import structlog
 
 from millstream_server.coordinator.refusal import Refusal
@@ -32,6 +34,8 @@ _LASTING = frozenset(
         "UNKNOWN_GROUP",
     }
 )
+_QUIET_S = 60
+_LINES_MAX = 100
 
 
 def code_for(refusal: Refusal) -> ErrorCode:
@@ -39,9 +43,22 @@ def code_for(refusal: Refusal) -> ErrorCode:
     return _CODES.get(refusal.reason) or code_of(refusal.reason)
 
 
-def log_if_lasting(refusal: Refusal, group_id: str, call: Call) -> None:
-    """Say why a member was refused, if somebody has to do something about it."""
-    if refusal.reason in _LASTING:
+class RefusalLog:
+    """Refused members keep trying, so each reason is told once a minute for a group."""
+
+    def __init__(self) -> None:
+        self._told: set[tuple[str, str]] = set()
+        self._until_s = 0.0
+
+    def tell(self, refusal: Refusal, group_id: str, call: Call) -> None:
+        """Say why a member was refused, if somebody has to do something about it."""
+        now_s = asyncio.get_running_loop().time()
+        if now_s >= self._until_s:
+            self._told, self._until_s = set(), now_s + _QUIET_S
+        line = shortened(group_id), refusal.reason
+        if refusal.reason not in _LASTING or line in self._told or len(self._told) >= _LINES_MAX:
+            return
+        self._told.add(line)
         _log.warning(
             "refused a Kafka client as member of a group",
             reason=refusal.message,

@@ -18,6 +18,7 @@ from millstream_server.coordinator.group_requests import GroupSummary
 from millstream_server.coordinator.group_shard import GroupShard
 from millstream_server.coordinator.refusal import Refusal
 from millstream_server.coordinator.shard_runtime import Handler, ShardRuntime
+from millstream_server.kafka.groups.errors import RefusalLog
 from millstream_server.kafka.protocol.api import Call
 from millstream_server.runtime.audit import audited
 from millstream_server.runtime.errors import ServiceError
@@ -36,6 +37,7 @@ class LocalGroups:
     """The groups of this node's coordinator, if it has one. All methods raise Refusal."""
 
     def __init__(self, plane: MetadataPlane, coordinator: CoordinatorApp | None) -> None:
+        self.refusals = RefusalLog()
         self._plane = plane
         self._coordinator = coordinator
 

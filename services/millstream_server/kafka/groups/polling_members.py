@@ -7,7 +7,7 @@ from millstream_server.coordinator.membership import JoinRequest
 from millstream_server.coordinator.polling_membership import Poll, PollReply
 from millstream_server.coordinator.records import MemberMetadata, Partitions, by_topic
 from millstream_server.coordinator.refusal import Refusal
-from millstream_server.kafka.groups.errors import code_for, log_if_lasting
+from millstream_server.kafka.groups.errors import code_for
 from millstream_server.kafka.groups.local_groups import LocalGroups
 from millstream_server.kafka.protocol.api import Call
 from millstream_server.kafka.protocol.messages.consumer_group_heartbeat import (
@@ -35,7 +35,7 @@ async def heartbeat(
         else:
             reply = await _poll(groups, request)
     except Refusal as refusal:
-        log_if_lasting(refusal, request.group_id, call)
+        groups.refusals.tell(refusal, request.group_id, call)
         return ConsumerGroupHeartbeatResponse(
             error_code=code_for(refusal), error_message=refusal.message
         )

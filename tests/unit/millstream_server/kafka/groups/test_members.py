@@ -54,8 +54,9 @@ def test_a_join_waits_for_the_other_members(cluster, group):
         ({"protocols": [{"metadata": bytes(1 << 20)}]}, ErrorCode.message_too_large, "bytes"),
     ],
 )
-def test_the_log_says_why_a_classic_member_is_refused(group, fields, code, word, log_lines):
-    assert group.join(**fields).error_code is code
+def test_the_log_says_once_why_a_classic_member_is_refused(group, fields, code, word, log_lines):
+    for _ in range(2):
+        assert group.join(**fields).error_code is code
     (line,) = [one for one in log_lines if one.get("group") == group.id]
     assert word in line["reason"]
 
