@@ -1,7 +1,8 @@
 """Takes the bytes of a connection apart into frames. Pure.
 
 The payload of a DATA frame is handed on as it arrives, without its padding, so a frame may be
-longer than the buffer. Every other frame is short, and handed on whole.
+longer than the buffer; that of a run of equal frames is handed on at once. Every other frame
+is short, and handed on whole.
 """
 
 import struct
@@ -10,6 +11,7 @@ from typing import Protocol
 from millstream.transport.frames import (
     DATA,
     END_STREAM,
+    FIRST_FRAME_MAX,
     HEAD_BYTES,
     PADDED,
     STREAM_ID_MAX,
@@ -27,7 +29,7 @@ class FrameHandler(Protocol):
     def data_received(
         self, stream_id: int, data: memoryview, flow_bytes: int, end_stream: bool
     ) -> None:
-        """A part of a DATA frame. It takes ``flow_bytes`` of the windows; ``end_stream`` comes with
+        """Payload of DATA frames. It takes ``flow_bytes`` of the windows; ``end_stream`` comes with
         the last part. The view is valid during the call only."""
 
     def frame_received(self, kind: int, flags: int, stream_id: int, payload: bytes) -> None:
@@ -97,10 +99,29 @@ class FrameReader:
                         handler.data_received(stream_id, data, have - begin, False)
                     at = have
                     break
-                handler.data_received(stream_id, view[data_begin : end - padding], length, ends)
+                if length == FIRST_FRAME_MAX and not flags:
+                    data, end = _join_run(view, at)
+                    handler.data_received(stream_id, data, len(data), False)
+                else:
+                    handler.data_received(stream_id, view[data_begin : end - padding], length, ends)
             elif end > have:
                 break
             else:
                 handler.frame_received(kind, flags, stream_id, bytes(view[begin:end]))
             at = end
         self.kept = bytes(view[at:have]) if at < have else b""
+
+
+def _join_run(view: memoryview, at: int) -> tuple[memoryview, int]:
+    """The payloads of the whole frames from ``at`` on that have the same head, and where they end.
+
+    Go's gRPC cuts every message into frames of 16 KiB, and to copy one costs less than to hand it
+    through the layers above.
+    """
+    step = HEAD_BYTES + FIRST_FRAME_MAX
+    first, last_at = _head(view, at), len(view) - step
+    payloads = []
+    while at <= last_at and _head(view, at) == first:
+        payloads.append(view[at + HEAD_BYTES : at + step])
+        at += step
+    return memoryview(b"".join(payloads)), at

@@ -60,6 +60,12 @@ def too_large(size: int, bytes_max: int) -> MessageFault:
     )
 
 
+def _lasting(view: memoryview) -> bytes:
+    """The bytes of a view, without a copy if it shows all of something that cannot change."""
+    whole = view.obj
+    return whole if type(whole) is bytes and len(whole) == len(view) else bytes(view)
+
+
 class MessageReader:
     """The messages of one direction of a stream."""
 
@@ -109,11 +115,10 @@ class MessageReader:
             self._have += len(taken)
             if self._have < self._want:
                 if taken:
-                    self._parts.append(bytes(taken))
+                    self._parts.append(_lasting(taken))
                 return messages
             if self._parts:
-                self._parts.append(bytes(taken))
-                messages.append(self._end(b"".join(self._parts)))
+                messages.append(self._end(b"".join((*self._parts, taken))))
             else:
                 messages.append(self._end(bytes(taken)))
 

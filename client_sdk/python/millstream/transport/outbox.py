@@ -189,6 +189,8 @@ class Outbox:
             if stream.window <= 0:  # new settings took it back
                 continue
             bytes_max -= self._put_frame(stream, out)
+            if stream.parts and not self._ready:
+                bytes_max -= self._put_run(stream, out, bytes_max)
             if not stream.parts:
                 self._finish(stream, out)
             elif stream.window > 0:
@@ -215,6 +217,20 @@ class Outbox:
                 out.append(view[:left])
                 stream.parts[0] = view[left:]
                 left = 0
+        return size
+
+    def _put_run(self, stream: StreamOutbox, out: list[Part], bytes_max: int) -> int:
+        """Full frames from within one message: the short way, while no other stream is in line."""
+        view = memoryview(stream.parts[0])
+        step = min(self.frame_max, _FRAME_BYTES_MAX)
+        size = min(len(view) - 1, stream.window, self.window, max(0, bytes_max)) // step * step
+        same_head = head(step, DATA, 0, stream.stream_id)
+        for at in range(0, size, step):
+            out += same_head, view[at : at + step]
+        stream.parts[0] = view[size:]
+        stream.bytes -= size
+        stream.window -= size
+        self.window -= size
         return size
 
     def _finish(self, stream: StreamOutbox, out: list[Part] | None = None) -> None:

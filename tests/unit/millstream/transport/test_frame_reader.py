@@ -11,6 +11,7 @@ from millstream.transport.frame_reader import FrameReader
 from millstream.transport.frames import (
     DATA,
     END_STREAM,
+    FIRST_FRAME_MAX,
     HEADERS,
     PADDED,
     PING,
@@ -40,7 +41,7 @@ class Notes:
 
 
 def read(pieces: list[bytes]) -> Notes:
-    reader, notes = FrameReader(10_000, 1_000), Notes()
+    reader, notes = FrameReader(20_000, 1_000), Notes()
     for piece in pieces:
         reader.feed(memoryview(reader.kept + piece), notes)
     assert not reader.kept
@@ -86,6 +87,23 @@ def test_pieces_of_any_size_give_the_same_frames(frames: list[bytes], cuts: list
     assert parts.data == whole.data
     assert parts.frames == whole.frames
     assert parts.flow_bytes == whole.flow_bytes
+
+
+@given(
+    heads=st.lists(
+        st.sampled_from([(0, 1), (0, 1), (0, 3), (END_STREAM, 1), (PADDED, 1)]), max_size=8
+    ),
+    step=st.integers(10_000, 140_000),
+)
+def test_runs_of_full_frames_keep_their_streams_and_ends(heads, step):
+    data = b"".join(
+        frame(DATA, flags, stream, bytes([number]) * FIRST_FRAME_MAX)
+        for number, (flags, stream) in enumerate(heads)
+    )
+    in_runs, never_whole = (
+        read([data[at : at + size] for at in range(0, len(data), size)]) for size in (step, 5_000)
+    )
+    assert vars(in_runs) == vars(never_whole)
 
 
 @given(garbage=st.binary(max_size=500))
