@@ -48,7 +48,7 @@ func WithCompression(codec string) Option { return func(s *settings) { s.compres
 // of its partition is unanswered, it waits up to 10 ms in any case.
 func WithLinger(d time.Duration) Option { return func(s *settings) { s.linger = d } }
 
-// WithBatchBytes sets the size of a full batch before compression. The default is 256 KiB.
+// WithBatchBytes sets the size of a full batch before compression. The default is 1 MB.
 func WithBatchBytes(n int) Option { return func(s *settings) { s.batchBytes = n } }
 
 // WithMaxRecordBytes limits key, value and headers of a record together. The default is 1 MiB, as

@@ -49,7 +49,7 @@ func defaults() *settings {
 		requestTimeout:  30 * time.Second,
 		compression:     "none",
 		deliveryTimeout: 2 * time.Minute,
-		batchBytes:      256 << 10,
+		batchBytes:      1_000_000, // just fits into what brokers read and push at a time
 		recordBytes:     1 << 20,
 		bufferBytes:     32 << 20,
 		start:           Latest,

@@ -12,6 +12,7 @@ the bare path's does not: then the CPU per record says little.
 Rows of the Go SDK are compared with those of the Python SDK instead (``ratio_to_python_…``).
 """
 
+import itertools
 import os
 import statistics
 import sys
@@ -28,6 +29,7 @@ from tests.benchmarks.bare_path import BarePath
 from tests.benchmarks.client import LATENCY_WARM_S
 from tests.benchmarks.client_process import run_client
 from tests.benchmarks.go_client import COUNTERPARTS, GO_CONSUME, run_go
+from tests.benchmarks.raw_client import RAW, RAW_CONSUME
 from tests.benchmarks.traffic import Traffic, traffic_of
 from tests.campaigns.figures import cpu_seconds, integer, print_result, progress
 from tests.sdks.languages import build, missing
@@ -54,6 +56,8 @@ class Bench:
         # Of the produce run before, which is what a consume run reads.
         self._produced = Traffic()
         self._topic = ""
+        self._unread = False
+        self._numbers = itertools.count()
         self.rows: list[dict[str, Any]] = []
 
     def topic(self, name: str, mode: str) -> str:
@@ -66,24 +70,31 @@ class Bench:
     def measure(
         self, workload: str, mode: str, repeat: int, bare: BarePath | None, **parameters: Any
     ) -> None:
-        """Run a workload ``repeat`` times, each time also on the bare path, and keep the medians.
-        To consume is to read what was produced last."""
+        """Run a workload ``repeat`` times, each time also on the bare path; keep the medians."""
         runs, floors = [], []
-        produces = workload not in (*CONSUME, GO_CONSUME)
-        for attempt in range(repeat):
-            if produces:
-                self._topic = self.topic(f"bench-{len(self.rows)}-{attempt}", mode)
-            run, traffic = self._run(workload, **parameters)
-            runs.append(run)
-            if produces:
-                self._produced = traffic
+        for _ in range(repeat):
+            runs.append(self.run(workload, mode, **parameters))
             if bare is not None and workload not in COUNTERPARTS:
                 floors.append(_run_bare(bare, workload, self._produced, parameters))
         row = {"system": "millstream", "client": workload, "workload": _name(parameters)}
-        ours, floor = _medians(runs), _medians(floors)
+        ours, floor = medians(runs), medians(floors)
         row |= {"flush_mode": mode, **ours, **_compare(ours, floor)}
         self.rows.append(row | self._beside_python(row) if workload in COUNTERPARTS else row)
         progress("  ".join(f"{key}={value}" for key, value in self.rows[-1].items()))
+
+    def run(self, workload: str, mode: str, **parameters: Any) -> dict[str, Any]:
+        """Run a workload once. To consume is to read what was produced last."""
+        if workload not in (*CONSUME, GO_CONSUME, RAW_CONSUME):
+            self._topic, self._unread = self.topic(f"bench-{next(self._numbers)}", mode), True
+            run, self._produced = self._run(workload, **parameters)
+            return run
+        if self._unread:
+            # After new records, brokers slow down readers of old ones for a second. That would
+            # count against whichever client comes first.
+            self._run(workload, **parameters)
+            time.sleep(1)
+            self._unread = False
+        return self._run(workload, **parameters)[0]
 
     def _beside_python(self, go: dict[str, Any]) -> dict[str, Any]:
         """The figures of a Go row divided by those of the last Python row of its kind."""
@@ -96,7 +107,8 @@ class Bench:
         given = {**parameters, "topic": self._topic, "bootstrap": self._cluster.bootstrap_servers}
         counted, before = traffic_of(self._cluster), broker_cpu(self._cluster)
         in_go = workload in COUNTERPARTS
-        run = run_go(workload, given) if in_go else run_client("client", workload, given)
+        module = "raw_client" if workload in RAW else "client"
+        run = run_go(workload, given) if in_go else run_client(module, workload, given)
         cpu = broker_cpu(self._cluster) - before
         traffic = traffic_of(self._cluster).since(counted)
         run["broker_cpu_us_per_record"] = round(cpu / _records(parameters) * 1e6, 2)
@@ -128,7 +140,7 @@ def _run_bare(
     return bare.produce(parameters["records"], traffic)
 
 
-def _medians(runs: list[dict[str, Any]]) -> dict[str, Any]:
+def medians(runs: list[dict[str, Any]]) -> dict[str, Any]:
     if not runs:
         return {}
     return {key: round(statistics.median(run[key] for run in runs), 3) for key in runs[0]}
