@@ -7,11 +7,12 @@ import subprocess
 
 import pytest
 
+from millstream import Admin
 from millstream.record import decompress, parse_header
 from tests.campaigns.figures import ROOT
 from tests.sdks import test_scenarios, vectors
 from tests.sdks.driver import decoded
-from tests.sdks.languages import LANGUAGES
+from tests.sdks.languages import LANGUAGES, build
 from tests.sdks.table import table
 
 _BLOCK = re.compile(r"(.*?)^```(\w+)\n(.*?)^```$", re.DOTALL | re.MULTILINE)
@@ -49,6 +50,25 @@ def test_the_readme_leads_to_a_first_record(language, millstream_cluster, tmp_pa
             path.write_text(code)
     assert last_kind == "text"
     assert printed.endswith(expected)
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("language", ["java"], indirect=True)
+def test_the_examples_send_lines_and_read_them_in_a_group(language, millstream_cluster):
+    sdk = build(language, "driver").parents[1]
+    jars = (sdk / "build/classpath").read_text()
+    java = ["java", "-XX:TieredStopAtLevel=1", "-cp", f"target/classes:target/test-classes:{jars}"]
+    where = [millstream_cluster.bootstrap_servers, "lines"]
+    subprocess.run([*java, "SendLines", *where], cwd=sdk, input=b"one\ntwo\n", check=True)
+    command = [*java, "ReadInGroup", *where, "printers"]
+    with subprocess.Popen(command, cwd=sdk, stdout=subprocess.PIPE) as reader:
+        try:
+            assert {reader.stdout.readline(), reader.stdout.readline()} == {b"one\n", b"two\n"}
+        finally:
+            reader.terminate()
+    with Admin(bootstrap_servers=millstream_cluster.bootstrap_servers) as admin:
+        assert not admin.describe_groups(["printers"])[0].members
 
 
 def test_the_vectors_are_what_python_encodes():
