@@ -9,6 +9,7 @@ from millstream.v1 import broker_service_pb2 as pb
 from millstream_server.broker.decoding import Decoded, Window, decode_run
 from millstream_server.broker.jobs import run_job
 from millstream_server.broker.offsets import resolve
+from millstream_server.broker.position import check_position
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.replica import Replica
@@ -93,6 +94,8 @@ class LocalReading:
     async def _start(self, replica: Replica) -> _Position:
         end_offset = replica.end_offset_for_clients()
         request = self._request
+        if request.HasField("last_epoch"):
+            _check_history(replica, request.start.offset, request.last_epoch)
         start: int | None = end_offset
         if request.HasField("start"):
             start, _ = await resolve(self._context, replica, request.start, end_offset)
@@ -140,6 +143,14 @@ class LocalReading:
         replica.counters.bytes_out += size
         replica.counters.records_out += len(decoded.records)
         return decoded
+
+
+def _check_history(replica: Replica, offset: int, last_epoch: int) -> None:
+    """Refuse a reader whose last record is not in this log."""
+    if last_epoch > replica.state.leader_epoch:
+        # A leader that was deposed, and does not know yet, must not call a sound log truncated.
+        raise Refusal("NOT_LEADER", f"epoch {last_epoch} is newer than this broker knows")
+    check_position(replica, pb.FetchPosition(offset=offset, last_epoch=last_epoch))
 
 
 def _read_and_decode(

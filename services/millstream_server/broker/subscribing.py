@@ -47,7 +47,16 @@ class Subscribing:
         if not request.forwarded:
             await self._routing.catch_up([(request.topic, request.partitions)])
         topic = self._routing.topic(request.topic)
+        if request.topic_id not in (b"", topic.topic_id):
+            raise ServiceError(
+                "UNKNOWN_TOPIC", f"topic {topic.name!r} has another id", {"topic": topic.name}
+            )
         numbers = sorted(set(request.partitions)) or range(len(topic.partitions))
+        at_one_offset = len(numbers) == 1 and request.start.HasField("offset")
+        if request.HasField("last_epoch") and not at_one_offset:
+            raise ServiceError(
+                "INVALID_REQUEST", "last_epoch: needs one partition, and an offset as start"
+            )
         for number in numbers:
             self._routing.partition(topic, number)
         if request.newest:
@@ -78,6 +87,7 @@ class Subscribing:
             raise ServiceError("INVALID_REQUEST", f"newest: at most {_NEWEST_MAX} can be asked for")
         ends = pb.SubscribeRequest(
             topic=request.topic,
+            topic_id=request.topic_id,
             start=pb.Position(last=request.newest),
             stop=pb.Position(latest=True),
             text=request.text,

@@ -1452,7 +1452,12 @@ type SubscribeRequest struct {
 	Forwarded bool `protobuf:"varint,7,opt,name=forwarded,proto3" json:"forwarded,omitempty"`
 	// Answer this many records, the newest of all partitions together by their timestamps, and end. Needs neither start nor stop; at
 	// most 10,000. Zero: see `start`.
-	Newest        uint32 `protobuf:"varint,8,opt,name=newest,proto3" json:"newest,omitempty"`
+	Newest uint32 `protobuf:"varint,8,opt,name=newest,proto3" json:"newest,omitempty"`
+	// Id that the topic must have, 16 bytes: one that was made again under its name is refused as UNKNOWN_TOPIC. Empty: not checked.
+	TopicId []byte `protobuf:"bytes,9,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// Leader epoch of the last record read before `start`: a log that no longer has that record, after an unclean election, is refused
+	// as LOG_TRUNCATED. Needs one partition, and an offset as `start`. Unset: not checked.
+	LastEpoch     *uint32 `protobuf:"varint,10,opt,name=last_epoch,json=lastEpoch,proto3,oneof" json:"last_epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1539,6 +1544,20 @@ func (x *SubscribeRequest) GetForwarded() bool {
 func (x *SubscribeRequest) GetNewest() uint32 {
 	if x != nil {
 		return x.Newest
+	}
+	return 0
+}
+
+func (x *SubscribeRequest) GetTopicId() []byte {
+	if x != nil {
+		return x.TopicId
+	}
+	return nil
+}
+
+func (x *SubscribeRequest) GetLastEpoch() uint32 {
+	if x != nil && x.LastEpoch != nil {
+		return *x.LastEpoch
 	}
 	return 0
 }
@@ -2921,7 +2940,7 @@ const file_millstream_v1_broker_service_proto_rawDesc = "" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x1b\n" +
 	"\x06offset\x18\x02 \x01(\x04H\x00R\x06offset\x88\x01\x01\x12!\n" +
 	"\ftimestamp_ms\x18\x03 \x01(\x03R\vtimestampMsB\t\n" +
-	"\a_offset\"\x8f\x02\n" +
+	"\a_offset\"\xdd\x02\n" +
 	"\x10SubscribeRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1e\n" +
 	"\n" +
@@ -2933,7 +2952,12 @@ const file_millstream_v1_broker_service_proto_rawDesc = "" +
 	"maxRecords\x12\x12\n" +
 	"\x04text\x18\x06 \x01(\bR\x04text\x12\x1c\n" +
 	"\tforwarded\x18\a \x01(\bR\tforwarded\x12\x16\n" +
-	"\x06newest\x18\b \x01(\rR\x06newest\"\xb5\x01\n" +
+	"\x06newest\x18\b \x01(\rR\x06newest\x12\x19\n" +
+	"\btopic_id\x18\t \x01(\fR\atopicId\x12\"\n" +
+	"\n" +
+	"last_epoch\x18\n" +
+	" \x01(\rH\x00R\tlastEpoch\x88\x01\x01B\r\n" +
+	"\v_last_epoch\"\xb5\x01\n" +
 	"\bPosition\x12\x18\n" +
 	"\x06offset\x18\x01 \x01(\x04H\x00R\x06offset\x12#\n" +
 	"\ftimestamp_ms\x18\x02 \x01(\x03H\x00R\vtimestampMs\x12\x1c\n" +
@@ -3174,6 +3198,7 @@ func file_millstream_v1_broker_service_proto_init() {
 		(*PublishRecord_ValueText)(nil),
 	}
 	file_millstream_v1_broker_service_proto_msgTypes[13].OneofWrappers = []any{}
+	file_millstream_v1_broker_service_proto_msgTypes[14].OneofWrappers = []any{}
 	file_millstream_v1_broker_service_proto_msgTypes[15].OneofWrappers = []any{
 		(*Position_Offset)(nil),
 		(*Position_TimestampMs)(nil),

@@ -759,6 +759,8 @@ class SubscribeRequest(_message.Message):
     TEXT_FIELD_NUMBER: _builtins.int
     FORWARDED_FIELD_NUMBER: _builtins.int
     NEWEST_FIELD_NUMBER: _builtins.int
+    TOPIC_ID_FIELD_NUMBER: _builtins.int
+    LAST_EPOCH_FIELD_NUMBER: _builtins.int
     topic: _builtins.str
     """Name of the topic."""
     max_records: _builtins.int
@@ -770,6 +772,12 @@ class SubscribeRequest(_message.Message):
     newest: _builtins.int
     """Answer this many records, the newest of all partitions together by their timestamps, and end. Needs neither start nor stop; at
     most 10,000. Zero: see `start`.
+    """
+    topic_id: _builtins.bytes
+    """Id that the topic must have, 16 bytes: one that was made again under its name is refused as UNKNOWN_TOPIC. Empty: not checked."""
+    last_epoch: _builtins.int
+    """Leader epoch of the last record read before `start`: a log that no longer has that record, after an unclean election, is refused
+    as LOG_TRUNCATED. Needs one partition, and an offset as `start`. Unset: not checked.
     """
     @_builtins.property
     def partitions(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
@@ -796,12 +804,16 @@ class SubscribeRequest(_message.Message):
         text: _builtins.bool = ...,
         forwarded: _builtins.bool = ...,
         newest: _builtins.int = ...,
+        topic_id: _builtins.bytes = ...,
+        last_epoch: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["start", b"start", "stop", b"stop"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_last_epoch", b"_last_epoch", "last_epoch", b"last_epoch", "start", b"start", "stop", b"stop"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["forwarded", b"forwarded", "max_records", b"max_records", "newest", b"newest", "partitions", b"partitions", "start", b"start", "stop", b"stop", "text", b"text", "topic", b"topic"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_last_epoch", b"_last_epoch", "forwarded", b"forwarded", "last_epoch", b"last_epoch", "max_records", b"max_records", "newest", b"newest", "partitions", b"partitions", "start", b"start", "stop", b"stop", "text", b"text", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__last_epoch: _TypeAlias = _typing.Literal["last_epoch"]  # noqa: Y015
+    _WhichOneofArgType__last_epoch: _TypeAlias = _typing.Literal["_last_epoch", b"_last_epoch"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__last_epoch) -> _WhichOneofReturnType__last_epoch | None: ...
 
 Global___SubscribeRequest: _TypeAlias = SubscribeRequest  # noqa: Y015
 

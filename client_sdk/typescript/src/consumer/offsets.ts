@@ -37,10 +37,10 @@ export async function fetchCommitted(
   groupId: string,
   { topic, topicId, partition }: PartitionId,
   signal: AbortSignal,
-): Promise<bigint | undefined> {
+): Promise<Position | undefined> {
   const partitions = [{ topic, topicId, partitions: [partition] }];
   const { offsets } = await cluster.brokers.request(ANY_BROKER, signal, ({ groups }, options) =>
     groups.fetchOffsets({ groupId, partitions }, options),
   );
-  return offsets[0]?.offset;
+  return offsets[0];
 }

@@ -38,6 +38,8 @@ export class Reader {
   #buffer = new RecordBuffer();
   // What follows the buffer. Undefined: what the group or the reset policy says.
   #next: SeekTarget | undefined;
+  // Of the record before that. With it the broker notices a log that was cut and has grown again.
+  #lastEpoch: number | undefined;
   #committedKnown = false;
   #leader: number | undefined;
   // Whoever comes back from an await checks this before changing anything: a seek may have come.
@@ -79,10 +81,11 @@ export class Reader {
     this.#buffer = new RecordBuffer();
   }
 
-  #moveTo(target: SeekTarget | undefined): void {
+  #moveTo(target: SeekTarget | undefined, leaderEpoch?: number): void {
+    this.#lastEpoch = leaderEpoch;
     this.#next = target;
     // The start is committed too: the next owner would find a later "latest", and skip records.
-    this.delivered = typeof target === "bigint" ? { offset: target } : undefined;
+    this.delivered = typeof target === "bigint" ? { offset: target, leaderEpoch } : undefined;
     this.processed = this.delivered;
     this.owner.changed.notify();
   }
@@ -157,10 +160,12 @@ export class Reader {
     if (settings.groupId && !this.#committedKnown) {
       const committed = await fetchCommitted(cluster, settings.groupId, this.id, signal);
       throwIfAborted(signal);
-      this.committed = committed;
+      this.committed = committed?.offset;
+      if (committed && this.#next === undefined)
+        this.#moveTo(committed.offset, committed.leaderEpoch);
       this.#committedKnown = true;
     }
-    const target = this.#next ?? this.committed ?? settings.autoOffsetReset;
+    const target = this.#next ?? settings.autoOffsetReset;
     if (target === "none") {
       throw new MillstreamError(
         "NO_COMMITTED_OFFSET",
@@ -181,9 +186,9 @@ export class Reader {
 
   #subscribe(offset: bigint, signal: AbortSignal): Promise<never> {
     const { cluster, changed } = this.owner;
-    const { topic, partition } = this.id;
+    const { topic, topicId, partition } = this.id;
     const start = { kind: { case: "offset", value: offset } } as const;
-    const request = { topic, partitions: [partition], start };
+    const request = { topic, topicId, partitions: [partition], start, lastEpoch: this.#lastEpoch };
     this.#leader = cluster.leader(topic, partition);
     return cluster.brokers.stream(this.#leader, signal, async ({ broker }, options) => {
       let confirmed = false;
@@ -192,13 +197,14 @@ export class Reader {
       for await (const { records } of broker.subscribe(request, options)) {
         const last = records.at(-1);
         if (!last) continue;
-        // A stream stays with the topic that had the name when it began. That is ours if our id
-        // existed both before and after.
+        // Older brokers ignore the id, and read the topic that had the name when the stream began.
+        // That is ours if our id existed both before and after.
         if (!confirmed) await listOffset(cluster, this.id, "earliest", signal);
         confirmed = true;
         throwIfAborted(signal);
         this.#buffer.add(records);
         this.#next = last.offset + 1n;
+        this.#lastEpoch = last.leaderEpoch;
         changed.notify();
         // Flow control of HTTP/2 holds the broker back meanwhile.
         await this.#taken.until(hasRoom, signal);

@@ -489,6 +489,29 @@ async def test_a_position_may_be_a_time_as_people_write_it(
         assert "'someday' is not a time" in refused.message
 
 
+async def test_a_subscription_is_checked_against_what_its_reader_has_read(pair, metadata):
+    publish = pb.PublishRequest(topic="logs", partition=1, records=[record(), record()])
+    await pair[1].stub.Publish(publish)
+    epoch = (await subscribe(pair[1], partitions=[1], start=EARLIEST, stop=LATEST))[0].leader_epoch
+    sound = {
+        "topic_id": metadata.image.topic("logs").topic_id,
+        "partitions": [1],
+        "start": pb.Position(offset=1),
+        "stop": LATEST,
+        "last_epoch": epoch,
+    }
+    for node in pair:
+        assert [one.offset for one in await subscribe(node, **sound)] == [1]
+        for reason, change in (
+            ("LOG_TRUNCATED", {"start": pb.Position(offset=3)}),
+            ("NOT_LEADER", {"last_epoch": epoch + 1, "forwarded": True}),
+            ("UNKNOWN_TOPIC", {"topic_id": b"x" * 16}),
+            ("INVALID_REQUEST", {"start": EARLIEST}),
+            ("INVALID_REQUEST", {"partitions": []}),
+        ):
+            assert (await failure(subscribe(node, **sound | change))).reason == reason
+
+
 async def test_a_leader_tells_the_broker_between_when_reading_has_begun(
     pair: tuple[BrokerNode, BrokerNode], metadata: FakeMetadata
 ) -> None:

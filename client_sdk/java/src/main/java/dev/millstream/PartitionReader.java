@@ -22,9 +22,9 @@ import java.util.List;
 /**
  * Reads one partition of one topic id into a bounded buffer.
  *
- * <p>Subscribe goes by name, and would read a topic that was made again from the old offset. So the
- * broker is asked for the topic by id before the stream opens, and again after its first message.
- * Ids never come back: if both succeed, the stream reads the right topic.
+ * <p>Older brokers go by the name, and would read a topic that was made again from the old offset.
+ * So the broker is asked for the topic by id before the stream opens, and again after its first
+ * message. Ids never come back: if both succeed, the stream reads the right topic.
  */
 final class PartitionReader {
   private static final long UNKNOWN = -1;
@@ -43,6 +43,8 @@ final class PartitionReader {
   private final Deque<SubscribedRecord> buffer = new ArrayDeque<>();
   private long bufferedBytes;
   private long nextOffset = UNKNOWN;
+  // Of the record before that, if known. With it the broker notices a log that was cut.
+  private Integer lastEpoch;
   private boolean needsCommitted;
   private Call<?, ?> lookup;
   private Call<?, ?> stream;
@@ -107,6 +109,7 @@ final class PartitionReader {
     failure = null;
     needsCommitted = false;
     nextOffset = offset;
+    lastEpoch = null;
     progress.moveTo(offset);
     backoff.reset();
   }
@@ -145,7 +148,9 @@ final class PartitionReader {
               "NO_COMMITTED_OFFSET",
               name + " has no committed offset, and auto.offset.reset is none"));
     } else {
-      listOffset(cluster.route(name), next(), offset -> subscribe());
+      // With an epoch the stream judges the offset, since it can tell a cut log from a deleted one.
+      Position checked = lastEpoch == null ? next() : EARLIEST;
+      listOffset(cluster.route(name), checked, offset -> subscribe());
     }
   }
 
@@ -158,6 +163,8 @@ final class PartitionReader {
     for (CommittedOffset stored : answer.getOffsetsList()) {
       if (stored.getTopicId().equals(topicId)) {
         seek(stored.getOffset());
+        lastEpoch = stored.hasLeaderEpoch() ? stored.getLeaderEpoch() : null;
+        progress.polled = new Progress.Mark(nextOffset, lastEpoch);
         progress.committed = progress.polled;
       }
     }
@@ -217,7 +224,11 @@ final class PartitionReader {
         SubscribeRequest.newBuilder()
             .setTopic(name.topic())
             .addPartitions(name.partition())
+            .setTopicId(topicId)
             .setStart(next());
+    if (lastEpoch != null) {
+      request.setLastEpoch(lastEpoch);
+    }
     stream =
         brokers.call(
             lookup.address,
@@ -241,6 +252,7 @@ final class PartitionReader {
       buffer.add(record);
       bufferedBytes += record.getSerializedSize() + RECORD_OVERHEAD_BYTES;
       nextOffset = record.getOffset() + 1;
+      lastEpoch = record.getLeaderEpoch();
     }
     paused = Call.underWay(stream);
     backoff.reset();
@@ -248,6 +260,9 @@ final class PartitionReader {
 
   private void streamEnded(MillstreamException error) {
     paused = false;
+    if (error.is("OFFSET_OUT_OF_RANGE")) {
+      lastEpoch = null;
+    }
     // A first message may still wait to be confirmed, and the range may be that of another topic
     // id. In both cases the next attempt finds out.
     if (Call.underWay(lookup) || error.is("OFFSET_OUT_OF_RANGE")) {
