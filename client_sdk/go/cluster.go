@@ -21,6 +21,10 @@ type cluster struct {
 	bootstrap  []string
 	view       atomic.Pointer[view]
 	watchError atomic.Pointer[Error]
+	// The addresses that have a lookout.
+	posted sync.Map
+	// From when a broker is given up until all others fail too.
+	bootstrapAside atomic.Bool
 
 	mu           sync.Mutex
 	preferred    string
@@ -37,11 +41,17 @@ func newCluster(addrs []string, s *settings) *cluster {
 	}
 	c.view.Store(&view{outdated: make(chan struct{})})
 	c.goroutines.Go(c.keepWatching)
+	for range lookouts {
+		c.goroutines.Go(c.keepLookingOut)
+	}
 	return c
 }
 
 func (c *cluster) brokers() []string {
-	all := slices.AppendSeq(slices.Clone(c.bootstrap), maps.Values(c.view.Load().addresses))
+	all := slices.Collect(maps.Values(c.view.Load().addresses))
+	if len(all) == 0 || !c.bootstrapAside.Load() {
+		all = append(all, c.bootstrap...)
+	}
 	slices.Sort(all)
 	return slices.Compact(all)
 }

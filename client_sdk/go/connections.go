@@ -2,6 +2,7 @@ package millstream
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -71,12 +72,19 @@ func (c *connections) connect(address string) (*grpc.ClientConn, error) {
 	return conn, err
 }
 
+func (c *connections) disconnectExcept(kept []string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for address, conn := range c.byAddress {
+		if !slices.Contains(kept, address) {
+			delete(c.byAddress, address)
+			c.goroutines.Go(func() { conn.Close() }) // it may wait for a peer that does not read
+		}
+	}
+}
+
 func (c *connections) close() {
 	c.end()
-	c.mu.Lock()
-	for _, conn := range c.byAddress {
-		conn.Close()
-	}
-	c.mu.Unlock()
+	c.disconnectExcept(nil)
 	c.goroutines.Wait()
 }

@@ -36,6 +36,7 @@ func (c *cluster) keepWatching() {
 			c.watchError.Store(err)
 			c.avoid(address)
 			if failures++; failures >= len(c.brokers()) {
+				c.bootstrapAside.Store(false)
 				c.warnings.log("no broker answers, trying again", err)
 			}
 			attempts.failed(err)

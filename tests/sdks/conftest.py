@@ -2,15 +2,24 @@
 
 import re
 import uuid
+from pathlib import Path
 
 import pytest
+from cryptography.hazmat.primitives.serialization import (
+    Encoding,
+    NoEncryption,
+    PrivateFormat,
+    load_pem_private_key,
+)
 
 from millstream import Admin, NewTopic
 from millstream_server.local_cluster.supervisor import LocalCluster
 from tests.campaigns.embedded import EmbeddedNode
 from tests.cluster.programs import give_up
+from tests.fakes.authority import Authority
 from tests.sdks.driver import Driver
 from tests.sdks.languages import LANGUAGES, driver_command, missing
+from tests.sdks.outages import cut_a_log, freeze_a_broker
 from tests.sdks.relay import Relay
 from tests.sdks.table import table
 
@@ -42,7 +51,7 @@ def language(request):
 class Stage:
     """A cluster, and the drivers that one test has started for it."""
 
-    def __init__(self, address, language):
+    def __init__(self, address, language=None):
         self.address = address
         self.admin = Admin(bootstrap_servers=address)
         self._language = language
@@ -52,9 +61,12 @@ class Stage:
         self._drivers.append(Driver(driver_command(language or self._language), self.address))
         return self._drivers[-1]
 
-    def topic(self, partitions=1, configs=None, name=None):
+    def driver_of_each_language(self):
+        return {one: self.driver(one) for one in LANGUAGES if not missing(one)}
+
+    def topic(self, partitions=1, configs=None, name=None, replicas=0):
         name = name or f"topic-{uuid.uuid4().hex[:8]}"
-        self.admin.create_topics([NewTopic(name, partitions, configs=configs or {})])
+        self.admin.create_topics([NewTopic(name, partitions, replicas, configs or {})])
         self.admin.wait_for_topics([name])
         return name
 
@@ -103,11 +115,56 @@ def cluster(tmp_path_factory):
         yield cluster
 
 
-@pytest.fixture
-def cluster_stage(cluster, language):
-    """Three brokers and two coordinators, which a test may kill."""
+def _mend(cluster):
     for name in cluster.ended():
         cluster.restart(name)
     cluster.wait_ready()
+
+
+@pytest.fixture
+def cluster_stage(cluster, language):
+    """Three brokers and two coordinators, which a test may kill."""
+    _mend(cluster)
     with Stage(cluster.bootstrap_servers, language) as stage:
         yield stage
+
+
+@pytest.fixture(scope="module")
+def cut_log(cluster):
+    _mend(cluster)
+    with Stage(cluster.bootstrap_servers) as stage:
+        drivers = stage.driver_of_each_language()
+        yield drivers, cut_a_log(cluster, stage, drivers)
+
+
+@pytest.fixture(scope="module")
+def frozen_broker(cluster):
+    _mend(cluster)
+    with (
+        Stage(cluster.bootstrap_servers.split(",")[-1]) as stage,
+        freeze_a_broker(cluster, stage, stage.driver_of_each_language()) as cases,
+    ):
+        yield cases, stage.admin
+
+
+@pytest.fixture(scope="module")
+def tls_node(tmp_path_factory):
+    """The address of a node with mutual TLS, and the keys of a client that it accepts."""
+    authority = Authority(tmp_path_factory.mktemp("authority"))
+    keys = authority.client()
+    path = Path(keys["ssl.key.location"])  # Java reads only PKCS #8
+    key = load_pem_private_key(path.read_bytes(), None)
+    path.write_bytes(key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()))
+    node = EmbeddedNode(
+        tmp_path_factory.mktemp("tls"), cluster_id="tls", **authority.node("tls", 1)
+    )
+    node.start()
+    yield node.address, keys
+    node.kill()
+
+
+@pytest.fixture
+def tls_driver(tls_node, language):
+    driver = Driver(driver_command(language), tls_node[0])
+    yield driver
+    driver.kill()

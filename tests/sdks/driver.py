@@ -1,8 +1,8 @@
 """An SDK of any language behind one interface: a small program that tests talk to in JSON lines.
 
 ``make -C client_sdk/LANGUAGE driver`` builds that program as ``build/driver``. It uses only the
-public interface of its SDK, has at most one producer and one consumer, and answers each line of
-stdin with one line on stdout:
+public interface of its SDK, works with the producer and the consumer made last, and answers each
+line of stdin with one line on stdout:
 
     {"op": "producer", "config": {…}}                   {}
     {"op": "send", "records": [RECORD, …]}              {}, without waiting for the brokers
@@ -67,6 +67,7 @@ class Driver:
         self._process = subprocess.Popen(
             command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, encoding="utf-8"
         )
+        self.pid = self._process.pid
         # All that was polled, and the partitions at the last poll.
         self.records = []
         self.assignment = set()

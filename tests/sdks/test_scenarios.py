@@ -11,9 +11,10 @@ from millstream import TopicPartition
 from millstream.record import CODEC_NUMBERS, build_batch, decompress, parse_header
 from millstream.v1 import broker_service_pb2 as pb
 from millstream.v1 import errors_pb2
+from tests.fakes.authority import Authority
 from tests.fakes.broker_node import batch_of
 from tests.sdks import raw_log, vectors
-from tests.sdks.driver import decoded, poll_until, record, values
+from tests.sdks.driver import DriverError, decoded, poll_until, record, values
 from tests.sdks.languages import LANGUAGES, WITH_BATCHES, missing
 from tests.sdks.relay import Abort
 
@@ -35,20 +36,19 @@ def committed(stage, group):
 
 
 def test_writes_the_test_vectors_byte_for_byte_in_each_codec(stage, language):
-    cases = vectors.stored()
+    cases, driver = vectors.stored(), stage.driver()
     for codec, number in CODEC_NUMBERS.items():
         # Plain records are compressed by the broker, if their topic asks for it.
         by_client = language in WITH_BATCHES
         topic = stage.topic(configs={} if by_client or not number else {"compression.type": codec})
         keys = {"compression_type": codec} if by_client else {}
-        driver = stage.driver().producer(linger_ms=60_000, **keys)
+        driver.producer(linger_ms=60_000, **keys)
         for case in cases:
             driver.deliver({"topic": topic, **one} for one in case["records"])
         batches = raw_log.read(stage.address, stage.describe(topic).topic_id)
         payloads = [decompress(one.attributes, one.payload) for one in batches]
         assert payloads == [decoded(case["payload"]) for case in cases]
         assert batches[-1].attributes == number  # the only one that is worth compressing
-        driver.close()
 
 
 def test_reads_the_test_vectors_in_each_codec(stage):
@@ -251,6 +251,24 @@ def test_goes_by_the_advice_when_it_does_not_know_a_reason(stage, relay):
     assert values(driver.consumer(topic).read(2)) == numbers(2)
 
 
+def test_uses_mutual_tls_and_refuses_an_unknown_authority(language, tls_node, tls_driver, tmp_path):
+    (_, keys), topic = tls_node, language
+    tls_driver.producer(**keys).deliver(numbered(topic, 3))
+    assert values(tls_driver.consumer(topic, **keys).read(3)) == numbers(3)
+    keys = {**keys, "ssl.ca.location": Authority(tmp_path).ca}
+    keys |= {"request_timeout_ms": 400, "delivery_timeout_ms": 500}
+    if language in ("python", "java"):
+        keys["max_block_ms"] = 500
+    if language == "python":
+        keys["default_api_timeout_ms"] = 500
+    try:
+        tls_driver.producer(**keys).send(numbered(topic, 1))
+        error = tls_driver.flush()[0]["error"]
+    except DriverError as refusal:  # Go connects when it is made
+        (error,) = refusal.args
+    assert error["reason"] in ("TIMED_OUT", "UNAVAILABLE")
+
+
 def test_loses_and_repeats_nothing_when_a_leader_is_killed(cluster_stage, cluster):
     topic = cluster_stage.topic(3)
     # The first bootstrap server, which most clients have asked for everything else too.
@@ -281,3 +299,24 @@ def test_stays_in_its_group_when_the_coordinator_is_killed(cluster_stage, cluste
     assert values(driver.read(50)) == numbers(50, 100)
     (after,) = cluster_stage.admin.describe_groups([topic])
     assert [one.member_id for one in after.members] == [before.members[0].member_id]
+
+
+def test_reports_a_log_that_was_cut_and_has_grown_past_its_position(language, cut_log):
+    drivers, topic = cut_log
+    driver = drivers[language]
+    with pytest.raises(DriverError, match="LOG_TRUNCATED"):
+        driver.read(1)
+    driver.ask("seek", topic=topic, partition=0, offset=2)
+    assert values(driver.read(10)) == [b"new"] * 10
+
+
+# The last one with the cluster: its broker stays frozen until the end.
+def test_leaves_a_frozen_broker_and_stays_in_its_group(language, frozen_broker):
+    cases, admin = frozen_broker
+    driver, topic, member_id = cases[language]
+    assert [one.get("offset", one) for one in driver.flush()] == [1] * 3
+    assert values(driver.read(3)) == [b"after"] * 3
+    driver.ask("commit")
+    (group,) = admin.describe_groups([topic])
+    assert [one.member_id for one in group.members] == [member_id]
+    driver.close()

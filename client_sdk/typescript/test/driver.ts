@@ -1,6 +1,7 @@
 #!/usr/bin/env node
 /** The program that the scenarios of all SDKs talk to; see `tests/sdks/driver.py`. */
 
+import { readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { Consumer, MillstreamError, Producer } from "@millstream/client";
 
@@ -26,12 +27,20 @@ let consumer: Consumer;
 const results: Promise<object>[] = [];
 
 function optionsOf(config: Config): object {
-  return Object.fromEntries(
-    Object.entries(config).map(([key, text]) => [
-      key.replace(/\.(.)/g, (_, letter) => letter.toUpperCase()),
-      !key.endsWith(".id") && /^(\d+|true|false)$/.test(text) ? JSON.parse(text) : text,
-    ]),
+  const pem = (name: string) => {
+    const path = config[`ssl.${name}.location`];
+    return path && readFileSync(path);
+  };
+  const options = Object.fromEntries(
+    Object.entries(config)
+      .filter(([key]) => !/^(ssl|security)\./.test(key))
+      .map(([key, text]) => [
+        key.replace(/\.(.)/g, (_, letter) => letter.toUpperCase()),
+        !key.endsWith(".id") && /^(\d+|true|false)$/.test(text) ? JSON.parse(text) : text,
+      ]),
   );
+  if (config["security.protocol"] !== "SSL") return options;
+  return { ...options, tls: { ca: pem("ca"), cert: pem("certificate"), key: pem("key") } };
 }
 
 function decoded(text: string | null): Buffer | null {

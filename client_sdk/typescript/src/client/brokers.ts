@@ -5,6 +5,7 @@ import { ConnectError } from "@connectrpc/connect";
 import { type Node, NodeRole } from "../gen/millstream/v1/metadata_service_pb.js";
 import { Connection } from "./connection.js";
 import { asError } from "./error.js";
+import { Lookouts } from "./lookouts.js";
 import { addressesOf, type ClientSettings } from "./options.js";
 import { isTransient } from "./retry.js";
 import { callError } from "./status.js";
@@ -23,6 +24,13 @@ export class Brokers {
   readonly #secureContext: SecureContext | undefined;
   readonly #connections = new Set<Connection>();
   readonly #bootstrap: string[];
+  readonly #lookouts = new Lookouts(
+    (address) => new Connection(address, this.settings, this.#secureContext, { background: true }),
+    (live) => this.#setLive(live),
+  );
+  // The addresses that failed since the brokers were last learnt.
+  readonly #failed = new Set<string>();
+  #live: string[] = [];
   #byId = new Map<number | undefined, string>();
   // Calls for any broker go to the first; one that fails moves to the end.
   #candidates: Set<string>;
@@ -34,24 +42,15 @@ export class Brokers {
   }
 
   learn(nodes: Node[]): void {
-    const gone = new Set(this.#byId.values());
     const live = nodes.filter((node) => node.roles.includes(NodeRole.BROKER) && !node.fenced);
-    this.#byId = new Map(
-      live.map(({ nodeId, host, port }) => [
-        nodeId,
-        `${host.includes(":") ? `[${host}]` : host}:${port}`,
-      ]),
+    this.#setLive(
+      new Map(
+        live.map(({ nodeId, host, port }) => [
+          nodeId,
+          `${host.includes(":") ? `[${host}]` : host}:${port}`,
+        ]),
+      ),
     );
-    for (const address of this.#byId.values()) gone.delete(address);
-    const known = [...this.#bootstrap, ...this.#byId.values()];
-    const kept = [...this.#candidates].filter(
-      (address) => known.includes(address) && !gone.has(address),
-    );
-    this.#candidates = new Set([...kept, ...known]);
-    for (const one of this.#connections) {
-      // Calls to a broker that the cluster has given up need not wait for a ping to fail.
-      if (gone.has(one.address)) this.#drop(one);
-    }
   }
 
   /** One attempt of a call that must be answered within `requestTimeoutMs`. */
@@ -82,10 +81,9 @@ export class Brokers {
     try {
       return await call(connection, { signal: cancel.signal });
     } catch (caught) {
-      const cause = signal.aborted ? signal.reason : caught;
+      const cause = signal.reason ?? cancel.signal.reason ?? caught;
       const error = cause instanceof ConnectError ? callError(cause, address) : asError(cause);
-      const suspect = isTransient(error) && error.reason !== "UNKNOWN_TOPIC";
-      if (suspect && this.#candidates.delete(address)) this.#candidates.add(address);
+      if (isTransient(error) && error.reason !== "UNKNOWN_TOPIC") this.#avoid(address);
       // Until the next look-up others forward its calls: they learn of a new leader before we do.
       if (error.reason === "UNAVAILABLE" || error.reason === "TIMED_OUT") this.#byId.delete(nodeId);
       throwIfAborted(signal);
@@ -98,7 +96,32 @@ export class Brokers {
   }
 
   close(): void {
+    this.#lookouts.close();
     for (const connection of this.#connections) this.#drop(connection);
+  }
+
+  #setLive(byId: Map<number | undefined, string>): void {
+    const live = [...byId.values()];
+    const lostOne = live.length > 0 && this.#live.some((address) => !live.includes(address));
+    this.#byId = byId;
+    this.#live = live;
+    this.#failed.clear();
+    // A bootstrap address may be another name of the broker that was given up.
+    const kept = [...this.#candidates].filter((address) => !lostOne || live.includes(address));
+    this.#candidates = new Set([...kept, ...live]);
+    for (const one of this.#connections) {
+      // Its calls need not wait for a ping to fail.
+      if (lostOne && !live.includes(one.address)) this.#drop(one);
+    }
+    this.#lookouts.learn(byId);
+  }
+
+  #avoid(address: string): void {
+    if (this.#candidates.delete(address)) this.#candidates.add(address);
+    this.#failed.add(address);
+    if ([...this.#candidates].every((one) => this.#failed.has(one))) {
+      for (const one of this.#bootstrap) this.#candidates.add(one);
+    }
   }
 
   #connect(address: string): Connection {

@@ -27,6 +27,8 @@ export class Connection {
     readonly address: string,
     settings: ClientSettings,
     secureContext: tls.SecureContext | undefined,
+    /** One in the background does not keep Node alive. */
+    private readonly role = { background: false },
   ) {
     const baseUrl = `${secureContext ? "https" : "http"}://${address}`;
     this.#session = new Http2SessionManager(
@@ -65,6 +67,9 @@ export class Connection {
       ? tls.connect({ host, port, servername, secureContext, ALPNProtocols: ["h2"] })
       : net.connect({ host, port });
     const timer = setTimeout(() => socket.destroy(new Error("connecting timed out")), timeoutMs);
+    timer.unref();
+    // The session would undo a plain unref with each call.
+    if (this.role.background) socket.unref().ref = () => socket;
     this.#sockets.add(socket);
     socket.once(secureContext ? "secureConnect" : "connect", () => clearTimeout(timer));
     socket.once("close", () => {

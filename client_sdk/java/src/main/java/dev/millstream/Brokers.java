@@ -26,6 +26,7 @@ final class Brokers {
   private final Map<String, Long> timedOutAtMs = new HashMap<>();
   private List<String> addresses;
   private String chosen;
+  private boolean bootstrapAside;
 
   Brokers(EventLoop loop, ClientConfig config) {
     this.loop = loop;
@@ -47,9 +48,34 @@ final class Brokers {
   }
 
   void learn(Collection<String> advertised) {
-    Set<String> all = new LinkedHashSet<>(config.bootstrapServers);
+    Set<String> all = new LinkedHashSet<>();
+    if (!bootstrapAside || advertised.isEmpty()) {
+      all.addAll(config.bootstrapServers);
+    }
     all.addAll(advertised);
     addresses = List.copyOf(all);
+  }
+
+  /**
+   * Ends the calls to all other addresses. A bootstrap address may be another name of a broker that
+   * was given up, so those are set aside too.
+   */
+  void keepOnly(Collection<String> live) {
+    bootstrapAside = true;
+    learn(live);
+    if (!live.contains(chosen)) {
+      avoid(chosen);
+    }
+    for (String address : List.copyOf(channels.keySet())) {
+      if (!live.contains(address)) {
+        channels.remove(address).shutdownNow();
+      }
+    }
+  }
+
+  void recallBootstrap() {
+    bootstrapAside = false;
+    learn(addresses);
   }
 
   void avoid(String address) {

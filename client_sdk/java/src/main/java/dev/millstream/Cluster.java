@@ -20,6 +20,7 @@ final class Cluster {
 
   private final Brokers brokers;
   private final Backoff backoff;
+  private final Lookouts lookouts;
   private final Runnable onChange;
   private final Set<String> watched = new HashSet<>();
   private final Map<String, Topic> topics = new HashMap<>();
@@ -35,6 +36,7 @@ final class Cluster {
     this.brokers = brokers;
     this.onChange = onChange;
     backoff = new Backoff(brokers, "watch the cluster");
+    lookouts = new Lookouts(brokers, addresses);
   }
 
   void watch(Collection<String> names) {
@@ -65,6 +67,7 @@ final class Cluster {
   }
 
   void advance() {
+    lookouts.advance();
     if (Call.underWay(watch)) {
       if (!answered) {
         if (brokers.loop.due(openedAtMs + brokers.config.requestTimeoutMs)) {
@@ -81,6 +84,9 @@ final class Cluster {
       openedAtMs = EventLoop.nowMs();
       answered = false;
       lastResort = backoff.failures >= brokers.count();
+      if (lastResort) {
+        brokers.recallBootstrap();
+      }
       var request =
           WatchClusterRequest.newBuilder().addAllTopics(watched).setAcceptOutOfTouch(lastResort);
       watch =

@@ -83,7 +83,11 @@ final class Errors {
           case PERMISSION_DENIED, UNAUTHENTICATED -> status.getCode().name();
           default -> "UNAVAILABLE";
         };
-    String cause = status.getCause() == null ? "" : " (" + status.getCause().getMessage() + ")";
+    // Only the innermost cause says what is wrong with a certificate.
+    String cause = "";
+    for (Throwable inner = status.getCause(); inner != null; inner = inner.getCause()) {
+      cause = inner.getMessage() == null ? cause : " (" + inner.getMessage() + ")";
+    }
     String text = address + ": " + message.replaceFirst("(?s)\n.*", "") + cause;
     boolean unanswered = INDETERMINATE.contains(reason);
     return new MillstreamException(reason, text, unanswered, unanswered, 0);
