@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import Any
 
-from millstream_server.coordinator.changes import Moment, Result
+from millstream_server.coordinator.changes import Changes, Moment, Result
 from millstream_server.coordinator.config import CoordinatorConfig
 from millstream_server.coordinator.group import Group, GroupState
 from millstream_server.coordinator.membership import (
@@ -30,6 +30,9 @@ _REQUEST = -1
 _INTERVAL_MS_PER_MEMBER = 5
 # A member that waits for a change asks this many times as often.
 _HURRY = 5
+# Up to this size a group is assigned at each join, without waiting for others: librdkafka does not
+# leave if it is closed before its join is answered, and its partitions lie idle for a session.
+_SMALL_GROUP = 32
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,8 +86,12 @@ class PollingMembership:
         self._has_released(request.group_id, request.member_id)
         result = self._membership.join(request, _REQUEST, now)
         member_id = result.reply.member_id
+        group, changes = self._state.groups[request.group_id], Changes(self._state)
+        if len(group.members) <= _SMALL_GROUP:
+            self._rebalancer.make_target(group, changes, now)
         self._membership.stream_broken(request.group_id, member_id, _REQUEST)
-        group = self._state.groups[request.group_id]
+        records, pushes = [*result.records, *changes.records], [*result.pushes, *changes.pushes]
+        result = replace(result, records=records, pushes=pushes)
         return self._answer(result, group, member_id, NO_PARTITIONS, tell=True)
 
     def heartbeat(self, poll: Poll, now: Moment) -> Result[PollReply]:

@@ -83,7 +83,7 @@ async def _join(
         return await groups.call(join.group_id, lambda core, now: core.polling.join(join, now))
 
     reply = await attempt(request.member_id)
-    # Clients expect an epoch, and members that join within a moment share theirs.
+    # Clients expect an epoch, and members that join a large group within a moment share theirs.
     while reply.member_epoch == _JOIN:
         await asyncio.sleep(_POLL_S)
         reply = await attempt(reply.member_id)

@@ -77,6 +77,13 @@ def shard():
     return StoredShard()
 
 
+def test_only_large_groups_gather_their_joins(shard):
+    members = [Member(shard, str(number)) for number in range(40)]
+    assert [one.poll().member_epoch for one in members] == [*range(1, 33), *[0] * 8]
+    shard.wait(50)
+    assert {one.poll().member_epoch for one in members[32:]} == {33}
+
+
 def test_a_stable_member_is_told_nothing_and_stays_after_a_take_over(shard):
     (member,) = settle(shard, Member(shard, "a"))
     stored = len(shard.log)
@@ -128,12 +135,13 @@ def test_a_static_member_is_replaced_after_it_left_without_a_rebalance(shard):
 
 def test_an_epoch_is_good_for_commits_until_its_member_is_answered_another(shard):
     stays, goes = settle(shard, Member(shard, "a"), Member(shard, "b"))
+    epoch = stays.epoch
     goes.leave()
     shard.wait(50)
-    shard.core.polling.check_commit("g", "a", "", 1)
+    shard.core.polling.check_commit("g", "a", "", epoch)
     stays.poll()
     with refused("STALE_MEMBER_EPOCH"):
-        shard.core.polling.check_commit("g", "a", "", 1)
+        shard.core.polling.check_commit("g", "a", "", epoch)
 
 
 @pytest.mark.parametrize("seed", range(60))

@@ -90,6 +90,12 @@ def test_a_polling_member_gets_its_partitions_with_the_first_answer(group, versi
     assert group.describe_consumers().group_state == "Empty"
 
 
+def test_members_of_a_large_group_are_answered_with_an_epoch_too(group):
+    epochs = [group.poll(0, 0, member_id="").member_epoch for _ in range(34)]
+    assert epochs == list(range(1, 35))
+    assert len(group.describe_consumers().members) == 34
+
+
 def test_a_member_may_begin_without_topics_and_subscribe_by_pattern(group):
     reply = group.poll(0, subscribed_topic_names=[])
     assert reply.assignment.topic_partitions == ()
