@@ -2,6 +2,7 @@
 
 import re
 import uuid
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
@@ -17,8 +18,8 @@ from millstream_server.local_cluster.supervisor import LocalCluster
 from tests.campaigns.embedded import EmbeddedNode
 from tests.cluster.programs import give_up
 from tests.fakes.authority import Authority
-from tests.sdks.driver import Driver
-from tests.sdks.languages import LANGUAGES, driver_command, missing
+from tests.sdks.driver import DriverPool
+from tests.sdks.languages import LANGUAGES, missing
 from tests.sdks.outages import cut_a_log, freeze_a_broker
 from tests.sdks.relay import Relay
 from tests.sdks.table import table
@@ -48,18 +49,25 @@ def language(request):
     return request.param
 
 
-class Stage:
-    """A cluster, and the drivers that one test has started for it."""
+@pytest.fixture(scope="module")
+def pool(request):
+    with closing(DriverPool(request.session)) as pool:
+        yield pool
 
-    def __init__(self, address, language=None):
+
+class Stage:
+    """A cluster, and the drivers that one test uses with it."""
+
+    def __init__(self, pool, address, language=None):
         self.address = address
         self.admin = Admin(bootstrap_servers=address)
         self._language = language
-        self._drivers = []
+        self._pool = pool
+        self._drivers = ExitStack()
 
     def driver(self, language=None):
-        self._drivers.append(Driver(driver_command(language or self._language), self.address))
-        return self._drivers[-1]
+        lent = self._pool.lend(language or self._language, self.address)
+        return self._drivers.enter_context(lent)
 
     def driver_of_each_language(self):
         return {one: self.driver(one) for one in LANGUAGES if not missing(one)}
@@ -77,9 +85,8 @@ class Stage:
         return self
 
     def __exit__(self, *_):
-        for driver in self._drivers:
-            driver.kill()
         self.admin.close()
+        self._drivers.close()
 
 
 @pytest.fixture(scope="module")
@@ -99,9 +106,9 @@ def relay(tmp_path_factory):
 
 
 @pytest.fixture
-def stage(relay, language):
+def stage(pool, relay, language):
     """One node behind the relay."""
-    with Stage(relay.address, language) as stage:
+    with Stage(pool, relay.address, language) as stage:
         yield stage
     relay.on_request.clear()
     relay.on_response.clear()
@@ -122,26 +129,26 @@ def _mend(cluster):
 
 
 @pytest.fixture
-def cluster_stage(cluster, language):
+def cluster_stage(pool, cluster, language):
     """Three brokers and two coordinators, which a test may kill."""
     _mend(cluster)
-    with Stage(cluster.bootstrap_servers, language) as stage:
+    with Stage(pool, cluster.bootstrap_servers, language) as stage:
         yield stage
 
 
 @pytest.fixture(scope="module")
-def cut_log(cluster):
+def cut_log(pool, cluster):
     _mend(cluster)
-    with Stage(cluster.bootstrap_servers) as stage:
+    with Stage(pool, cluster.bootstrap_servers) as stage:
         drivers = stage.driver_of_each_language()
         yield drivers, cut_a_log(cluster, stage, drivers)
 
 
 @pytest.fixture(scope="module")
-def frozen_broker(cluster):
+def frozen_broker(pool, cluster):
     _mend(cluster)
     with (
-        Stage(cluster.bootstrap_servers.split(",")[-1]) as stage,
+        Stage(pool, cluster.bootstrap_servers.split(",")[-1]) as stage,
         freeze_a_broker(cluster, stage, stage.driver_of_each_language()) as cases,
     ):
         yield cases, stage.admin
@@ -164,7 +171,6 @@ def tls_node(tmp_path_factory):
 
 
 @pytest.fixture
-def tls_driver(tls_node, language):
-    driver = Driver(driver_command(language), tls_node[0])
-    yield driver
-    driver.kill()
+def tls_driver(pool, tls_node, language):
+    with pool.lend(language, tls_node[0]) as driver:
+        yield driver

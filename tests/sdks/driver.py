@@ -1,8 +1,8 @@
 """An SDK of any language behind one interface: a small program that tests talk to in JSON lines.
 
 ``make -C client_sdk/LANGUAGE driver`` builds that program as ``build/driver``. It uses only the
-public interface of its SDK, works with the producer and the consumer made last, and answers each
-line of stdin with one line on stdout:
+public interface of its SDK, has at most one open producer and one open consumer, and answers
+each line of stdin with one line on stdout:
 
     {"op": "producer", "config": {…}}                   {}
     {"op": "send", "records": [RECORD, …]}              {}, without waiting for the brokers
@@ -12,7 +12,7 @@ line of stdin with one line on stdout:
                                                          "assignment": [[topic, partition], …]}
     {"op": "seek", "topic", "partition", "offset"}      {}
     {"op": "commit"}                                    {}, once all that was polled is committed
-    {"op": "close"}                                     {}, and the program ends
+    {"op": "close"}                                     {}; the program ends when stdin does
 
 ``config`` has Kafka's keys, with strings as values. A RECORD has ``topic``, ``key`` and ``value``
 (Base64 or null), ``headers`` ([name, Base64 or null] each), ``partition`` and ``timestamp_ms``
@@ -25,6 +25,10 @@ import json
 import subprocess
 import time
 from base64 import b64decode, b64encode
+from collections import defaultdict
+from contextlib import ExitStack, contextmanager
+
+from tests.sdks.languages import driver_command
 
 PATIENCE_S = 60
 
@@ -62,11 +66,9 @@ class DriverError(Exception):
 class Driver:
     """A running driver. Keys of the configuration are given with underscores."""
 
-    def __init__(self, command, bootstrap_servers):
+    def __init__(self, process, bootstrap_servers):
         self._bootstrap_servers = bootstrap_servers
-        self._process = subprocess.Popen(
-            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, encoding="utf-8"
-        )
+        self._process = process
         self.pid = self._process.pid
         # All that was polled, and the partitions at the last poll.
         self.records = []
@@ -124,6 +126,39 @@ class Driver:
         self._process.stdin.close()
         assert self._process.wait(PATIENCE_S) == 0
 
-    def kill(self):
-        with self._process:
-            self._process.kill()
+
+class DriverPool:
+    """Lends drivers, and uses their processes again: to start one takes longer than most tests."""
+
+    def __init__(self, session):
+        self._session = session
+        self._idle = defaultdict(list)
+
+    @contextmanager
+    def lend(self, language, bootstrap_servers):
+        idle, failures = self._idle[language], self._session.testsfailed
+        process = idle.pop() if idle else _start(language)
+        driver = Driver(process, bootstrap_servers)
+        with ExitStack() as unless_kept:
+            unless_kept.callback(_kill, process)
+            yield driver
+            if process.poll() is None and self._session.testsfailed == failures:
+                driver.ask("close")
+                idle.append(process)
+                unless_kept.pop_all()
+
+    def close(self):
+        for processes in self._idle.values():
+            for process in processes:
+                _kill(process)
+
+
+def _start(language):
+    return subprocess.Popen(
+        driver_command(language), stdin=subprocess.PIPE, stdout=subprocess.PIPE, encoding="utf-8"
+    )
+
+
+def _kill(process):
+    with process:
+        process.kill()

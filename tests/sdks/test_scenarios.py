@@ -49,6 +49,7 @@ def test_writes_the_test_vectors_byte_for_byte_in_each_codec(stage, language):
         payloads = [decompress(one.attributes, one.payload) for one in batches]
         assert payloads == [decoded(case["payload"]) for case in cases]
         assert batches[-1].attributes == number  # the only one that is worth compressing
+        driver.ask("close")
 
 
 def test_reads_the_test_vectors_in_each_codec(stage):
@@ -156,12 +157,12 @@ def test_goes_on_where_its_group_committed(stage):
     first.ask("commit")
     first.deliver(numbered(topic, 30, 60, partitions=3))
     first.read(1)
-    first.close()
+    first.ask("close")
     assert committed(stage, topic) == 30
     second = stage.driver().consumer(topic, group_id=topic, enable_auto_commit="true")
     assert sorted(values(second.read(30))) == numbers(30, 60)
     second.poll()
-    second.close()
+    second.ask("close")
     assert committed(stage, topic) == 60
 
 
@@ -189,7 +190,7 @@ def test_shares_a_topic_with_members_in_all_other_languages(stage, language):
     for member in members[1:]:
         assert member.records
         member.poll()
-        member.close()
+        member.ask("close")
     first.deliver(numbered(topic, 160, 240, partitions=partitions))
     poll_until(lambda: sum(len(one.records) for one in members) >= 240, first)
     assert sorted((one for m in members for one in values(m.records)), key=int) == numbers(240)
@@ -255,16 +256,17 @@ def test_uses_mutual_tls_and_refuses_an_unknown_authority(language, tls_node, tl
     (_, keys), topic = tls_node, language
     tls_driver.producer(**keys).deliver(numbered(topic, 3))
     assert values(tls_driver.consumer(topic, **keys).read(3)) == numbers(3)
+    tls_driver.ask("close")
     keys = {**keys, "ssl.ca.location": Authority(tmp_path).ca}
     keys |= {"request_timeout_ms": 400, "delivery_timeout_ms": 500}
-    if language in ("python", "java"):
+    if language == "java":
         keys["max_block_ms"] = 500
     if language == "python":
         keys["default_api_timeout_ms"] = 500
     try:
         tls_driver.producer(**keys).send(numbered(topic, 1))
         error = tls_driver.flush()[0]["error"]
-    except DriverError as refusal:  # Go connects when it is made
+    except DriverError as refusal:  # some connect when they are made
         (error,) = refusal.args
     assert error["reason"] in ("TIMED_OUT", "UNAVAILABLE")
 

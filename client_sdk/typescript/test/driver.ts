@@ -103,7 +103,6 @@ async function execute(command: Command): Promise<object> {
 for await (const line of createInterface({ input: process.stdin })) {
   const command: Command = JSON.parse(line);
   console.log(JSON.stringify(await execute(command).catch(failure)));
-  if (command.op === "close") break;
 }
 // A test that dies sends no close. No process.exit: the scenarios check that nothing stays alive.
 await execute({ op: "close" });

@@ -65,9 +65,6 @@ func main() {
 		if err := out.Encode(answer); err != nil {
 			log.Fatal(err)
 		}
-		if c.Op == "close" {
-			return
-		}
 	}
 }
 
