@@ -55,12 +55,16 @@ IN_PROCESS := tests/unit tests/simulation tests/conformance tests/test_tidy.py
 .PHONY: test
 test: setup ## Run the whole test suite
 	@$(BIN)/python -m pytest --numprocesses auto $(IN_PROCESS)
-	@$(BIN)/python -m pytest --numprocesses 2 --dist loadfile tests/compatibility tests/cluster tests/sdks
+	@$(BIN)/python -m pytest --numprocesses 2 --dist loadfile tests/compatibility tests/cluster tests/sdks tests/kafka
 	@tests/check/sdks $(BIN) test
 
 .PHONY: conformance
 conformance: setup ## Run the same scenarios for every SDK, and print their table
 	@$(BIN)/python -m pytest tests/sdks/test_scenarios.py
+
+.PHONY: kafka-suites
+kafka-suites: setup ## Run the own tests of Kafka's Python clients: AIOKAFKA CONFLUENT_KAFKA ONLY PROGRAMS
+	@$(BIN)/python -m tests.kafka.suites
 
 .PHONY: test-unit
 test-unit: setup ## Run the fast tests only
@@ -139,6 +143,10 @@ compaction: setup ## How fast brokers compact, and what new records feel of it: 
 .PHONY: failover
 failover: setup ## Gaps after the metadata leader, a broker or a coordinator is lost: ROUNDS KINDS
 	@$(BIN)/python -m tests.campaigns.failover
+
+.PHONY: kafka-failover
+kafka-failover: setup ## Losses and gaps of Kafka's clients when leaders and coordinators are killed: ROUNDS ONLY LIBRDKAFKA
+	@$(BIN)/python -m tests.campaigns.kafka_failover
 
 .PHONY: storm
 storm: setup ## A group whose members and coordinators come and go: MEMBERS PARTITIONS SECONDS SIZES SEED

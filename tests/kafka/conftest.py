@@ -1,0 +1,69 @@
+"""The clusters that all tests share, and the clients that each feature is run with."""
+
+import uuid
+from contextlib import closing
+
+import pytest
+
+from millstream_server.local_cluster import LocalCluster
+from tests.fakes.authority import Authority
+from tests.kafka.native import Native
+from tests.kafka.relay import Relay
+from tests.kafka.single_node import single_node
+from tests.kafka.table import clients_of
+
+_CONFIG = {
+    "offsets.topic.num.partitions": 2,
+    "group.heartbeat.interval.ms": 100,
+    "log.cleaner.backoff.ms": 200,
+    "log.preallocate.bytes": 0,
+}
+
+
+def pytest_generate_tests(metafunc):
+    if "kind" in metafunc.fixturenames:
+        metafunc.parametrize("kind", clients_of(metafunc.function), ids=lambda one: one.__name__)
+
+
+@pytest.fixture(scope="module")
+def native(tmp_path_factory):
+    """Three brokers and two coordinators."""
+    folder = tmp_path_factory.mktemp("cluster")
+    with LocalCluster.create(folder, metadata=1, config=_CONFIG) as cluster:
+        cluster.start()
+        with closing(Native(cluster.bootstrap_servers, cluster.kafka_bootstrap)) as native:
+            yield native
+        cluster.kill_all()
+
+
+@pytest.fixture
+def client(kind, native, tmp_path):
+    return kind(native.kafka_bootstrap, tmp_path)
+
+
+@pytest.fixture(scope="module")
+def relay():
+    with closing(Relay()) as relay:
+        yield relay
+
+
+@pytest.fixture(scope="module")
+def relayed(relay, tmp_path_factory):
+    """A node that Kafka's clients reach through the relay."""
+    folder = tmp_path_factory.mktemp("relayed")
+    with single_node(folder, kafka_advertised_listener=relay.address) as (node, port):
+        relay.target = port
+        with closing(Native(node.address, relay.address)) as native:
+            yield native
+
+
+@pytest.fixture(scope="module")
+def secured(tmp_path_factory):
+    """A node with mutual TLS."""
+    folder, cluster_id = tmp_path_factory.mktemp("secured"), str(uuid.uuid4())
+    authority = Authority(folder / "authority")
+    with (
+        single_node(folder, cluster_id=cluster_id, **authority.node(cluster_id, 1)) as (node, port),
+        closing(Native(node.address, f"127.0.0.1:{port}", authority.client())) as native,
+    ):
+        yield native

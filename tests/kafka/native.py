@@ -1,0 +1,78 @@
+"""The other side of each test: a cluster as Millstream's own SDK sees it."""
+
+import time
+import uuid
+
+from millstream import Admin, Consumer, NewTopic, OffsetSpec, Producer, TopicPartition
+from tests.kafka.clients.client import TIMEOUT_S, Record
+
+
+def until(condition):
+    deadline = time.monotonic() + TIMEOUT_S
+    while not condition():
+        assert time.monotonic() < deadline, "it did not happen in time"
+        time.sleep(0.02)
+
+
+def new_name():
+    return f"test-{uuid.uuid4().hex[:8]}"
+
+
+class Native:
+    """``kafka_bootstrap`` is where Kafka's clients reach the same cluster."""
+
+    def __init__(self, bootstrap, kafka_bootstrap, tls=None):
+        self.kafka_bootstrap = kafka_bootstrap
+        self.tls = tls or {}
+        self._config = {"bootstrap.servers": bootstrap, **self.tls}
+        self.admin = Admin.from_config(self._config)
+
+    def close(self):
+        self.admin.close()
+
+    def topic(self, partitions=1, configs=None):
+        name = new_name()
+        self.admin.create_topics([NewTopic(name, partitions, configs=configs or {})])
+        self.admin.wait_for_topics([name])
+        return name
+
+    def produce(self, topic, records, settings=None, partitions=(0,)):
+        with Producer.from_config(self._config | (settings or {})) as producer:
+            for partition in partitions:
+                for one in records:
+                    producer.send(
+                        topic, one.value, one.key, one.headers, partition, one.timestamp_ms
+                    )
+
+    def offset(self, topic, spec):
+        partition = TopicPartition(topic, 0)
+        return self.admin.list_offsets({partition: spec})[partition].offset
+
+    def end(self, topic):
+        return self.offset(topic, OffsetSpec.latest())
+
+    def consume(self, topic):
+        """All that the first partition has."""
+        end, partition, read = self.end(topic), TopicPartition(topic, 0), []
+        with Consumer.from_config(self._config | {"auto.offset.reset": "earliest"}) as consumer:
+            consumer.assign([partition])
+            while consumer.position(partition) < end:
+                read += consumer.getmany(timeout_ms=100).get(partition, [])
+        return [
+            Record(one.key, one.value, tuple(one.headers), one.timestamp_ms, one.offset)
+            for one in read
+        ]
+
+    def stored_bytes(self, topic):
+        """Of its largest replica."""
+        folders = self.admin.describe_log_dirs(topics=[topic])
+        return max(one.size_bytes for folder in folders for one in folder.partitions)
+
+    def config(self, topic, key):
+        return self.admin.describe_configs([topic])[topic][key].value
+
+    def commit(self, group, topic, offset):
+        self.admin.alter_group_offsets(group, {TopicPartition(topic, 0): offset})
+
+    def committed(self, group):
+        return {one.partition: one.offset for one in self.admin.list_group_offsets(group).values()}

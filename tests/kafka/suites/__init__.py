@@ -1,0 +1,1 @@
+"""The integration tests that Kafka's Python clients have written for themselves."""

@@ -1,0 +1,18 @@
+"""Points the fixtures of kafka-python's tests at a broker that runs already."""
+
+import os
+import sys
+from pathlib import Path
+from types import ModuleType
+from unittest.mock import Mock
+
+os.environ["KAFKA_URI"] = f"kafka://{os.environ['BROKERS']}"
+os.environ["KAFKA_VERSION"] = "4.1.0"
+# Must exist, though nothing is started from it.
+os.environ["KAFKA_ROOT"] = str(Path.cwd())
+
+# The source package lacks the tests' ``__init__``, so that Python's own package ``test`` would be
+# found, and the module that starts and stops servers.
+sys.modules["test"] = ModuleType("test")
+sys.modules["test"].__path__ = [str(Path("test").absolute())]
+sys.modules["test.service"] = Mock()

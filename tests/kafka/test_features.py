@@ -1,0 +1,255 @@
+"""Each test is a row of the table in docs/kafka-clients.md, and is run with each client."""
+
+import random
+import time
+
+import pytest
+
+from millstream import OffsetSpec
+from tests.kafka.clients.client import Record
+from tests.kafka.native import new_name, until
+
+EARLIER_MS = int(time.time() * 1000) - 60_000
+HEADERS = (("trace", b"1"), ("origin", b"here"), ("trace", b"2"))
+RECORDS = [
+    Record(b"key", b"value", HEADERS, EARLIER_MS + 5, 0),
+    Record(None, b"no key, and older", (), EARLIER_MS, 1),
+    Record(b"no value", None, (), EARLIER_MS + 1000, 2),
+    Record(b"long", b"0123456789" * 3000, (), EARLIER_MS + 2000, 3),
+]
+PARTITIONS = {0, 1, 2, 3}
+
+
+def timeless(records):
+    return [one._replace(timestamp_ms=None) for one in records]
+
+
+def values(records):
+    return [one.value for one in records]
+
+
+def until_shared(*members):
+    share = len(PARTITIONS) // len(members)
+    until(
+        lambda: (
+            all(len(one.owned) == share for one in members)
+            and set().union(*(one.owned for one in members)) == PARTITIONS
+        )
+    )
+
+
+def test_producing(client, native):
+    """Produce; the SDK reads the same key, value, headers, time and offset"""
+    topic = native.topic()
+    client.produce(topic, RECORDS, {"acks": "all"})
+    read = native.consume(topic)
+    assert timeless(read) == timeless(RECORDS)
+    assert read == client.consume(topic, len(RECORDS))
+    assert read == RECORDS or not client.sets_time
+
+
+def test_consuming(client, native):
+    """Consume what the SDK wrote, likewise"""
+    topic = native.topic()
+    native.produce(topic, RECORDS)
+    assert client.consume(topic, len(RECORDS)) == RECORDS
+
+
+def test_codecs(client, native):
+    """gzip, snappy, lz4 and zstd, stored compressed and read on both sides"""
+    topic, sent = native.topic(), []
+    for codec in ("gzip", "snappy", "lz4", "zstd"):
+        sent.append(Record(None, codec.encode().ljust(100_000, b".")))
+        client.produce(topic, sent[-1:], {"compression.type": codec, "acks": "all"})
+    for codec in ("lz4", "zstd"):
+        sent.append(Record(None, codec.encode().ljust(100_000, b"-")))
+        native.produce(topic, sent[-1:], {"compression.type": codec})
+    assert 0 < native.stored_bytes(topic) < 100_000
+    read = native.consume(topic)
+    assert values(read) == values(sent)
+    assert client.consume(topic, len(sent)) == read
+
+
+def test_acks(client, native):
+    """`acks` of 0 and 1, beside `all`"""
+    topic = native.topic()
+    for acks in (0, 1):
+        settings = {"acks": acks, "enable.idempotence": False}
+        client.produce(topic, [Record(None, b"%d" % acks)], settings)
+    until(lambda: native.end(topic) == 2)
+    assert sorted(values(native.consume(topic))) == [b"0", b"1"]
+
+
+def test_idempotence(kind, relay, relayed, tmp_path):
+    """Idempotence: what is sent again after a lost answer is stored once"""
+    topic, sent = relayed.topic(), [Record(None, b"%01000d" % number) for number in range(100)]
+    relay.answers_to_lose = 1
+    kind(relayed.kafka_bootstrap, tmp_path).produce(topic, sent, {"enable.idempotence": True})
+    assert relay.answers_to_lose == 0
+    assert values(relayed.consume(topic)) == values(sent)
+
+
+def test_time(client, native):
+    """Look up an offset by time"""
+    topic = native.topic()
+    if client.sets_time:
+        client.produce(topic, RECORDS, {"acks": "all"})
+    else:
+        native.produce(topic, RECORDS)
+    assert client.offset_at(topic, EARLIER_MS + 6) == 2
+    assert native.offset(topic, OffsetSpec.at(EARLIER_MS + 6)) == 2
+
+
+def test_compaction(client, native):
+    """Write and read a compacted topic"""
+    size = 65536
+    configs = {"cleanup.policy": "compact", "segment.bytes": size, "min.cleanable.dirty.ratio": 0}
+    topic = native.topic(configs=configs)
+    # Nothing is left of the first batch, and a part of the second.
+    for keys in ("ab", "acbcd"):
+        sent = [Record(key.encode(), keys.encode()) for key in keys]
+        client.produce(topic, sent, {"enable.idempotence": True})
+    # Each fills a segment.
+    for key in (b"d", b"e"):
+        native.produce(topic, [Record(key, random.Random(1).randbytes(size).hex().encode())])
+    until(lambda: [one.offset for one in native.consume(topic)] == [2, 4, 5, 7, 8])
+    assert client.consume(topic, 5) == native.consume(topic)
+
+
+def share_a_topic(client, native, protocol):
+    """A second member comes and goes. Returns how many partitions the first gave up for it."""
+    topic, group = native.topic(len(PARTITIONS)), new_name()
+    with client.member(topic, group, protocol) as first:
+        until_shared(first)
+        with client.member(topic, group, protocol) as second:
+            until_shared(first, second)
+            given_up = len(first.revoked)
+            native.produce(topic, RECORDS[:1], partitions=PARTITIONS)
+            until(lambda: len(first.read + second.read) >= len(PARTITIONS))
+            for member in (first, second):
+                assert sorted(member.read) == [(number, 0) for number in sorted(member.owned)]
+        until_shared(first)
+        native.produce(topic, RECORDS[:1], partitions=PARTITIONS)
+        until(lambda: {(number, 1) for number in PARTITIONS} <= set(first.read))
+    assert not set(first.read) & set(second.read)
+    assert native.committed(group) == dict.fromkeys(PARTITIONS, 2)
+    return given_up
+
+
+def test_classic_groups(client, native):
+    """Classic groups: members share a topic, and take over from one that leaves"""
+    assert share_a_topic(client, native, "classic") == 4
+
+
+def test_cooperative_rebalancing(client, native):
+    """The same with cooperative rebalancing"""
+    assert share_a_topic(client, native, "cooperative") == 2
+
+
+def test_groups_of_kip_848(client, native):
+    """The same with `group.protocol=consumer` (KIP-848)"""
+    assert share_a_topic(client, native, "consumer") == 2
+
+
+def test_static_members(client, native):
+    """Static members: one is restarted, and the other notices nothing"""
+    topic, group = native.topic(len(PARTITIONS)), new_name()
+    with client.member(topic, group, instance="stays") as stays:
+        until_shared(stays)
+        with client.member(topic, group, instance="restarts") as restarts:
+            until_shared(stays, restarts)
+            stays.revoked = frozenset()
+        with client.member(topic, group, instance="restarts") as restarted:
+            until_shared(stays, restarted)
+            assert not stays.revoked
+
+
+def test_commits(client, native):
+    """Go on from the SDK's commit; the SDK sees the client's"""
+    topic, group = native.topic(), new_name()
+    native.produce(topic, RECORDS)
+    native.commit(group, topic, 2)
+    with client.member(topic, group) as member:
+        until(lambda: (0, 3) in member.read)
+    assert member.read == [(0, 2), (0, 3)]
+    assert native.committed(group) == {0: 4}
+
+
+def test_describing_topics(client, native):
+    """Describe a topic: leaders and replicas"""
+    topic = native.topic(3)
+    (described,) = native.admin.describe_topics([topic])
+    expected = [(one.leader_id, list(one.replica_ids)) for one in described.partitions]
+    assert client.replicas(topic) == dict(enumerate(expected))
+
+
+def test_creating_topics(client, native):
+    """Create a topic, add partitions, delete it"""
+    topic = new_name()
+
+    def replicas():
+        found = [one for one in native.admin.list_topics() if one.name == topic]
+        return [len(partition.replica_ids) for one in found for partition in one.partitions]
+
+    client.create_topic(topic, 1, 2, {"retention.ms": "3600000"})
+    until(lambda: replicas() == [2])
+    assert native.config(topic, "retention.ms") == "3600000"
+    with pytest.raises(client.error, match=r"(?i)exists"):
+        client.create_topic(topic, 1, 2, {})
+    client.grow_topic(topic, 3)
+    until(lambda: replicas() == [2, 2, 2])
+    client.delete_topic(topic)
+    until(lambda: replicas() == [])
+
+
+def test_configuration_of_topics(client, native):
+    """Read and change a topic's configuration"""
+    topic = native.topic(configs={"retention.ms": 3600000})
+    assert client.config(topic, "retention.ms") == "3600000"
+    client.set_config(topic, "retention.ms", "7200000")
+    until(lambda: native.config(topic, "retention.ms") == "7200000")
+
+
+def test_deleting_records(client, native):
+    """Delete records"""
+    topic = native.topic()
+    native.produce(topic, RECORDS)
+    client.delete_records(topic, 2)
+    assert native.consume(topic) == RECORDS[2:]
+    assert client.consume(topic, 2) == RECORDS[2:]
+
+
+def test_describing_groups(client, native):
+    """List groups; describe members and offsets"""
+    topic, group = native.topic(), new_name()
+    native.produce(topic, RECORDS)
+    native.commit(group, topic, 4)
+    with client.member(topic, group) as member:
+        until(lambda: member.owned)
+        assert client.groups().count(group) == 1
+        assert client.describe_group(group) == (1, {0: 4})
+
+
+def test_deleting_groups(client, native):
+    """Delete a group"""
+    group = new_name()
+    native.commit(group, native.topic(), 0)
+    assert group in [one.group_id for one in native.admin.list_groups()]
+    client.delete_group(group)
+    assert group not in [one.group_id for one in native.admin.list_groups()]
+
+
+def test_tls(kind, secured, tmp_path):
+    """TLS with a client's certificate"""
+    topic, client = secured.topic(), kind(secured.kafka_bootstrap, tmp_path, secured.tls)
+    client.produce(topic, RECORDS, {})
+    assert timeless(client.consume(topic, len(RECORDS))) == timeless(RECORDS)
+
+
+def test_transactions(client, native):
+    """Transactions are refused with an error, without waiting for a timeout"""
+    topic = native.topic()
+    with pytest.raises(client.error, match=r"(?i)support|authoriz") as refusal:
+        client.begin_transaction(topic)
+    assert "timed out" not in str(refusal.value).lower()
+    assert native.end(topic) == 0
