@@ -1,5 +1,7 @@
 """Batches of a topic's first partition as they are stored, without any SDK in between."""
 
+import time
+
 import grpc
 
 from millstream.v1 import broker_service_pb2 as pb
@@ -14,7 +16,11 @@ def _channel(address):
 def append(address, topic_id, batches):
     with _channel(address) as channel:
         request = produce_request(topic_id, *batches)
-        (result,) = next(BrokerServiceStub(channel).Produce(iter([request]))).results
+        for _ in range(200):  # the leader of a new topic may still be opening its log
+            (result,) = next(BrokerServiceStub(channel).Produce(iter([request]))).results
+            if not result.error or result.indeterminate:
+                break
+            time.sleep(0.05)
     assert not result.error, result.message
 
 
