@@ -15,6 +15,7 @@ A stored one has a record for each of its offsets: what compaction changes becom
 import struct
 from typing import NamedTuple
 
+import cramjam
 import google_crc32c
 
 from millstream.record import (
@@ -25,7 +26,7 @@ from millstream.record import (
     decompress,
 )
 from millstream.record.batch import ATTRIBUTE_KAFKA, BROKER_BYTES, CODEC_MASK, HEADER_BYTES
-from millstream.record.compression import SNAPPY
+from millstream.record.compression import LZ4, SNAPPY
 
 MAGIC = 2
 MAGIC_AT = 16
@@ -74,6 +75,10 @@ def build(header: KafkaHeader, body: bytes, base_offset: int = 0, leader_epoch: 
 
 def compress_records(codec: int, records: bytes) -> bytes:
     """The body of a batch, in the form that every client reads."""
+    if codec == LZ4:  # Java reads only blocks that do not refer to those before them
+        frame = cramjam.lz4.Compressor(block_linked=False)
+        frame.compress(records)
+        return bytes(frame.finish())
     if codec != SNAPPY:
         return compress(codec, records)
     parts = [_XERIAL_HEAD]
