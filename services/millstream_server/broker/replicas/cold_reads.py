@@ -24,9 +24,11 @@ class ColdReads:
         self._new_bytes = 0
         self._new_since_s = 0.0
         self._new_per_s = 0.0
+        self._written_at_s = 0.0
 
-    def written(self, size_bytes: int) -> None:
+    def written(self, size_bytes: int, now_s: float) -> None:
         """So many bytes of new records were written."""
+        self._written_at_s = now_s
         self._new_bytes += size_bytes
 
     def new_bytes_per_s(self, now_s: float) -> float:
@@ -35,7 +37,7 @@ class ColdReads:
         if passed_s >= _LATELY_S:
             self._new_per_s = self._new_bytes / passed_s
             self._new_bytes, self._new_since_s = 0, now_s
-        return self._new_per_s
+        return self._new_per_s if now_s - self._written_at_s <= _LATELY_S else 0.0
 
     def wait_s(self, now_s: float) -> float:
         """Seconds until old records may be read; 0: now."""

@@ -196,7 +196,7 @@ class Replica:
             self._doubt_times(batches, staged)
         self.counters.bytes_in += size
         if not self.internal:
-            context.cold_reads.written(size)
+            context.cold_reads.written(size, append.appended_at_s)
         self.counters.records_in += staged.end_offset - staged.base_offset
         if log.can_write_now:
             try:

@@ -297,7 +297,7 @@ async def test_a_failed_sync_takes_the_directory_offline_for_good(
     assert node.view.offline_reported
     dirs = await node.stub.DescribeLogDirs(pb.DescribeLogDirsRequest())
     assert dirs.log_dirs[0].offline_reason
-    assert node.scrape("millstream_log_dir_offline", dir=node.app._path) == 1
+    assert node.scrape("millstream_log_dir_offline", dir=node.app.path) == 1
 
 
 async def test_a_disk_that_hangs_is_told_to_the_session_until_it_works_again(
@@ -383,7 +383,7 @@ async def test_metrics_tell_what_happened(broker: BrokerNode) -> None:
     assert scrape(errors, api="produce", code="INVALID_REQUEST") == 1
     assert scrape("millstream_streams", api="produce") == 1
     flushes = "millstream_log_flush_duration_seconds_count"
-    assert (scrape(flushes, dir=broker.app._path) or 0) >= 1
+    assert (scrape(flushes, dir=broker.app.path) or 0) >= 1
     assert scrape("millstream_broker_info", broker_id="1", rack="", role="broker") == 1
     call.cancel()
 

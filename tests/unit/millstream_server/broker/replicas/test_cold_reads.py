@@ -12,12 +12,12 @@ def read_rate(cold: ColdReads, read_s: float, new_per_s: int, readers: int = 1) 
     so many seconds."""
     size, read, now_s = 256 * 1024, 0, 100.0
     cold.wait_s(now_s)
-    cold.written(new_per_s)
+    cold.written(new_per_s, now_s)
     begin_s = now_s = now_s + 1
     while now_s < begin_s + 10:
-        cold.written(int(new_per_s * read_s))
+        cold.written(int(new_per_s * read_s), now_s)
         wait_s = cold.wait_s(now_s)
-        cold.written(int(new_per_s * wait_s))
+        cold.written(int(new_per_s * wait_s), now_s)
         now_s += wait_s
         for _ in range(readers):
             cold.took(size, now_s, now_s + read_s)
@@ -46,9 +46,16 @@ def test_however_much_is_to_do_readers_catch_up(read_s: float, new: int, least: 
 
 def test_nobody_pauses_any_more_a_second_after_the_last_new_record() -> None:
     cold = ColdReads()
-    cold.written(1_000)
+    cold.written(1_000, 0.9)
     assert cold.wait_s(1.0) == 0
     cold.took(_MIB, 1.0, 1.01)
     assert cold.wait_s(1.02) > 0
     cold.took(_MIB, 1.99, 2.0)
     assert cold.wait_s(2.0) == 0
+
+
+def test_the_first_reader_does_not_pause_for_records_of_long_ago() -> None:
+    cold = ColdReads()
+    cold.written(_MIB, 1.0)
+    cold.took(_MIB, 60.0, 60.01)
+    assert cold.wait_s(60.02) == 0

@@ -182,7 +182,7 @@ async def test_a_partition_whose_old_records_cannot_be_read_is_lost(broker: Any)
 
 async def test_old_records_wait_for_new_ones_only_where_there_are_pauses(broker: Any) -> None:
     pauses = ColdReads()
-    pauses.written(ENOUGH)
+    pauses.written(ENOUGH, broker.now_s)
     for given, second_reads in ((None, 1), (pauses, 0)):
         broker.timers.clear()
         queue = queue_of(broker, Partition("a", cold=True), pauses=given)
