@@ -7,7 +7,7 @@ from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.kafka.port.exchange import DirectRoute
 from millstream_server.kafka.port.frames import Frames
 from millstream_server.kafka.port.routes import Routes
-from millstream_server.kafka.protocol.wire import MalformedRequestError
+from millstream_server.kafka.protocol.encoding.wire import MalformedRequestError
 from millstream_server.storage.converted_batches import to_columnar
 from tests.check.kafka_messages.schemas import versions
 from tests.fakes.kafka_batches import Sent, changed, kafka_batch, read_by_sdk, taken_in

@@ -2,12 +2,14 @@
 
 from millstream_server.broker.app import BrokerApp
 from millstream_server.cluster.config import ClusterConfig
+from millstream_server.cluster.dead_nodes import DeadNodes
 from millstream_server.cluster.metadata_plane import NodePlane
 from millstream_server.coordinator.app import CoordinatorApp
 from millstream_server.kafka.admin.routes import admin_routes
 from millstream_server.kafka.groups.routes import group_routes
 from millstream_server.kafka.partitions.routes import partition_routes
 from millstream_server.kafka.port.exchange import DirectRoute, by_tasks
+from millstream_server.runtime.reconnect_probe import TcpReconnectProbe
 
 
 def node_routes(
@@ -18,8 +20,9 @@ def node_routes(
     coordinator: CoordinatorApp | None,
 ) -> list[DirectRoute]:
     """The same on every node, whichever of the two roles it has."""
+    dead_nodes = DeadNodes(node_id, TcpReconnectProbe())
     return [
         *partition_routes(broker),
-        *map(by_tasks, admin_routes(plane, config, node_id, broker)),
-        *map(by_tasks, group_routes(plane, node_id, coordinator)),
+        *map(by_tasks, admin_routes(plane, config, node_id, dead_nodes, broker)),
+        *map(by_tasks, group_routes(plane, dead_nodes, coordinator)),
     ]

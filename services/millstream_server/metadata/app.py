@@ -23,13 +23,13 @@ from millstream_server.metadata.image_watchers import ImageWatchers
 from millstream_server.metadata.metrics import MetadataMetrics
 from millstream_server.metadata.node_liveness import NodeLiveness
 from millstream_server.metadata.partition_upkeep import PartitionUpkeep
-from millstream_server.metadata.reconnect_probe import ReconnectProbe, TcpReconnectProbe
 from millstream_server.metadata.replicated_image import ReplicatedImage
 from millstream_server.metadata.servicer import ControllerServicer
 from millstream_server.runtime.callers import Callers, UnknownCallers
 from millstream_server.runtime.channels import Dial, dial_plaintext
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.ports import Clock, Files
+from millstream_server.runtime.reconnect_probe import ReconnectProbe, TcpReconnectProbe
 from millstream_server.v1 import controller_service_pb2 as pb
 from millstream_server.v1 import controller_service_pb2_grpc as pb_grpc
 

@@ -25,10 +25,10 @@ from millstream_server.metadata.controller import Controller
 from millstream_server.metadata.idle_sessions import IdleSessions
 from millstream_server.metadata.metrics import MetadataMetrics
 from millstream_server.metadata.node_sessions import NodeSessions
-from millstream_server.metadata.reconnect_probe import ReconnectProbe
 from millstream_server.runtime.errors import ServiceError
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.ports import Clock
+from millstream_server.runtime.reconnect_probe import ReconnectProbe
 from millstream_server.v1 import controller_service_pb2 as pb
 
 _log = structlog.get_logger()

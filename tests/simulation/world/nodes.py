@@ -285,7 +285,7 @@ class BrokerMachine(Machine):
 
 
 class SimReconnectProbe:
-    """See ``metadata.reconnect_probe``."""
+    """See ``runtime.reconnect_probe``."""
 
     def __init__(self, world: "World", host: str) -> None:
         self._world = world

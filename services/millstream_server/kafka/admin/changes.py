@@ -14,8 +14,8 @@ from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.cluster.watch_streams import out_of_touch
 from millstream_server.kafka.admin.fresh_images import FreshImages
-from millstream_server.kafka.protocol.api import Call
 from millstream_server.kafka.protocol.errors import code_of
+from millstream_server.kafka.protocol.route import Call
 from millstream_server.runtime.audit import audited
 from millstream_server.runtime.errors import ServiceError
 from millstream_server.v1 import controller_service_pb2 as pb

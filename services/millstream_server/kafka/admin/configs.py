@@ -13,10 +13,10 @@ from millstream_server.kafka.admin.changes import Change, Changes, check_once, c
 from millstream_server.kafka.admin.config_entries import node_entries, topic_entries
 from millstream_server.kafka.admin.foreign_keys import is_foreign, own_configs
 from millstream_server.kafka.admin.fresh_images import FreshImages
-from millstream_server.kafka.protocol.api import Call, Route
 from millstream_server.kafka.protocol.messages import alter_configs as whole
 from millstream_server.kafka.protocol.messages import describe_configs as describe
 from millstream_server.kafka.protocol.messages import incremental_alter_configs as incremental
+from millstream_server.kafka.protocol.route import Call, Route
 from millstream_server.runtime.errors import ServiceError
 from millstream_server.v1 import controller_service_pb2 as pb
 

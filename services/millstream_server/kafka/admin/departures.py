@@ -1,26 +1,38 @@
-"""Brokers that have just gone, which Metadata lists for a few seconds more.
+"""How Metadata tells librdkafka of a broker that has just gone.
 
-Since 2.10, librdkafka drops a broker that a response no longer lists. If the same response moves a
+It asks as soon as its connection breaks, and then once a second. So that first request waits until
+the dead leader has a successor.
+
+Since 2.10 it also drops a broker that a response no longer lists. If the same response moves a
 partition away from it, two of its threads race, and about every second time the partition has no
-broker until the client asks again a second later. So the new leader is told first.
+broker until it asks again. So the dead broker stays listed for a few seconds.
 """
 
 import asyncio
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 
 from millstream_metadata.delta import Delta
 from millstream_metadata.image import Image, NodeState, TopicState
+from millstream_server.cluster.dead_nodes import DeadNodes
+from millstream_server.cluster.metadata_plane import MetadataPlane
+from millstream_server.runtime.errors import ServiceError
 
 # librdkafka asks once a second while its leader is down.
 _LISTED_S = 3.0
-# Of Metadata, as librdkafka 2.10 sends it. Older clients are spared the dead address.
+_SUCCESSOR_S = 0.5
+# Of Metadata, as librdkafka 2.10 sends it. Other clients ask again soon by themselves.
 _FIRST_VERSION = 13
 
 
 class Departures:
     """Calls ``on_over`` when a broker is no longer to be listed."""
 
-    def __init__(self, on_over: Callable[[], None]) -> None:
+    def __init__(
+        self, plane: MetadataPlane, dead_nodes: DeadNodes, on_over: Callable[[], None]
+    ) -> None:
+        self._plane = plane
+        self._dead_nodes = dead_nodes
         self._on_over = on_over
         # Once for each time that a node went.
         self._node_ids: list[int] = []
@@ -32,6 +44,21 @@ class Departures:
             if before is not None and not before.fenced and delta.image.nodes[node_id].fenced:
                 self._node_ids.append(node_id)
                 asyncio.get_running_loop().call_later(_LISTED_S, self._over, node_id)
+
+    async def wait_for_successors(self, topics: Sequence[TopicState], version: int) -> None:
+        """Wait a little while the image names a dead leader of one of the topics."""
+        if version < _FIRST_VERSION or not self._plane.in_touch():
+            return
+        leader_ids = {one.leader_id for topic in topics for one in topic.partitions}
+        leaders = filter(None, map(self._plane.image.node, leader_ids))
+        await asyncio.gather(*map(self._outwait, leaders))
+
+    async def _outwait(self, leader: NodeState) -> None:
+        with suppress(TimeoutError, ServiceError):
+            async with asyncio.timeout(_SUCCESSOR_S):
+                if await self._dead_nodes.is_dead(leader):
+                    while (image := self._plane.image).node(leader.node_id) == leader:
+                        await self._plane.wait_for_version(image.version + 1)
 
     def still_listed(
         self, image: Image, topics: Sequence[TopicState], version: int

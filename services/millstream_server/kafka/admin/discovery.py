@@ -13,16 +13,18 @@ from millstream_metadata.delta import Delta
 from millstream_metadata.image import OFFSETS_TOPIC, Image, TopicState
 from millstream_metadata.refusal import Refused
 from millstream_metadata.topic_name import check_topic_name
+from millstream_server.cluster.dead_nodes import DeadNodes
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.cluster.topic_lookup import auto_create
 from millstream_server.kafka.admin import listing
 from millstream_server.kafka.admin.departures import Departures
 from millstream_server.kafka.admin.fresh_images import FreshImages
-from millstream_server.kafka.protocol.api import Api, Call, Route
+from millstream_server.kafka.protocol.encoding.api import Api
+from millstream_server.kafka.protocol.encoding.wire import NO_UUID, Pieces
 from millstream_server.kafka.protocol.errors import code_of
 from millstream_server.kafka.protocol.messages import describe_cluster, metadata
 from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
-from millstream_server.kafka.protocol.wire import NO_UUID, Pieces
+from millstream_server.kafka.protocol.route import Call, Route
 from millstream_server.runtime.errors import ServiceError
 
 _log = structlog.get_logger()
@@ -54,7 +56,7 @@ class Discovery:
     """Answers from the node's image. Responses are kept encoded until that changes: after a
     failure, all clients of a topic ask the same at once."""
 
-    def __init__(self, plane: MetadataPlane, images: FreshImages) -> None:
+    def __init__(self, plane: MetadataPlane, images: FreshImages, dead_nodes: DeadNodes) -> None:
         self._plane = plane
         self._images = images
         self._kept: dict[_Question, bytes] = {}
@@ -63,7 +65,7 @@ class Discovery:
         self._stale_answers: Counter[int] = Counter()
         # For each node that was reported to have no listener, the epoch that it had then.
         self._reported: dict[int, int] = {}
-        self._departures = Departures(self._forget)
+        self._departures = Departures(plane, dead_nodes, self._forget)
         plane.subscribe(self._image_changed)
 
     def routes(self) -> list[Route]:
@@ -75,6 +77,8 @@ class Discovery:
     async def _metadata(self, request: metadata.MetadataRequest, call: Call) -> bytes:
         self._check_in_touch(call)
         question = _question(request, call.version)
+        named = (_topic(self._plane.image, one) for one in question.topics or ())
+        await self._departures.wait_for_successors(list(filter(None, named)), call.version)
         errors: dict[_Wanted, ErrorCode] = {}
         if question.topics is None:
             await self._images.catch_up()

@@ -13,7 +13,6 @@ from millstream_server.kafka.admin.partition_results import (
     find_partition,
     portions,
 )
-from millstream_server.kafka.protocol.api import Call
 from millstream_server.kafka.protocol.errors import code_of
 from millstream_server.kafka.protocol.messages.elect_leaders import (
     ElectLeadersRequest,
@@ -22,6 +21,7 @@ from millstream_server.kafka.protocol.messages.elect_leaders import (
     ReplicaElectionResult,
 )
 from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
+from millstream_server.kafka.protocol.route import Call
 from millstream_server.runtime.errors import ServiceError
 from millstream_server.v1 import controller_service_pb2 as pb
 

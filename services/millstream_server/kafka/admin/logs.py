@@ -16,11 +16,11 @@ from millstream_server.kafka.admin.partition_results import (
     find_partition,
     portions,
 )
-from millstream_server.kafka.protocol.api import Call, Route
 from millstream_server.kafka.protocol.errors import code_of
 from millstream_server.kafka.protocol.messages import delete_records as delete
 from millstream_server.kafka.protocol.messages import describe_log_dirs as describe
 from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
+from millstream_server.kafka.protocol.route import Call, Route
 from millstream_server.runtime.errors import ServiceError, reason_name
 
 # In place of an offset: all records.

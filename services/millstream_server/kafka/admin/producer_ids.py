@@ -4,12 +4,12 @@ import structlog
 
 from millstream.v1 import metadata_service_pb2 as public
 from millstream_server.cluster.metadata_plane import MetadataPlane
-from millstream_server.kafka.protocol.api import Call
 from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
 from millstream_server.kafka.protocol.messages.init_producer_id import (
     InitProducerIdRequest,
     InitProducerIdResponse,
 )
+from millstream_server.kafka.protocol.route import Call
 from millstream_server.runtime.errors import ServiceError
 from millstream_server.runtime.shortening import shortened
 from millstream_server.v1 import controller_service_pb2 as pb

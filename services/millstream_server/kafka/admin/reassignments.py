@@ -15,10 +15,10 @@ from millstream_server.kafka.admin.partition_results import (
     find_partition,
     portions,
 )
-from millstream_server.kafka.protocol.api import Call
 from millstream_server.kafka.protocol.messages import alter_partition_reassignments as alter
 from millstream_server.kafka.protocol.messages import list_partition_reassignments as ongoing
 from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
+from millstream_server.kafka.protocol.route import Call
 from millstream_server.runtime.errors import ServiceError
 from millstream_server.v1 import controller_service_pb2 as pb
 

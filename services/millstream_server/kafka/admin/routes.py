@@ -4,6 +4,7 @@ from functools import partial
 
 from millstream_server.broker.app import BrokerApp
 from millstream_server.cluster.config import ClusterConfig
+from millstream_server.cluster.dead_nodes import DeadNodes
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.kafka.admin import elections, producer_ids
 from millstream_server.kafka.admin.changes import Changes
@@ -13,23 +14,27 @@ from millstream_server.kafka.admin.fresh_images import FreshImages
 from millstream_server.kafka.admin.logs import Logs
 from millstream_server.kafka.admin.reassignments import alter_reassignments, list_reassignments
 from millstream_server.kafka.admin.topics import Topics
-from millstream_server.kafka.protocol.api import Route
 from millstream_server.kafka.protocol.messages import (
     alter_partition_reassignments,
     elect_leaders,
     init_producer_id,
     list_partition_reassignments,
 )
+from millstream_server.kafka.protocol.route import Route
 
 
 def admin_routes(
-    plane: MetadataPlane, config: ClusterConfig, node_id: int, broker: BrokerApp | None
+    plane: MetadataPlane,
+    config: ClusterConfig,
+    node_id: int,
+    dead_nodes: DeadNodes,
+    broker: BrokerApp | None,
 ) -> list[Route]:
     """The same routes on every node, because clients take each one for a broker."""
     images = FreshImages(plane)
     changes = Changes(plane, images, config)
     return [
-        *Discovery(plane, images).routes(),
+        *Discovery(plane, images, dead_nodes).routes(),
         *Topics(changes, config.topic_configs).routes(),
         *Configs(images, changes, config, node_id).routes(),
         *Logs(plane, changes, config.topic_configs, broker).routes(),

@@ -16,12 +16,12 @@ from millstream_server.kafka.admin.changes import (
 )
 from millstream_server.kafka.admin.config_entries import topic_entries
 from millstream_server.kafka.admin.foreign_keys import own_configs
-from millstream_server.kafka.protocol.api import Call, Route
+from millstream_server.kafka.protocol.encoding.wire import NO_UUID
 from millstream_server.kafka.protocol.messages import create_partitions as grow
 from millstream_server.kafka.protocol.messages import create_topics as create
 from millstream_server.kafka.protocol.messages import delete_topics as delete
 from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
-from millstream_server.kafka.protocol.wire import NO_UUID
+from millstream_server.kafka.protocol.route import Call, Route
 from millstream_server.runtime.errors import ServiceError
 from millstream_server.v1 import controller_service_pb2 as pb
 from millstream_server.v1 import metadata_command_pb2 as command_pb

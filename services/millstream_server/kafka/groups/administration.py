@@ -17,7 +17,6 @@ from millstream_server.coordinator.refusal import Refusal
 from millstream_server.coordinator.topics import TopicIndex
 from millstream_server.kafka.groups.errors import code_for
 from millstream_server.kafka.groups.local_groups import LocalGroups, each
-from millstream_server.kafka.protocol.api import Call
 from millstream_server.kafka.protocol.messages import consumer_group_describe as consumer
 from millstream_server.kafka.protocol.messages import describe_groups as classic
 from millstream_server.kafka.protocol.messages.delete_groups import (
@@ -30,6 +29,7 @@ from millstream_server.kafka.protocol.messages.list_groups import (
     ListGroupsRequest,
     ListGroupsResponse,
 )
+from millstream_server.kafka.protocol.route import Call
 
 _STATES = {state: state.value.capitalize() for state in GroupState}
 _CLASSIC_STATES = _STATES | {

@@ -8,7 +8,6 @@ from millstream_server.coordinator.records import ClassicMember, MemberMetadata
 from millstream_server.coordinator.refusal import Refusal
 from millstream_server.kafka.groups.errors import code_for
 from millstream_server.kafka.groups.local_groups import LocalGroups, each
-from millstream_server.kafka.protocol.api import Call
 from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
 from millstream_server.kafka.protocol.messages.heartbeat import HeartbeatRequest, HeartbeatResponse
 from millstream_server.kafka.protocol.messages.join_group import (
@@ -23,6 +22,7 @@ from millstream_server.kafka.protocol.messages.leave_group import (
     MemberResponse,
 )
 from millstream_server.kafka.protocol.messages.sync_group import SyncGroupRequest, SyncGroupResponse
+from millstream_server.kafka.protocol.route import Call
 
 # What a response that names several members says beside each; anything else is about them all.
 _ABOUT_ONE_MEMBER = (ErrorCode.NONE, ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.FENCED_INSTANCE_ID)

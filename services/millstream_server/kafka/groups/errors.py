@@ -5,9 +5,9 @@ import asyncio
 import structlog
 
 from millstream_server.coordinator.refusal import Refusal
-from millstream_server.kafka.protocol.api import Call
 from millstream_server.kafka.protocol.errors import code_of
 from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
+from millstream_server.kafka.protocol.route import Call
 from millstream_server.runtime.shortening import shortened
 
 _log = structlog.get_logger()

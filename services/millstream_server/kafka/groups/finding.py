@@ -8,15 +8,15 @@ import structlog
 
 from millstream_metadata.image import Image, ShardLease
 from millstream_server.cluster.coordinators import check_group_id, coordinator_of, ensure_shards
+from millstream_server.cluster.dead_nodes import DeadNodes
 from millstream_server.cluster.metadata_plane import MetadataPlane
-from millstream_server.kafka.groups.dead_nodes import DeadNodes
-from millstream_server.kafka.protocol.api import Call
 from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
 from millstream_server.kafka.protocol.messages.find_coordinator import (
     Coordinator,
     FindCoordinatorRequest,
     FindCoordinatorResponse,
 )
+from millstream_server.kafka.protocol.route import Call
 from millstream_server.runtime.errors import ServiceError
 from millstream_server.runtime.shortening import shortened
 

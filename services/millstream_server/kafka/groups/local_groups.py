@@ -19,7 +19,7 @@ from millstream_server.coordinator.group_shard import GroupShard
 from millstream_server.coordinator.refusal import Refusal
 from millstream_server.coordinator.shard_runtime import Handler, ShardRuntime
 from millstream_server.kafka.groups.errors import RefusalLog
-from millstream_server.kafka.protocol.api import Call
+from millstream_server.kafka.protocol.route import Call
 from millstream_server.runtime.audit import audited
 from millstream_server.runtime.errors import ServiceError
 

@@ -17,9 +17,9 @@ from millstream_server.coordinator.refusal import Refusal
 from millstream_server.coordinator.topics import TopicIndex
 from millstream_server.kafka.groups.errors import code_for
 from millstream_server.kafka.groups.local_groups import LocalGroups, each
-from millstream_server.kafka.protocol.api import Call
 from millstream_server.kafka.protocol.messages import offset_commit, offset_delete, offset_fetch
 from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
+from millstream_server.kafka.protocol.route import Call
 from millstream_server.runtime.errors import reason_number
 
 # (topic name, partition number)

@@ -9,13 +9,13 @@ from millstream_server.coordinator.records import MemberMetadata, Partitions, by
 from millstream_server.coordinator.refusal import Refusal
 from millstream_server.kafka.groups.errors import code_for
 from millstream_server.kafka.groups.local_groups import LocalGroups
-from millstream_server.kafka.protocol.api import Call
 from millstream_server.kafka.protocol.messages.consumer_group_heartbeat import (
     Assignment,
     ConsumerGroupHeartbeatRequest,
     ConsumerGroupHeartbeatResponse,
     TopicPartitions,
 )
+from millstream_server.kafka.protocol.route import Call
 
 # Epochs with a meaning.
 _JOIN, _LEAVE, _LEAVE_TEMPORARILY = 0, -1, -2

@@ -2,13 +2,12 @@
 
 from functools import partial
 
+from millstream_server.cluster.dead_nodes import DeadNodes
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.coordinator.app import CoordinatorApp
 from millstream_server.kafka.groups import administration, classic_members, offsets, polling_members
-from millstream_server.kafka.groups.dead_nodes import DeadNodes
 from millstream_server.kafka.groups.finding import CoordinatorFinder
 from millstream_server.kafka.groups.local_groups import LocalGroups
-from millstream_server.kafka.protocol.api import Route
 from millstream_server.kafka.protocol.messages import (
     consumer_group_describe,
     consumer_group_heartbeat,
@@ -24,15 +23,15 @@ from millstream_server.kafka.protocol.messages import (
     offset_fetch,
     sync_group,
 )
-from millstream_server.metadata.reconnect_probe import TcpReconnectProbe
+from millstream_server.kafka.protocol.route import Route
 
 
 def group_routes(
-    plane: MetadataPlane, node_id: int, coordinator: CoordinatorApp | None
+    plane: MetadataPlane, dead_nodes: DeadNodes, coordinator: CoordinatorApp | None
 ) -> list[Route]:
     """Without a coordinator the node finds those of others, and has no groups."""
     groups = LocalGroups(plane, coordinator)
-    finder = CoordinatorFinder(plane, DeadNodes(node_id, TcpReconnectProbe()))
+    finder = CoordinatorFinder(plane, dead_nodes)
     return [
         Route(find_coordinator.API, finder.find),
         Route(join_group.API, partial(classic_members.join, groups)),

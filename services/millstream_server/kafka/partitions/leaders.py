@@ -6,9 +6,9 @@ from collections.abc import Callable
 from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
+from millstream_server.kafka.protocol.encoding.wire import NO_UUID
 from millstream_server.kafka.protocol.errors import code_of
 from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
-from millstream_server.kafka.protocol.wire import NO_UUID
 
 # A client may hear of a new leader a moment before that one is ready. After an error it would wait
 # for up to half a second, so its request waits here instead.

@@ -1,15 +1,16 @@
 """ListOffsets, and OffsetForLeaderEpoch, by which consumers notice a log that was cut (KIP-320)."""
 
+from contextlib import suppress
 from functools import partial
 
 from millstream_server.broker.jobs import run_job
 from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.kafka.partitions.leaders import Leaders, partition_code, wait_for_take_over
-from millstream_server.kafka.protocol.api import Call
 from millstream_server.kafka.protocol.messages import list_offsets
 from millstream_server.kafka.protocol.messages import offset_for_leader_epoch as epoch_ends
 from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
+from millstream_server.kafka.protocol.route import Call
 from millstream_server.storage.errors import StorageError
 
 # What a client asks for in the place of a time.
@@ -29,16 +30,16 @@ class OffsetLookups:
     ) -> list_offsets.ListOffsetsResponse:
         """The first offset, the end, or the first record of a time."""
         began_s = self._context.loop_time()
-        await self._wait_for(
-            [
-                (topic.name, asked.partition_index, asked.current_leader_epoch)
-                for topic in request.topics
-                for asked in topic.partitions
-            ]
-        )
+        named = [
+            (topic.name, asked.partition_index, asked.current_leader_epoch)
+            for topic in request.topics
+            for asked in topic.partitions
+        ]
+        ends = self._ends(named)
+        await self._wait_for(named)
         topics = []
         for topic in request.topics:
-            found = [await self._offset(topic.name, asked, call) for asked in topic.partitions]
+            found = [await self._offset(topic.name, one, ends, call) for one in topic.partitions]
             topics.append(list_offsets.ListOffsetsTopicResponse(topic.name, found))
         self._context.counters.durations["list_offsets"].observe(
             self._context.loop_time() - began_s
@@ -65,6 +66,16 @@ class OffsetLookups:
             ]
         )
 
+    def _ends(self, partitions: list[tuple[str, int, int]]) -> dict[Replica, int]:
+        """Of those that are led here when the request comes. A consumer that begins at the end must
+        not miss what is appended while its request waits."""
+        ends = {}
+        for name, number, _ in partitions:
+            with suppress(Refusal):
+                replica = self._leaders.find(self._leaders.topic_id(name), number)
+                ends[replica] = replica.state.high_watermark
+        return ends
+
     async def _wait_for(self, partitions: list[tuple[str, int, int]]) -> None:
         leaders = self._leaders
         await wait_for_take_over(
@@ -75,14 +86,18 @@ class OffsetLookups:
         )
 
     async def _offset(
-        self, topic: str, asked: list_offsets.ListOffsetsPartition, call: Call
+        self,
+        topic: str,
+        asked: list_offsets.ListOffsetsPartition,
+        ends: dict[Replica, int],
+        call: Call,
     ) -> list_offsets.ListOffsetsPartitionResponse:
         result = list_offsets.ListOffsetsPartitionResponse(asked.partition_index)
         try:
             replica = self._leaders.find(
                 self._leaders.topic_id(topic), asked.partition_index, asked.current_leader_epoch
             )
-            result.offset, result.timestamp = await self._look_up(replica, asked.timestamp)
+            result.offset, result.timestamp = await self._look_up(replica, asked.timestamp, ends)
         except Refusal as refusal:
             self._context.counters.errors["list_offsets", refusal.reason] += 1
             result.error_code = partition_code(refusal)
@@ -94,13 +109,16 @@ class OffsetLookups:
             result.leader_epoch = -1 if epoch is None else epoch
         return result
 
-    async def _look_up(self, replica: Replica, time: int) -> tuple[int, int]:
+    async def _look_up(
+        self, replica: Replica, time: int, ends: dict[Replica, int]
+    ) -> tuple[int, int]:
         """Offset and timestamp; -1 for what there is not. Raises Refusal."""
         if time in (_EARLIEST, _EARLIEST_LOCAL):
             return replica.start_offset, -1
         end_offset = replica.end_offset_for_clients()
         if time == _LATEST:
-            return end_offset, -1
+            end_then = max(ends.get(replica, 0), replica.state.epoch_start_offset)
+            return min(end_offset, max(end_then, replica.start_offset)), -1
         if time == _NEWEST_TIME:
             find = partial(replica.log.find_newest, end_offset)
         elif time >= 0:

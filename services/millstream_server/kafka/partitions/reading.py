@@ -11,8 +11,8 @@ from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.runs import Run
+from millstream_server.kafka.protocol.encoding.wire import Pieces
 from millstream_server.kafka.protocol.messages import fetch
-from millstream_server.kafka.protocol.wire import Pieces
 from millstream_server.storage.errors import StorageError
 from millstream_server.storage.kafka_batches import unwrap
 

@@ -10,13 +10,13 @@ from millstream_server.kafka.partitions.leaders import Leaders
 from millstream_server.kafka.partitions.offsets import OffsetLookups
 from millstream_server.kafka.partitions.producing import Producing
 from millstream_server.kafka.port.exchange import DirectRoute, by_tasks
-from millstream_server.kafka.protocol.api import Route
 from millstream_server.kafka.protocol.messages import (
     fetch,
     list_offsets,
     offset_for_leader_epoch,
     produce,
 )
+from millstream_server.kafka.protocol.route import Route
 
 
 def partition_routes(broker: BrokerApp | None) -> Sequence[DirectRoute]:

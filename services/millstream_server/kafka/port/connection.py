@@ -17,8 +17,8 @@ from millstream_server.kafka.port.exchange import DirectRoute, Exchange
 from millstream_server.kafka.port.frames import Frames
 from millstream_server.kafka.port.limits import Limits
 from millstream_server.kafka.port.routes import Routes
-from millstream_server.kafka.protocol.api import Call
-from millstream_server.kafka.protocol.wire import MalformedRequestError, Pieces
+from millstream_server.kafka.protocol.encoding.wire import MalformedRequestError, Pieces
+from millstream_server.kafka.protocol.route import Call
 from millstream_server.runtime.callers import certified_name
 
 _log = structlog.get_logger()

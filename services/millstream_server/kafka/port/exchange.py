@@ -6,8 +6,9 @@ from typing import Any, Protocol
 
 import structlog
 
-from millstream_server.kafka.protocol.api import Api, Call, Request, Route
-from millstream_server.kafka.protocol.wire import Pieces
+from millstream_server.kafka.protocol.encoding.api import Api, Request
+from millstream_server.kafka.protocol.encoding.wire import Pieces
+from millstream_server.kafka.protocol.route import Call, Route
 
 _log = structlog.get_logger()
 

@@ -2,8 +2,8 @@
 
 from collections import deque
 
-from millstream_server.kafka.protocol.api import REQUEST_HEAD
-from millstream_server.kafka.protocol.wire import INT32, MalformedRequestError
+from millstream_server.kafka.protocol.encoding.api import REQUEST_HEAD
+from millstream_server.kafka.protocol.encoding.wire import INT32, MalformedRequestError
 
 _HTTP = (b"PRI ", b"GET ", b"POST", b"HEAD", b"OPTI")
 _TLS = b"\x16\x03"

@@ -4,11 +4,11 @@ from collections.abc import Iterable
 from typing import Any
 
 from millstream_server.kafka.port.exchange import DirectRoute, Exchange
-from millstream_server.kafka.protocol.api import REQUEST_HEAD
+from millstream_server.kafka.protocol.encoding.api import REQUEST_HEAD
+from millstream_server.kafka.protocol.encoding.wire import MalformedRequestError
 from millstream_server.kafka.protocol.messages import api_versions, produce, sasl_handshake
 from millstream_server.kafka.protocol.messages.api_names import API_NAMES
 from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
-from millstream_server.kafka.protocol.wire import MalformedRequestError
 
 
 class Routes:

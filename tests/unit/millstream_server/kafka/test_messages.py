@@ -8,9 +8,10 @@ import pytest
 from kio.schema.metadata.v12 import MetadataRequest
 
 from millstream.v1 import errors_pb2
-from millstream_server.kafka.protocol import errors, wire
+from millstream_server.kafka.protocol import errors
+from millstream_server.kafka.protocol.encoding import wire
+from millstream_server.kafka.protocol.encoding.wire import MalformedRequestError
 from millstream_server.kafka.protocol.messages import fetch, metadata
-from millstream_server.kafka.protocol.wire import MalformedRequestError
 from tests.check.kafka_messages.schemas import versions
 from tests.fakes.kafka_client import decoded_response, encoded_request
 from tests.fakes.kafka_messages import MODULES, RandomMessages

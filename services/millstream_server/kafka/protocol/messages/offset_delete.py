@@ -4,8 +4,8 @@ import dataclasses
 import struct
 from collections.abc import Sequence
 
-from millstream_server.kafka.protocol import wire
-from millstream_server.kafka.protocol.api import Api
+from millstream_server.kafka.protocol.encoding import wire
+from millstream_server.kafka.protocol.encoding.api import Api
 
 _LAYOUT_0 = struct.Struct(">i")
 _LAYOUT_1 = struct.Struct(">hi")

@@ -6,10 +6,10 @@ import pytest
 from kio.schema.errors import ErrorCode
 
 from millstream.testing import Cluster
-from millstream_server.kafka.groups.dead_nodes import DeadNodes
+from millstream_server.cluster.dead_nodes import DeadNodes
 from millstream_server.kafka.groups.finding import CoordinatorFinder
-from millstream_server.kafka.protocol.api import Call
 from millstream_server.kafka.protocol.messages.find_coordinator import FindCoordinatorRequest
+from millstream_server.kafka.protocol.route import Call
 from tests.check.kafka_messages.schemas import versions
 from tests.fakes.coordinator_node import CoordinatorCluster
 from tests.fakes.kafka_groups import ASSIGNMENT, KafkaGroup

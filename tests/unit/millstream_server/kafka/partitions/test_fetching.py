@@ -1,6 +1,8 @@
 """Fetch and ListOffsets on one node. A fetch that waits for a minute outlasts its client."""
 
+import asyncio
 import select
+import threading
 
 import pytest
 from kio.schema.errors import ErrorCode
@@ -8,7 +10,7 @@ from kio.schema.errors import ErrorCode
 from millstream import Producer, TopicPartition
 from millstream_server.kafka.port.connection import Connection
 from tests.fakes.kafka_batches import NOW_MS, Sent, kafka_batch, read_by_kafka
-from tests.fakes.kafka_partitions import ask, results
+from tests.fakes.kafka_partitions import Requests, ask, results
 
 ONE = kafka_batch([Sent()])
 
@@ -103,3 +105,22 @@ def test_offsets_are_found_by_place_and_by_time(client, topic, version):
     expected = {-1: (4, -1), -2: (0, -1), -3: (2, 50), -5: (-1, -1), 20: (1, 30), 51: (-1, -1)}
     found = {time: ask(client, topic.list_offsets(time, version)) for time in expected}
     assert {time: (one.offset, one.timestamp) for time, one in found.items()} == expected
+
+
+def test_the_end_is_that_of_when_the_request_came(client, other, admin, monkeypatch):
+    came, appended = threading.Event(), threading.Event()
+
+    async def wait(_):
+        came.set()
+        await asyncio.to_thread(appended.wait)
+
+    monkeypatch.setattr("millstream_server.kafka.partitions.offsets.wait_for_take_over", wait)
+    topic = Requests("coming", bytes(16))
+    client.send(topic.list_offsets(-1))
+    came.wait()
+    admin.create_topics([topic.name])
+    while ask(other, topic.produce(ONE, version=12)).error_code:
+        pass
+    appended.set()
+    assert results(client.receive())[0].offset == 0
+    assert ask(client, topic.list_offsets(-1)).offset == 1

@@ -17,8 +17,8 @@ from millstream_server.kafka.port.exchange import DirectRoute, by_tasks
 from millstream_server.kafka.port.frames import Frames
 from millstream_server.kafka.port.limits import Limits
 from millstream_server.kafka.port.server import KafkaServer
-from millstream_server.kafka.protocol.api import Route
 from millstream_server.kafka.protocol.messages import list_groups, produce, sync_group
+from millstream_server.kafka.protocol.route import Route
 from tests.fakes.kafka_client import decoded_response, encoded_request
 from tests.fakes.waiting import until
 

@@ -1,14 +1,14 @@
 """Finds out that a node has died, before the image says so.
 
-Members ask for their coordinator a few milliseconds after its death. If they are told the dead one,
-librdkafka does not ask again for a second.
+Clients ask for a leader or coordinator a few milliseconds after its death. If it is told the dead
+one, librdkafka does not ask again for a second.
 """
 
 import asyncio
 from collections import defaultdict
 
 from millstream_metadata.image import NodeState
-from millstream_server.metadata.reconnect_probe import ReconnectProbe
+from millstream_server.runtime.reconnect_probe import ReconnectProbe
 
 # Before each probe: callers gather, and a process that ends closes the rest of its sockets.
 _PAUSE_S = 0.005

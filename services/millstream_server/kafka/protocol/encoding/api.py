@@ -1,11 +1,11 @@
-"""A kind of request: its versions, how it is read and answered, and who answers it."""
+"""A kind of request: its versions, and how it is read and its response written."""
 
 import struct
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
+from typing import Generic, TypeVar
 
-from millstream_server.kafka.protocol.wire import (
+from millstream_server.kafka.protocol.encoding.wire import (
     ELEMENTS_MAX,
     MalformedRequestError,
     Pieces,
@@ -60,26 +60,3 @@ class Api(Generic[Request, Response]):
         self.writers[version](out, response)
         out[0] = _RESPONSE_HEAD.pack(4 + sum(map(len, out)), correlation_id)
         return out
-
-
-@dataclass(slots=True)
-class Call:
-    """What is known of a request beside its fields."""
-
-    version: int
-    client_id: str
-    # The client's address, without the port.
-    host: str
-    # The name in the client's certificate; empty without TLS.
-    caller: str
-
-
-class Route:
-    """A kind of request and its handler. A connection runs one handler at a time, and cancels it
-    when it closes. To send a client to another node, raise ConnectionAbortedError."""
-
-    def __init__(
-        self, api: Api[Request, Response], handler: Callable[[Request, Call], Awaitable[Response]]
-    ) -> None:
-        self.api: Api[Any, Any] = api
-        self.handler: Callable[[Any, Call], Awaitable[Any]] = handler

@@ -1,0 +1,1 @@
+"""What the generated messages are built from."""
