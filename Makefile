@@ -148,6 +148,10 @@ failover: setup ## Gaps after the metadata leader, a broker or a coordinator is 
 kafka-failover: setup ## Losses and gaps of Kafka's clients when leaders and coordinators are killed: ROUNDS ONLY LIBRDKAFKA
 	@$(BIN)/python -m tests.campaigns.kafka_failover
 
+.PHONY: kafka-spark
+kafka-spark: setup ## Spark Structured Streaming copies one topic to another: PROGRAMS
+	@$(BIN)/python -m tests.campaigns.kafka_spark
+
 .PHONY: storm
 storm: setup ## A group whose members and coordinators come and go: MEMBERS PARTITIONS SECONDS SIZES SEED
 	@$(BIN)/python -m tests.campaigns.storm
