@@ -37,10 +37,15 @@ WITH_ONE_NODE = (
     "docs/clients.md",
     "docs/configuration.md",
     "docs/grpc-cli.md",
+    "docs/kafka.md",
     "docs/opentelemetry.md",
 )
 # Programs that pip does not install, by page.
-PROGRAMS = {"docs/browsers.md": ("curl",), "docs/grpc-cli.md": ("grpcurl", "ghz", "jq")}
+PROGRAMS = {
+    "docs/browsers.md": ("curl",),
+    "docs/grpc-cli.md": ("grpcurl", "ghz", "jq"),
+    "docs/kafka.md": ("kcat",),
+}
 # It asks before it does it, and nobody is at the terminal here.
 ASKING = re.compile(r"millstream broker decommission \d+")
 UP = Example(

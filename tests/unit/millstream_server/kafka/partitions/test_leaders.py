@@ -5,6 +5,7 @@ import contextlib
 import pytest
 from kio.schema.errors import ErrorCode
 from kio.schema.metadata.v1 import MetadataRequest
+from kio.schema.metadata.v13 import request as v13
 
 from millstream import OffsetSpec, TopicPartition
 from millstream.testing import Cluster
@@ -77,3 +78,14 @@ def test_the_next_leader_knows_repeats_and_where_the_last_epoch_ended(cluster, a
     assert [(one.leader_epoch, one.end_offset) for one in ends] == [(old, 1), (new, 2), (-1, -1)]
     codes = [ask(client, topic.fetch(0, epoch=one)).error_code.name for one in (old, new, new + 1)]
     assert codes == ["fenced_leader_epoch", "none", "unknown_leader_epoch"]
+
+
+def test_librdkafkas_first_question_after_a_kill_gets_the_successor(
+    cluster, at, topic, monkeypatch
+):
+    monkeypatch.setattr("millstream_server.kafka.admin.departures._SUCCESSOR_S", 20)
+    monkeypatch.setattr("millstream_server.cluster.dead_nodes._PROBE_MS", 20_000)
+    named = (v13.MetadataRequestTopic(topic_id=None, name=topic.name),)
+    dead = cluster.kill_leader(topic.name)
+    request = v13.MetadataRequest(topics=named, include_topic_authorized_operations=False)
+    assert ask(at[COORDINATOR], request).leader_id in at.keys() - {dead}
