@@ -104,11 +104,16 @@ class PollingMembership:
             owned = session.owned if poll.owned is None else poll.owned
             # No assignment changes until its member has taken all of it, which it would never do.
             taken = owned | self._unusable(group, member_id, owned)
+            if poll.owned is None:  # it may be taking them right now: only a report releases them
+                existing = self._rebalancer.topics.by_id
+                taken |= {one for one in before.revoking & session.offered if one[0] in existing}
             request = HeartbeatRequest(
                 poll.group_id, member_id, poll.member_epoch, taken, poll.topics, poll.topic_pattern
             )
             result = self._membership.heartbeat(request, _REQUEST, now)
             session.owned = owned
+            if poll.owned is not None:
+                session.offered = NO_PARTITIONS
         current = group.current(member_id)
         has_it = current.member_epoch == poll.member_epoch and current.assigned == owned
         tell = poll.owned is not None or current is not before or not has_it
@@ -172,6 +177,8 @@ class PollingMembership:
     ) -> Result[PollReply]:
         current = group.current(member_id)
         assigned = current.assigned - self._unusable(group, member_id, owned) if tell else None
+        if assigned and (session := self._sessions.get(group.group_id, member_id)) is not None:
+            session.offered |= assigned
         reply = PollReply(
             member_id, current.member_epoch, self._interval_ms(group, member_id), assigned
         )

@@ -43,6 +43,8 @@ class MemberSession:
     confirming_epoch: int | None = None
     # True if the member took too long to release partitions. Its session can no longer be renewed.
     rebalance_timed_out: bool = False
+    # Of a polling member: all that it was told to take since it last reported what it owns.
+    offered: Partitions = NO_PARTITIONS
 
     @property
     def may_advance(self) -> bool:

@@ -15,7 +15,7 @@ from tests.fakes.group_shard import JOBS, LOGS, REBALANCE_MS, StoredShard, refus
 
 class Member:
     """As Kafka's clients do, it takes a new epoch at once and the partitions later, and repeats
-    what it owns only after a change or a failure."""
+    what it owns only after a new assignment, a change or a failure."""
 
     def __init__(self, shard, member_id, instance_id="", rebalance_ms=REBALANCE_MS):
         self.shard, self.member_id = shard, member_id
@@ -29,7 +29,7 @@ class Member:
         self.reset()
 
     def reset(self):
-        self.epoch, self.reported = 0, None
+        self.epoch, self.reported, self.has_news = 0, None, False
         self.using = self.told = frozenset()
 
     def poll(self, *, lost=False):
@@ -47,6 +47,7 @@ class Member:
         self.reported = None
         if not lost:
             self.epoch, self.reported = reply.member_epoch, self.using
+            self.has_news |= reply.assigned not in (None, self.told)
             self.told = self.told if reply.assigned is None else reply.assigned
         return reply
 
@@ -54,6 +55,8 @@ class Member:
         known = self.shard.topics.by_name
         usable = {known[name].topic_id for name in self.topics if name in known}
         self.using = frozenset(one for one in self.told if one[0] in usable)
+        if self.has_news:
+            self.has_news, self.reported = False, None
 
     def leave(self, *, temporary=False):
         shard = self.shard
@@ -103,6 +106,19 @@ def test_partitions_that_a_member_is_about_to_take_go_to_nobody_else(shard):
     assert (len(slow.told), len(other.told), reply.heartbeat_interval_ms) == (4, 0, 100)
     settle(shard, slow, other)
     assert len(slow.using) == len(other.using) == 2
+
+
+def test_nor_do_they_if_it_subscribes_to_something_else_meanwhile(shard):
+    slow, other = Member(shard, "a"), Member(shard, "b")
+    slow.poll()
+    slow.topics = ("jobs",)
+    for _ in range(6):
+        shard.wait(50)
+        slow.poll()
+        other.poll()
+    assert not other.told
+    settle(shard, slow, other)
+    assert len(other.using) == 4
 
 
 def test_a_member_that_releases_too_late_can_begin_again_at_once(shard):
