@@ -46,9 +46,10 @@ from millstream_server.storage.kafka_batches import (
 # Clients send one for a partition.
 _BATCHES_MAX = 64
 # What is checked on the event loop, in a millisecond or two. The ratio keeps a small request for
-# many partitions from being much work there.
+# many partitions from being much work there. Compressed bytes may be very many empty blocks.
 _QUICK_RECORDS = 1 << 14
 _QUICK_BYTES = 1024 * 1024
+_QUICK_COMPRESSED_BYTES = 32 * 1024
 _QUICK_RATIO = 32
 _QUICK_HEADERS = 64
 
@@ -129,14 +130,14 @@ def passes_quickly(
     if (
         len(batches) > 1
         or header.record_count > _QUICK_RECORDS
-        or header.size > _QUICK_BYTES
+        or header.size > (_QUICK_COMPRESSED_BYTES if header.codec else _QUICK_BYTES)
         or codec not in (None, header.codec)
     ):
         return False
     try:
         start = header.payload_start + RECORDS_AT
         if header.codec:
-            bytes_max = min(_QUICK_BYTES, _QUICK_RATIO * header.size)
+            bytes_max = _QUICK_RATIO * header.size
             data, start = kafka_batches.records_of(data, header, bytes_max), 0
         return _is_plain(data, start, header, record_bytes_max, _QUICK_HEADERS)
     except (CorruptRecordsError, DecompressionError):

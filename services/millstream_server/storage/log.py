@@ -146,6 +146,13 @@ class Log:
                 del self._used_ms[producer_id]
         return verdicts
 
+    def knows_producer(self, producer_id: int, at_ms: int) -> bool:
+        """True if the producer's sequences still count at that monotonic time."""
+        self._trim_producers()
+        silent_ms = at_ms - self._used_ms.get(producer_id, at_ms)
+        expired = silent_ms > self.config.producer_expiry_ms
+        return not expired and self.producers.get(producer_id) is not None
+
     def stage(
         self,
         batches: Sequence[IncomingBatch],

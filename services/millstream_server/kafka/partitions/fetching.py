@@ -10,7 +10,7 @@ from functools import partial
 from millstream_server.broker.nearest import nearest_replica
 from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.replica import Replica
-from millstream_server.kafka.partitions.leaders import Leaders, partition_code, wait_for_take_over
+from millstream_server.kafka.partitions.leaders import Leaders, partition_code
 from millstream_server.kafka.partitions.reading import Reading, Wanted
 from millstream_server.kafka.port.exchange import Exchange
 from millstream_server.kafka.protocol.messages import fetch
@@ -32,7 +32,7 @@ def begin_fetch(leaders: Leaders, request: fetch.FetchRequest, exchange: Exchang
 
 
 async def _begin_later(leaders: Leaders, request: fetch.FetchRequest, exchange: Exchange) -> None:
-    await wait_for_take_over(partial(_is_coming, leaders, request))
+    await leaders.wait_for_take_over(partial(_is_coming, leaders, request))
     _Fetch(leaders, request, exchange).begin()
 
 
@@ -59,7 +59,8 @@ class _Fetch:
 
     def begin(self) -> None:
         request = self._request
-        self._response.responses = topics = list[fetch.FetchableTopicResponse]()
+        topics: list[fetch.FetchableTopicResponse] = []
+        self._response.responses = topics
         may_wait = request.max_wait_ms > 0
         for topic in request.topics:
             topic_id = self._leaders.topic_id(topic.topic, topic.topic_id)

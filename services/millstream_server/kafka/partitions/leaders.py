@@ -14,6 +14,8 @@ from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
 # for up to half a second, so its request waits here instead.
 _TAKE_OVER_S = 0.25
 _LOOK_S = 0.005
+# After a wait in vain, as for a deleted topic: many such waits would hold up all other requests.
+_NO_WAITS_S = 5.0
 _MOVED = (ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.FENCED_LEADER_EPOCH)
 
 
@@ -23,6 +25,7 @@ class Leaders:
     def __init__(self, replicas: Replicas) -> None:
         self._replicas = replicas
         self.context = replicas.context
+        self._no_waits_until_s = 0.0
 
     def topic_id(self, name: str, given: bytes = NO_UUID) -> bytes:
         """Newer requests give the id, and an empty name. An unknown name has the id of no topic."""
@@ -63,14 +66,20 @@ class Leaders:
         endpoint = (leader.node_id, leader.kafka_host, leader.kafka_port, leader.rack or None)
         return (leader.node_id, known.leader_epoch), endpoint
 
-
-async def wait_for_take_over(is_coming: Callable[[], bool]) -> None:
-    """Wait while a leader is coming, but not for long."""
-    loop = asyncio.get_running_loop()
-    deadline_s = loop.time() + _TAKE_OVER_S
-    while (began_s := loop.time()) < deadline_s and is_coming():
-        looked_s = loop.time() - began_s  # that takes a while for thousands of partitions
-        await asyncio.sleep(_LOOK_S + 10 * looked_s)
+    async def wait_for_take_over(self, is_coming: Callable[[], bool]) -> None:
+        """Wait while a leader is coming, but not for long."""
+        now_s = self.context.loop_time
+        looked_s = now_s()
+        if looked_s < self._no_waits_until_s:
+            return
+        deadline_s = looked_s + _TAKE_OVER_S
+        while is_coming():
+            if now_s() >= deadline_s:
+                self._no_waits_until_s = deadline_s + _NO_WAITS_S
+                return
+            # A look at thousands of partitions takes a while.
+            await asyncio.sleep(_LOOK_S + 10 * (now_s() - looked_s))
+            looked_s = now_s()
 
 
 def partition_code(refusal: Refusal, *, by_id: bool = False) -> ErrorCode:

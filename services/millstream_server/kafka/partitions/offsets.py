@@ -1,12 +1,13 @@
 """ListOffsets, and OffsetForLeaderEpoch, by which consumers notice a log that was cut (KIP-320)."""
 
+import asyncio
 from contextlib import suppress
 from functools import partial
 
 from millstream_server.broker.jobs import run_job
 from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.replica import Replica
-from millstream_server.kafka.partitions.leaders import Leaders, partition_code, wait_for_take_over
+from millstream_server.kafka.partitions.leaders import Leaders, partition_code
 from millstream_server.kafka.protocol.messages import list_offsets
 from millstream_server.kafka.protocol.messages import offset_for_leader_epoch as epoch_ends
 from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
@@ -78,7 +79,7 @@ class OffsetLookups:
 
     async def _wait_for(self, partitions: list[tuple[str, int, int]]) -> None:
         leaders = self._leaders
-        await wait_for_take_over(
+        await leaders.wait_for_take_over(
             lambda: any(
                 leaders.is_coming(leaders.topic_id(name), number, epoch)
                 for name, number, epoch in partitions
@@ -92,6 +93,7 @@ class OffsetLookups:
         ends: dict[Replica, int],
         call: Call,
     ) -> list_offsets.ListOffsetsPartitionResponse:
+        await asyncio.sleep(0)  # there may be thousands
         result = list_offsets.ListOffsetsPartitionResponse(asked.partition_index)
         try:
             replica = self._leaders.find(

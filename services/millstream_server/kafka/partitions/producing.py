@@ -5,7 +5,10 @@ as the appends have their places, so a producer's batches share syncs and pushes
 """
 
 import asyncio
+from collections.abc import Iterator
 from functools import partial
+
+import structlog
 
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_server.broker.appender import Appender
@@ -13,17 +16,18 @@ from millstream_server.broker.kafka_intake import wrap
 from millstream_server.broker.limits import ByteBudget
 from millstream_server.broker.replicas.appends import Append
 from millstream_server.broker.replicas.refusal import Refusal
-from millstream_server.kafka.partitions.leaders import Leaders, partition_code, wait_for_take_over
+from millstream_server.kafka.partitions.leaders import Leaders, partition_code
 from millstream_server.kafka.partitions.sequence_gaps import (
     PartitionName,
     SequenceGaps,
     Sequences,
     sequences_of,
 )
-from millstream_server.kafka.port.exchange import Exchange
+from millstream_server.kafka.port.exchange import TURN_S, Exchange
 from millstream_server.kafka.protocol.messages import produce
 from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
 
+_log = structlog.get_logger()
 _ACKS = {0: pb.ACKS_NONE, 1: pb.ACKS_LEADER, -1: pb.ACKS_ALL}
 # Reasons for which a batch is refused however often it is sent.
 _FINAL = {
@@ -35,16 +39,26 @@ _FINAL = {
     "UNSUPPORTED": ErrorCode.UNSUPPORTED_FOR_MESSAGE_FORMAT,
     "UNSUPPORTED_CODEC": ErrorCode.UNSUPPORTED_COMPRESSION_TYPE,
 }
-# Of those, the ones that also end the connection, with a line in the log.
-_CLOSING = _FINAL.keys() - {"INTERNAL_TOPIC", "RECORD_TOO_LARGE"}
+# Of those, the ones that also end the connection. A program's mistake in one record does not.
+_CLOSING = ("CORRUPT_BATCH", "REQUEST_TOO_LARGE")
 _FIRST_WITH_TOPIC_IDS = 13
 _ROOM_RETRY_S = 0.01
+# Far longer than a batch waits to be checked on a thread.
+_CHECK_MS_MAX = 600_000
 
 
 class _Pending:
     """A request with unanswered partitions."""
 
-    __slots__ = ("exchange", "left", "received_at_s", "request", "response")
+    __slots__ = (
+        "exchange",
+        "left",
+        "named",
+        "next_may_follow",
+        "received_at_s",
+        "request",
+        "response",
+    )
 
     def __init__(
         self, request: produce.ProduceRequest, exchange: Exchange, received_at_s: float
@@ -55,6 +69,10 @@ class _Pending:
         self.response = produce.ProduceResponse()
         # One more than its partitions while these are being submitted.
         self.left = 1
+        self.named: set[PartitionName] = set()
+        # False if a log would take the producer's next batch with any sequence: then that has to
+        # wait for the fate of this one.
+        self.next_may_follow = True
 
 
 class Producing:
@@ -69,6 +87,7 @@ class Producing:
             appender.config.inflight_bytes_connection_max, "connection", appender.budget
         )
         self._gaps = SequenceGaps()
+        self._logged_reasons: set[str] = set()
 
     def begin(self, request: produce.ProduceRequest, exchange: Exchange) -> None:
         """See ``DirectRoute``."""
@@ -91,29 +110,41 @@ class Producing:
         return False
 
     async def _submit_later(self, pending: _Pending) -> None:
-        await wait_for_take_over(partial(self._is_coming, pending.request))
+        await self._leaders.wait_for_take_over(partial(self._is_coming, pending.request))
         while not self._budget.has_room(pending.exchange.request_bytes):
             self._counters.throttle_ms += int(1000 * _ROOM_RETRY_S)
             await asyncio.sleep(_ROOM_RETRY_S)
         self._submit_all(pending)
 
     def _submit_all(self, pending: _Pending) -> None:
-        exchange = pending.exchange
-        self._budget.take(exchange.request_bytes, 0)
-        pending.response.responses = topics = list[produce.TopicProduceResponse]()
-        may_follow = True
+        self._budget.take(pending.exchange.request_bytes, 0)
+        self._take_turn(pending, self._submissions(pending))
+
+    def _take_turn(self, pending: _Pending, submissions: Iterator[None]) -> None:
+        """Goes on even if the connection ends, so that the budget is given back."""
+        deadline_s = self._time() + TURN_S
+        for _ in submissions:
+            if self._time() > deadline_s:
+                rest = partial(self._take_turn, pending, submissions)
+                asyncio.get_running_loop().call_soon(pending.exchange.run, rest)
+                return
+        pending.request.topic_data = ()  # the appends have their own copies
+        if pending.next_may_follow:
+            pending.exchange.connection.let_next_begin(pending.exchange)
+        self._count_down(pending)
+
+    def _submissions(self, pending: _Pending) -> Iterator[None]:
+        topics: list[produce.TopicProduceResponse] = []
+        pending.response.responses = topics
         for topic in pending.request.topic_data:
             topic_id = self._leaders.topic_id(topic.name, topic.topic_id)
             results: list[produce.PartitionProduceResponse] = []
             topics.append(produce.TopicProduceResponse(topic_id, results, topic.name))
             for partition in topic.partition_data:
+                yield
                 results.append(produce.PartitionProduceResponse(partition.index))
                 name = (topic.name or topic_id, partition.index)
-                may_follow &= self._submit(pending, topic_id, name, partition.records, results[-1])
-        pending.request.topic_data = ()  # the appends have their own copies
-        if may_follow:
-            exchange.connection.let_next_begin(exchange)
-        self._count_down(pending)
+                self._submit(pending, topic_id, name, partition.records, results[-1])
 
     def _submit(
         self,
@@ -122,12 +153,9 @@ class Producing:
         name: PartitionName,
         records: memoryview | None,
         result: produce.PartitionProduceResponse,
-    ) -> bool:
-        """False if the producer's next batch has to wait for this one's fate, since the log would
-        take it with any sequence."""
+    ) -> None:
         pending.left += 1
         sequences = sequences_of(records)
-        done = partial(self._done, pending, name, sequences, result)
         append = Append(
             topic_id,
             result.index,
@@ -135,20 +163,24 @@ class Producing:
             acks=_ACKS[pending.request.acks],
             timeout_ms=max(0, pending.request.timeout_ms),
             received_at_s=pending.received_at_s,
-            done=done,
+            done=partial(self._done, pending, name, sequences, result),
             from_kafka=True,
         )
         try:
+            if name in pending.named:
+                raise Refusal("INVALID_REQUEST", "the request names the partition twice")
+            pending.named.add(name)
             if sequences is not None and (earlier := self._gaps.take(name, sequences)):
                 raise earlier
-            replica = self._leaders.find(topic_id, result.index)
+            log = self._leaders.find(topic_id, result.index).log
             append.encoded = wrap(records or b"")
         except Refusal as refusal:
-            done(append, refusal)
-            return True
-        known = sequences is None or replica.log.producers.get(sequences.producer_id) is not None
+            append.done(append, refusal)
+            return
+        if sequences is not None:
+            checked_by_ms = self._leaders.context.clock.monotonic_ms() + _CHECK_MS_MAX
+            pending.next_may_follow &= log.knows_producer(sequences.producer_id, checked_by_ms)
         self._appender.submit(append)
-        return known
 
     def _done(
         self,
@@ -163,7 +195,7 @@ class Producing:
             if sequences is not None:
                 if refusal.reason == "OUT_OF_ORDER_SEQUENCE":
                     refusal = self._gaps.take(name, sequences) or refusal
-                if refusal.reason not in _FINAL and not refusal.indeterminate:
+                if refusal.reason not in _FINAL:
                     self._gaps.note(name, sequences, refusal)
             self._refuse(pending, append.topic_id, result, refusal)
         else:
@@ -195,6 +227,10 @@ class Producing:
         # With acks=0, a closed connection is all that tells a client to look for the leader.
         if refusal.reason in _CLOSING or not pending.request.acks:
             pending.exchange.connection.refuse(f"a batch was refused: {refusal.message}")
+        elif refusal.reason in _FINAL and refusal.reason not in self._logged_reasons:
+            self._logged_reasons.add(refusal.reason)
+            host = pending.exchange.call.host
+            _log.warning("refused a Kafka producer's batch", reason=refusal.message, host=host)
 
     def _count_down(self, pending: _Pending) -> None:
         pending.left -= 1

@@ -1,7 +1,7 @@
 """One connection: begins its requests one after another, and sends their responses in order.
 
 A request begins when the one before it is answered, or has allowed it to. While a whole request
-waits, nothing more is read, so a client that sends too fast or reads too slowly is held up by TCP.
+waits, little more is read, so a client that sends too fast or reads too slowly is held up by TCP.
 """
 
 import asyncio
@@ -13,7 +13,7 @@ from typing import Any, Protocol, cast
 import structlog
 
 from millstream.transport.peers import address_of
-from millstream_server.kafka.port.exchange import DirectRoute, Exchange
+from millstream_server.kafka.port.exchange import TURN_S, DirectRoute, Exchange
 from millstream_server.kafka.port.frames import Frames
 from millstream_server.kafka.port.limits import Limits
 from millstream_server.kafka.port.routes import Routes
@@ -22,8 +22,8 @@ from millstream_server.kafka.protocol.route import Call
 from millstream_server.runtime.callers import certified_name
 
 _log = structlog.get_logger()
-# After so long with the requests of one connection, the others have their turn.
-_TURN_S = 0.005
+# Not less, because uvloop's TLS drops what it holds if a client closes while reading is paused.
+_READ_AHEAD_BYTES = 1024 * 1024
 # Pieces that are smaller on average are cheaper to join than to send one by one.
 _PIECE_BYTES_MIN = 2048
 
@@ -62,10 +62,13 @@ class Connection(asyncio.Protocol):
         self.held_bytes = 0
         self._unsent_bytes = 0
         self._active_s = self._loop.time()
+        # True while a whole request has arrived and not begun.
+        self._waiting = False
         self._reading = True
         self._writing = True
         # True while requests are being begun, or are about to be.
         self._has_turn = False
+        self._client_left = False
         self._closing = False
         self._closed = False
 
@@ -94,7 +97,15 @@ class Connection(asyncio.Protocol):
         self._ask_for_turn()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """See ``asyncio.Protocol``."""
+        """See ``asyncio.Protocol``. Requests that have arrived are still served: a
+        producer with acks=0 closes as soon as it has sent."""
+        if exc is None and self._waiting and not self._closing:
+            self._client_left = True
+            self.resume_writing()
+        else:
+            self._end()
+
+    def _end(self) -> None:
         if self._closed:
             return
         self._closing = self._closed = True
@@ -117,7 +128,7 @@ class Connection(asyncio.Protocol):
         self._active_s = began_s = self._loop.time()
         try:
             while (waiting := not self._closing and self._frames.has_request()) and self._free():
-                if self._loop.time() - began_s > _TURN_S:
+                if self._loop.time() - began_s > TURN_S:
                     break
                 self._begin(self._frames.take_request())
         except MalformedRequestError as error:
@@ -125,11 +136,15 @@ class Connection(asyncio.Protocol):
         self._has_turn = False
         if self._closing:
             return
-        if waiting:
-            self._keep_waiting()
-        elif not self._reading:
-            self._reading = True
-            self._transport.resume_reading()
+        self._waiting = waiting
+        if waiting and self._free():
+            self._ask_for_turn()
+        elif waiting:
+            self._hurry()
+        if not self._client_left:
+            self._set_reading(not waiting or self._frames.held_bytes < _READ_AHEAD_BYTES)
+        elif not waiting:
+            self._end()
         self._count_held()
 
     def _free(self) -> bool:
@@ -139,13 +154,12 @@ class Connection(asyncio.Protocol):
             and len(self._exchanges) < self._port.limits.unanswered_max
         )
 
-    def _keep_waiting(self) -> None:
-        if self._reading:
-            self._reading = False
+    def _set_reading(self, reading: bool) -> None:
+        if reading and not self._reading:
+            self._transport.resume_reading()
+        elif self._reading and not reading:
             self._transport.pause_reading()
-        if self._free():
-            self._ask_for_turn()
-        self._hurry()
+        self._reading = reading
 
     def _hurry(self) -> None:
         if self._current is not None and self._current.on_hurried is not None:
@@ -165,7 +179,7 @@ class Connection(asyncio.Protocol):
         """See ``Carrier``."""
         if self._current is exchange:
             self._current = None
-        if not self._reading:
+        if self._waiting:
             self._ask_for_turn()
 
     # Responses
@@ -176,11 +190,11 @@ class Connection(asyncio.Protocol):
         exchanges = self._exchanges
         while exchanges and (response := exchanges[0].response) is not None:
             self.let_next_begin(exchanges.popleft())
-            if response and not self._transport.is_closing():
+            if response and not (self._client_left or self._transport.is_closing()):
                 self._send(response)
         self._active_s = self._loop.time()
         self._count_held()
-        if self._closing and not exchanges:
+        if self._closing and not exchanges and not self._closed:
             self._transport.close()
 
     def _send(self, pieces: Pieces) -> None:
@@ -217,7 +231,7 @@ class Connection(asyncio.Protocol):
         stalled = quiet_ms > limits.stall_ms_max
         if stalled and not self._writing:
             self.drop(f"the client took nothing of its responses for {limits.stall_ms_max} ms")
-        elif stalled and self._reading and self._frames.held_bytes:
+        elif stalled and not self._waiting and self._frames.held_bytes:
             self.drop(f"the rest of a request did not come within {limits.stall_ms_max} ms")
         elif quiet_ms > limits.idle_ms_max and not self._exchanges:
             _log.info("idle connection closed", peer=address_of(self._address))
@@ -227,16 +241,19 @@ class Connection(asyncio.Protocol):
 
     def shut_down(self) -> None:
         """Begin no more requests, and close once the others are answered."""
-        self._closing = True
-        self._hurry()
-        if not self._exchanges:
-            self._transport.close()
+        if self._client_left:
+            self._end()
+        elif not self._closing:
+            self._closing = True
+            if self._exchanges:
+                self._hurry()
+            else:
+                self._transport.close()
 
     def refuse(self, reason: str) -> None:
         """See ``Carrier``."""
         if not self._closing:
             self._port.on_refused(address_of(self._address), reason)
-            self._transport.pause_reading()
             self.shut_down()
 
     def drop(self, reason: str) -> None:
@@ -248,4 +265,4 @@ class Connection(asyncio.Protocol):
         """See ``Carrier``."""
         if not self._closed:
             self._transport.abort()
-            self.connection_lost(None)
+            self._end()

@@ -11,6 +11,8 @@ from millstream_server.kafka.protocol.encoding.wire import Pieces
 from millstream_server.kafka.protocol.route import Call, Route
 
 _log = structlog.get_logger()
+# After so long with the requests of one connection, the others have their turn.
+TURN_S = 0.005
 
 
 class Carrier(Protocol):

@@ -72,14 +72,14 @@ def test_unknown_tagged_fields_are_skipped():
 
 def test_a_huge_count_is_refused_before_anything_is_made_for_it():
     data = struct.pack(">hhih", 3, 12, 1, -1) + b"\0" + b"\xff\xff\xff\xff\x0f"
-    with pytest.raises(MalformedRequestError, match="more than 50000 elements"):
+    with pytest.raises(MalformedRequestError, match="more than 25000 elements"):
         metadata.API.read_request(memoryview(data))
 
 
 def test_the_elements_of_all_arrays_count_together():
     topic = struct.pack(">hi", 0, 300) + bytes(16 * 300)
     data = struct.pack(">hhih17xi", 1, 4, 1, -1, 200) + 200 * topic
-    with pytest.raises(MalformedRequestError, match="more than 50000 elements"):
+    with pytest.raises(MalformedRequestError, match="more than 25000 elements"):
         fetch.API.read_request(memoryview(data))
 
 

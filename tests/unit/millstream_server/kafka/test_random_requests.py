@@ -6,7 +6,6 @@ import pytest
 
 from millstream import Admin
 from millstream.testing import Cluster
-from millstream_server.kafka.partitions import leaders
 from tests.check.kafka_messages.schemas import NEWEST_VERSIONS, versions
 from tests.fakes.kafka_client import KafkaClient
 from tests.fakes.kafka_groups import KafkaGroup
@@ -18,8 +17,7 @@ _WORDS = (*_NAMES, "cleanup.policy", "compact", "flush.ms")
 
 
 @pytest.mark.parametrize("name", NEWEST_VERSIONS)
-def test_no_handler_fails(name, monkeypatch):
-    monkeypatch.setattr(leaders, "_TAKE_OVER_S", 0)
+def test_no_handler_fails(name):
     requests = [request for request, _ in versions(name).values()]
     with Cluster() as cluster, KafkaGroup(cluster.kafka_bootstrap, "logs") as group:
         with Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:

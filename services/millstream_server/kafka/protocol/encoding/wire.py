@@ -15,7 +15,7 @@ Pieces = list[bytes | memoryview]
 Room = list[int]
 
 # An element may take one byte to send, but takes microseconds to read and to answer.
-ELEMENTS_MAX = 50_000
+ELEMENTS_MAX = 25_000
 NO_UUID = bytes(16)
 _STRING_BYTES_MAX = 0x7FFF
 INT16 = Struct(">h")

@@ -8,6 +8,7 @@ import pytest
 from kio.schema.errors import ErrorCode
 
 from millstream import Producer, TopicPartition
+from millstream_server.kafka.partitions.leaders import Leaders
 from millstream_server.kafka.port.connection import Connection
 from tests.fakes.kafka_batches import NOW_MS, Sent, kafka_batch, read_by_kafka
 from tests.fakes.kafka_partitions import Requests, ask, results
@@ -110,11 +111,11 @@ def test_offsets_are_found_by_place_and_by_time(client, topic, version):
 def test_the_end_is_that_of_when_the_request_came(client, other, admin, monkeypatch):
     came, appended = threading.Event(), threading.Event()
 
-    async def wait(_):
+    async def wait(*_):
         came.set()
         await asyncio.to_thread(appended.wait)
 
-    monkeypatch.setattr("millstream_server.kafka.partitions.offsets.wait_for_take_over", wait)
+    monkeypatch.setattr(Leaders, "wait_for_take_over", wait)
     topic = Requests("coming", bytes(16))
     client.send(topic.list_offsets(-1))
     came.wait()

@@ -1,11 +1,14 @@
 """Produce on one node."""
 
 import gzip
+import time
+from dataclasses import replace
 
 import pytest
 from kio.schema.errors import ErrorCode
 
 from millstream import Consumer
+from millstream_server.broker import kafka_intake
 from millstream_server.broker.limits import ByteBudget
 from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.replica import Replica
@@ -87,9 +90,6 @@ def test_with_acks_zero_an_error_closes_the_connection(client, topic):
     ("make", "code"),
     [
         (lambda: ONE[:-1] + b"x", "corrupt_message"),
-        (lambda: None, "invalid_record"),
-        (lambda: changed(ONE, b"\x7f"), "invalid_record"),
-        (lambda: changed(ONE, magic=1), "unsupported_for_message_format"),
         (lambda: changed(ONE, 1200 * gzip.compress(bytes(MIB)), attributes=1), "message_too_large"),
     ],
 )
@@ -98,6 +98,29 @@ def test_a_bad_batch_is_answered_and_its_connection_closed(client, other, topic,
     with pytest.raises(ConnectionError):
         client.receive_frame()
     assert ask(other, topic.produce(ONE)).base_offset == 0
+
+
+def test_an_invalid_batch_leaves_its_connection_open(client, topic):
+    batches = (None, changed(ONE, b"\x7f"), changed(ONE, magic=1), ONE)
+    assert [one.error_code for one in at_once(client, [*map(topic.produce, batches)])] == [
+        ErrorCode.invalid_record,
+        ErrorCode.invalid_record,
+        ErrorCode.unsupported_for_message_format,
+        ErrorCode.none,
+    ]
+
+
+def test_a_partition_that_is_named_many_times_is_written_once(client, topic):
+    request = topic.produce(ONE)
+    first, *others = client.call(replace(request, topic_data=3_000 * request.topic_data)).responses
+    assert first.partition_responses[0].base_offset == 0
+    assert {one.partition_responses[0].error_code for one in others} == {ErrorCode.invalid_record}
+
+
+def test_requests_for_a_missing_topic_do_not_each_wait_for_it(client, topic):
+    # If they did, this would take longer than any test may.
+    missing = Requests("missing", bytes(range(16))).produce(ONE)
+    assert at_once(client, [*[missing] * 1_000, topic.produce(ONE)])[-1].base_offset == 0
 
 
 def test_a_repeat_is_stored_once_and_a_gap_not_at_all(client, topic):
@@ -118,6 +141,28 @@ def test_batches_behind_a_refused_one_get_its_error(client, topic, monkeypatch, 
     monkeypatch.setattr(Replica, "check_append", refuse_once)
     for expected in (ErrorCode.not_enough_replicas, ErrorCode.none):
         assert {one.error_code for one in at_once(client, requests[stored_before:])} == {expected}
+    assert values(client, topic, 4) == [0, 1, 2, 3]
+
+
+@pytest.mark.parametrize("silent_days", [0, 2])
+def test_no_batch_overtakes_one_that_is_refused_late(
+    cluster, client, new_topic, monkeypatch, silent_days
+):
+    topic = new_topic(1, {"compression.type": "gzip"})  # so batches are checked on a thread
+    requests = [topic.produce(numbered(sequence)) for sequence in range(4)]
+    checked = kafka_intake.checked
+
+    def refuse_once(*_):
+        monkeypatch.undo()
+        raise Refusal("NOT_ENOUGH_REPLICAS", "for a moment")
+
+    at_once(client, requests[:1])
+    used_ms = cluster._nodes[1]._node._broker.replicas.find(topic.topic_id, 0).log._used_ms
+    used_ms[77] = time.monotonic() * 1000 - silent_days * 86_400_000
+    monkeypatch.setattr(Replica, "append", refuse_once)
+    monkeypatch.setattr(kafka_intake, "checked", lambda *given: time.sleep(0.05) or checked(*given))
+    for expected in (ErrorCode.not_enough_replicas, ErrorCode.none):
+        assert {one.error_code for one in at_once(client, requests[1:])} == {expected}
     assert values(client, topic, 4) == [0, 1, 2, 3]
 
 

@@ -3,10 +3,12 @@
 import asyncio
 import contextlib
 import dataclasses
+import ssl
 import struct
 from random import Random
 
 import pytest
+import trustme
 from kio.schema.api_versions.v3 import ApiVersionsRequest
 from kio.schema.errors import ErrorCode
 from kio.schema.sasl_handshake.v1 import SaslHandshakeRequest
@@ -19,7 +21,7 @@ from millstream_server.kafka.port.limits import Limits
 from millstream_server.kafka.port.server import KafkaServer
 from millstream_server.kafka.protocol.messages import list_groups, produce, sync_group
 from millstream_server.kafka.protocol.route import Route
-from tests.fakes.kafka_client import decoded_response, encoded_request
+from tests.fakes.kafka_client import KafkaClient, decoded_response, encoded_request
 from tests.fakes.waiting import until
 
 _MIB = 1024 * 1024
@@ -42,12 +44,12 @@ def held(*correlation_ids):
 class Port:
     """SyncGroup waits in ``exchanges`` for the test's answer. ListGroups has a bug."""
 
-    def __init__(self, **limits):
+    def __init__(self, tls=None, **limits):
         self.reasons, self.exchanges, self.writers = [], [], []
         self.server = KafkaServer(
             "127.0.0.1:0",
             dataclasses.replace(Limits(_MIB, 100, 600_000), **limits),
-            tls=None,
+            tls=tls,
             on_refused=lambda _, reason: self.reasons.append(reason),
         )
         routes = [DirectRoute(one.API, lambda: self._hold) for one in (sync_group, produce)]
@@ -198,6 +200,29 @@ async def test_a_handler_hears_that_its_client_is_gone(open_port):
     port.writers[0].close()
     assert await gone.wait()
     answer(exchange)
+
+
+async def test_with_tls_requests_that_arrived_are_served_after_their_client_left(open_port):
+    authority = trustme.CA()
+    server, client = (
+        ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER),
+        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT),
+    )
+    server.num_tickets = 0  # a client that closes with unread bytes resets its connection
+    authority.issue_cert("127.0.0.1").configure_cert(server)
+    authority.configure_trust(client)
+    port = open_port(tls=lambda: server)
+
+    def send_and_leave():
+        with KafkaClient(f"127.0.0.1:{port.server.port}", tls=client) as sender:
+            sender.socket.sendall(held(*range(1_000)))
+
+    await asyncio.to_thread(send_and_leave)
+    for _ in range(1_000):
+        await until(lambda: port.exchanges)
+        port.exchanges.pop().answer(None)
+    await until(lambda: not next(port.server.collect()).samples[0].value)
+    assert not port.reasons
 
 
 async def test_a_bug_ends_one_connection_and_is_logged(open_port):
