@@ -135,7 +135,7 @@ def scan_buffer(
         try:
             header = parse_header(data, frame.batch_start, frame.end)
             if verify_below is None or header.base_offset < verify_below:
-                verify_batch(data[frame.batch_start : frame.end], header)
+                verify_batch(memoryview(data)[frame.batch_start : frame.end], header)
         except CorruptBatchError as error:
             raise DamageError(position + start, str(error)) from None
         _check_follows(position + start, header, next_offset)

@@ -245,7 +245,7 @@ class Segment:
         FileNotFoundError."""
         tail = self.tail
         positions, bases = self._recent
-        if bases and bases[0] <= offset and offset >= verified_end:
+        if bases and bases[0] <= offset:
             first = bisect_right(bases, offset) - 1
             start = positions[first]
             last = len(bases) if end_offset >= tail.next_offset else None
@@ -261,8 +261,10 @@ class Segment:
                     end = positions[fitting]
             if end <= start:
                 return b""
-            with self.store.reading() as file:
-                return file.read(start, end - start)
+            if offset >= verified_end:
+                with self.store.reading() as file:
+                    return file.read(start, end - start)
+            bytes_max = end - start  # so nothing is read in vain, and nothing has to be cut off
         return self._read_cold(offset, bytes_max, end_offset, verified_end)
 
     def _read_cold(self, offset: int, bytes_max: int, end_offset: int, verified_end: int) -> bytes:

@@ -135,9 +135,9 @@ def parse_header(data: bytes | memoryview, start: int = 0, end: int | None = Non
     return BatchHeader._make((*values, payload - start, end - start))
 
 
-def verify_crc(batch: bytes, header: BatchHeader) -> None:
+def verify_crc(batch: bytes | memoryview, header: BatchHeader) -> None:
     """Check the producer's checksum. Raises CorruptBatchError if it does not match."""
-    if google_crc32c.value(batch[BROKER_BYTES:]) != header.crc:
+    if google_crc32c.value(bytes(batch[BROKER_BYTES:])) != header.crc:
         raise CorruptBatchError("crc does not match")
 
 
@@ -148,7 +148,7 @@ def verify_header_crc(batch: bytes | memoryview, header: BatchHeader) -> None:
         raise CorruptBatchError("header_crc does not match")
 
 
-def verify_batch(batch: bytes, header: BatchHeader) -> None:
+def verify_batch(batch: bytes | memoryview, header: BatchHeader) -> None:
     """Check both checksums (invariant 31). Raises CorruptBatchError if one does not match."""
     verify_header_crc(batch, header)
     verify_crc(batch, header)
