@@ -189,7 +189,7 @@ faults: setup ## Faults of every class on a real cluster, judged: MINUTES SEED F
 	@$(BIN)/python -m tests.campaigns.faults
 
 .PHONY: fuzz
-fuzz: setup ## Changed bytes for the gRPC transport and the batch codec: MINUTES INPUT
+fuzz: setup ## Changed bytes for the gRPC transport, Kafka's requests and the batch codecs: MINUTES INPUT
 	@$(BIN)/python -c 'import atheris' 2>/dev/null \
 	  || $(BIN)/python -m pip install --quiet --only-binary atheris --editable '.[fuzz]' 2>/dev/null \
 	  || { echo "make fuzz needs the fuzzer atheris, which pip cannot install here" >&2; exit 1; }
