@@ -119,6 +119,7 @@ def test_the_end_is_that_of_when_the_request_came(client, other, admin, monkeypa
     topic = Requests("coming", bytes(16))
     client.send(topic.list_offsets(-1))
     came.wait()
+    monkeypatch.undo()  # or the Produce might wait for itself
     admin.create_topics([topic.name])
     while ask(other, topic.produce(ONE, version=12)).error_code:
         pass
