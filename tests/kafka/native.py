@@ -71,8 +71,9 @@ class Native:
     def config(self, topic, key):
         return self.admin.describe_configs([topic])[topic][key].value
 
-    def commit(self, group, topic, offset):
-        self.admin.alter_group_offsets(group, {TopicPartition(topic, 0): offset})
+    def commit(self, group, topic, offset, partitions=(0,)):
+        offsets = {TopicPartition(topic, number): offset for number in partitions}
+        self.admin.alter_group_offsets(group, offsets)
 
     def committed(self, group):
         return {one.partition: one.offset for one in self.admin.list_group_offsets(group).values()}

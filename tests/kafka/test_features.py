@@ -119,6 +119,8 @@ def test_compaction(client, native):
 def share_a_topic(client, native, protocol):
     """A second member comes and goes. Returns how many partitions the first gave up for it."""
     topic, group = native.topic(len(PARTITIONS)), new_name()
+    # librdkafka goes on fetching a partition that is revoked while it asks where the log starts.
+    native.commit(group, topic, 0, PARTITIONS)
     with client.member(topic, group, protocol) as first:
         until_shared(first)
         with client.member(topic, group, protocol) as second:
