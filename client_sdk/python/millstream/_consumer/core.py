@@ -346,7 +346,10 @@ class ConsumerCore:
         self.delivery.mark_processed()
         self.group.polled(now_ms, waiting=True)
         self.group.check_session(now_ms)
+        due_ms = self.auto_commit.next_tick_ms()
         self.auto_commit.polled(self._is_member, now_ms)
+        if self.auto_commit.next_tick_ms() != due_ms:  # a commit to send, or a timer to set
+            self._changed = True
         self._drain_group(now_ms)
 
     def check_session(self, now_ms: int) -> None:

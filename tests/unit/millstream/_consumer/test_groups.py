@@ -320,3 +320,17 @@ async def test_a_listener_comes_to_its_end_whatever_happens_to_the_poll(fails: b
                     await old.getone()
             assert [event for event, _ in journal.told].count("revoke") == 1
             journal.fails = False
+
+
+async def test_a_commit_that_is_due_when_a_poll_begins_is_sent_on_a_quiet_topic() -> None:
+    async with (
+        cluster(1) as broker,
+        consumer(broker, group_id="g", auto_commit_interval_ms=20) as reader,
+    ):
+        count = fill(broker, batches=1)
+        reader.assign([P0])
+        await read(reader, count)
+        await asyncio.sleep(0.1)
+        async with asyncio.timeout(10):
+            while await reader.committed(P0) != count:
+                await reader.getmany(timeout_ms=10)
