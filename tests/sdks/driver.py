@@ -106,7 +106,8 @@ class Driver:
         """Send and flush; every record must be acknowledged."""
         self.send(records)
         results = self.flush()
-        assert [one for one in results if "error" in one] == []
+        failed = [one for one in results if "error" in one]
+        assert not failed, f"{len(failed)} records failed, the first with {failed[0]['error']}"
         return results
 
     def poll(self):

@@ -2,6 +2,7 @@
 manual, so its name is written for people."""
 
 import itertools
+import threading
 from zlib import crc32
 
 import grpc
@@ -134,17 +135,25 @@ def test_drops_records_of_the_old_position_after_a_seek(stage):
         assert offsets == list(range(offset, offset + len(offsets)))
 
 
-def test_follows_a_topic_that_is_deleted_and_made_again(stage):
+def test_follows_a_topic_that_is_deleted_and_made_again(stage, relay, language):
     topic = stage.topic()
     alone = stage.driver().producer().consumer(topic)
     member = stage.driver().consumer(topic, group_id=topic)
     alone.deliver(numbered(topic, 5))
     assert values(alone.read(5)) == values(member.read(5)) == numbers(5)
     member.ask("commit")
+    news = threading.Event()
+    relay.on_response["WatchCluster"] = lambda change: change.removed_topic_ids and news.wait(60)
     stage.admin.delete_topics([topic])
     stage.topic(name=topic)
     # More than before, so that the old position exists in the new topic too.
-    results = alone.deliver(numbered(topic, 100, 120))
+    records = numbered(topic, 100, 120)
+    alone.send(records)
+    news.set()
+    results = alone.flush()
+    if language in WITH_BATCHES:  # batches name their topic by its id, which was still the old one
+        assert [one["error"]["reason"] for one in results] == ["UNKNOWN_TOPIC"] * 20
+        results = alone.deliver(records)
     assert [one["offset"] for one in results] == list(range(20))
     assert values(alone.read(20)) == values(member.read(20)) == numbers(100, 120)
 
