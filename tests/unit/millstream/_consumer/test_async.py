@@ -73,7 +73,8 @@ async def test_records_that_arrive_later_are_pushed() -> None:
 async def test_consume_returns_what_came_in_time() -> None:
     async with cluster(1) as broker, consumer(broker, "logs") as reader:
         fill(broker, 1, 3)
-        assert len(await reader.consume(10, 0.2)) == 3
+        assert (await reader.getone()).offset == 0  # the rest of its batch has come with it
+        assert [record.offset for record in await reader.consume(10, 0.2)] == [1, 2]
 
 
 async def test_a_cancelled_consume_loses_nothing() -> None:
