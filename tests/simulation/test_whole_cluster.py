@@ -93,11 +93,13 @@ def test_the_same_seed_twice_is_the_same_run() -> None:
     assert first.trace != play(draw_plan(4, replication_factor=3)).trace
 
 
-def test_a_run_does_not_depend_on_the_hash_seed() -> None:
+@pytest.mark.parametrize("plan", ["draw_plan(10, replication_factor=3)", "draw_group_plan(4)"])
+def test_a_run_does_not_depend_on_the_hash_seed(plan: str) -> None:
     code = (
+        "from tests.simulation.world.group_plan import draw_group_plan;"
         "from tests.simulation.world.plan import draw_plan;"
         "from tests.simulation.world.schedule import play;"
-        "print(play(draw_plan(10, replication_factor=3)).trace)"
+        f"print(play({plan}).trace)"
     )
     traces = {
         subprocess.run(

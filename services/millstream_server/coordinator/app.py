@@ -124,4 +124,4 @@ class CoordinatorApp:
             self._end_offsets.forget_others(partitions)
             self._metrics.forget_others(group.group_id for group in groups)
             if partitions:
-                await self._end_offsets.refresh(partitions)
+                await self._end_offsets.refresh(sorted(partitions))

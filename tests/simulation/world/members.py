@@ -127,7 +127,7 @@ class Member:
         process.loop.call_in(0, process.kill)
 
     async def _commit(self, consumer: AsyncConsumer) -> None:
-        places = {place: await consumer.position(place) for place in consumer.assignment()}
+        places = {place: await consumer.position(place) for place in sorted(consumer.assignment())}
         await consumer.commit()
         self.world.count("commits")
         for place, offset in places.items():

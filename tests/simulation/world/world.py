@@ -158,11 +158,16 @@ def simulation(make: Callable[[], World]) -> Generator[World, None, None]:
         wrapper_class=structlog.make_filtering_bound_logger(logging.ERROR),
         cache_logger_on_first_use=False,
     )
+    # Clients warn of every fault, which would bury what a campaign prints.
+    clients = logging.getLogger("millstream")
+    level = clients.level
+    clients.setLevel(logging.ERROR)
     try:
         yield world
     finally:
         world.close()
         gc.unfreeze()
         structlog.configure(**before)
+        clients.setLevel(level)
         if collecting:
             gc.enable()

@@ -63,7 +63,7 @@ class AsyncConsumer(AsyncOffsetCalls):
         self._closed = False
         self._listening = False
         self._stop_listening: Callable[[], None] = lambda: None
-        self._yield_at = 0.0
+        self._yield_at_ms = 0.0
         # The application's listener, while it handles an event.
         self._handling: asyncio.Task[None] | None = None
         if settings.tune_malloc:
@@ -298,9 +298,9 @@ class AsyncConsumer(AsyncOffsetCalls):
             if timeout_ms is None or timeout_ms >= config.default_api_timeout_ms:
                 raise
             return None  # the log says why
-        if Real.monotonic() >= self._yield_at:
+        if self._now_ms() >= self._yield_at_ms:
             await asyncio.sleep(0)
-            self._yield_at = Real.monotonic() + YIELD_INTERVAL_S
+            self._yield_at_ms = self._now_ms() + 1000 * YIELD_INTERVAL_S
         core.begin_poll(self._now_ms())
         try:
             while True:
