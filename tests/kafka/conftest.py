@@ -6,6 +6,7 @@ from contextlib import closing
 import pytest
 
 from millstream_server.local_cluster import LocalCluster
+from millstream_server.runtime.addresses import split_address
 from tests.fakes.authority import Authority
 from tests.kafka.native import Native
 from tests.kafka.relay import Relay
@@ -51,8 +52,8 @@ def relay():
 def relayed(relay, tmp_path_factory):
     """A node that Kafka's clients reach through the relay."""
     folder = tmp_path_factory.mktemp("relayed")
-    with single_node(folder, kafka_advertised_listener=relay.address) as (node, port):
-        relay.target = port
+    with single_node(folder, kafka_advertised_listener=relay.address) as node:
+        relay.target = split_address(node.kafka_bootstrap)
         with closing(Native(node.address, relay.address)) as native:
             yield native
 
@@ -63,7 +64,7 @@ def secured(tmp_path_factory):
     folder, cluster_id = tmp_path_factory.mktemp("secured"), str(uuid.uuid4())
     authority = Authority(folder / "authority")
     with (
-        single_node(folder, cluster_id=cluster_id, **authority.node(cluster_id, 1)) as (node, port),
-        closing(Native(node.address, f"127.0.0.1:{port}", authority.client())) as native,
+        single_node(folder, cluster_id=cluster_id, **authority.node(cluster_id, 1)) as node,
+        closing(Native(node.address, node.kafka_bootstrap, authority.client())) as native,
     ):
         yield native

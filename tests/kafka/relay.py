@@ -17,7 +17,7 @@ def _frames(connection):
 class _Connection(socketserver.BaseRequestHandler):
     def handle(self):
         self._produce_ids = set()
-        with suppress(OSError), socket.create_connection(("127.0.0.1", self.server.target)) as node:
+        with suppress(OSError), socket.create_connection(self.server.target) as node:
             threading.Thread(target=self._pass_requests, args=[node], daemon=True).start()
             for answer in _frames(node):
                 if self.server.answers_to_lose and answer[4:8] in self._produce_ids:
@@ -35,7 +35,7 @@ class _Connection(socketserver.BaseRequestHandler):
 
 
 class Relay(socketserver.ThreadingTCPServer):
-    """``target`` is the listener's port. Instead of each of ``answers_to_lose`` it hangs up."""
+    """``target`` is a host and a port. Instead of each of ``answers_to_lose`` it hangs up."""
 
     daemon_threads = True
 

@@ -36,11 +36,11 @@ def _outcome(case: ElementTree.Element) -> str:
 def run_suite(suite: Suite, fetched: Path, folder: Path) -> dict[str, int]:
     """How many tests had which outcome, and pytest's exit code."""
     report = folder / "report.xml"
-    with single_node(folder, num_partitions=suite.partitions) as (_, port):
+    with single_node(folder, num_partitions=suite.partitions) as node:
         environment = {
             "PYTHONPATH": os.pathsep.join(map(str, [_PLUGINS, fetched / "packages"])),
             "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
-            "BROKERS": f"127.0.0.1:{port}",
+            "BROKERS": node.kafka_bootstrap,
             "SUITE": suite.package,
             **suite.environment,
         }
