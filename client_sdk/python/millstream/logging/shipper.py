@@ -79,6 +79,7 @@ class Shipper:
         self._file_sent = 0
         self._flushes: list[Flush] = []
         self._ending = threading.Event()
+        self._end_at_s = 0.0
         self._thread = threading.Thread(target=self._run, name="millstream-logging", daemon=True)
 
     def start(self) -> None:
@@ -112,6 +113,7 @@ class Shipper:
 
     def close(self, timeout_s: float) -> None:
         """Deliver what there is for at most ``timeout_s``; leave the rest on the disk."""
+        self._end_at_s = Real.monotonic() + timeout_s
         self.flush(timeout_s)
         self._ending.set()
         self._thread.join(timeout_s + _CONNECT_MS / 1000 + 1)  # it may be connecting
@@ -123,6 +125,9 @@ class Shipper:
             folder = self._spool_folder
             self._on_disk(lambda: self._use(Spool(folder, self._spool_bytes)))
         while not self._ending.is_set():
+            self._turn()
+        # A flush is content with the disk, so short programs would only pass the spool on.
+        while self._spool and self._producer is not None and Real.monotonic() < self._end_at_s:
             self._turn()
         self._finish()
 

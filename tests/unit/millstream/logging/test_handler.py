@@ -123,7 +123,9 @@ _PROGRAM = """
 import logging, os, sys
 from millstream.logging import MillstreamHandler
 logging.basicConfig(level=logging.INFO, handlers=[
-    MillstreamHandler(bootstrap_servers=sys.argv[1], spool=sys.argv[2] or None, flush_timeout=1)
+    MillstreamHandler(
+        bootstrap_servers=sys.argv[1], spool=sys.argv[2] or None, flush_timeout=int(sys.argv[4])
+    )
 ])
 logging.info("before")
 if sys.argv[3] == "fork" and os.fork() == 0:
@@ -136,11 +138,11 @@ if sys.argv[3] == "fork":
 """
 
 
-def _run(cluster: Cluster, spool: str, kind: str) -> str:
+def _run(cluster: Cluster, spool: str, kind: str, flush_s: int = 30) -> str:
     # A name: it is looked up while the program ends.
     address = cluster.bootstrap_servers.replace("127.0.0.1", "localhost")
     done = subprocess.run(
-        [sys.executable, "-c", _PROGRAM, address, spool, kind],
+        [sys.executable, "-c", _PROGRAM, address, spool, kind, str(flush_s)],
         capture_output=True,
         text=True,
         timeout=60,
@@ -160,18 +162,19 @@ def test_lines_of_a_program_that_met_no_broker_are_sent_by_the_next(
     cluster: Cluster, tmp_path: Path
 ) -> None:
     cluster.kill(1)
-    _run(cluster, str(tmp_path), "")
-    assert len(list(tmp_path.glob("*/*.spool"))) == 1
+    for _ in range(3):
+        _run(cluster, str(tmp_path), "")
+    assert len(list(tmp_path.glob("*/*.spool"))) == 3
     cluster.restart(1)
     _run(cluster, str(tmp_path), "")
     expected = ["before", *(f"parent {number}" for number in range(50))]
-    assert [line["message"] for line in _read(cluster, 102)] == expected * 2
+    assert [line["message"] for line in _read(cluster, 204)] == expected * 4
     assert not list(tmp_path.iterdir())
 
 
 def test_without_a_spool_lost_lines_are_told(cluster: Cluster) -> None:
     cluster.kill(1)
-    assert "log lines that were not delivered: 51" in _run(cluster, "", "")
+    assert "log lines that were not delivered: 51" in _run(cluster, "", "", flush_s=1)
 
 
 def test_mistakes_are_told_at_once_and_odd_records_are_formatted() -> None:
