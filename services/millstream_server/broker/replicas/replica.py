@@ -116,7 +116,7 @@ class Replica:
         event loop goes on."""
         context, state = self._context, self.state
         if self.log.failure is not None:
-            raise self.refusal_of(self.log.failure)
+            raise self._offline_refusal(self.log.failure, append.leader_epoch)
         state.check_produce(append.leader_epoch, append.acks_all)
         if append.acks_all:
             context.expiry.check(self)
@@ -346,19 +346,31 @@ class Replica:
             return Refusal("NOT_LEADER", f"another replica is to lead: {error}")
         return refusal_of(error)
 
+    def _offline_refusal(self, failure: StorageError, leader_epoch: int | None) -> Refusal:
+        """The answer to a request for a log that is offline. Damage is no longer final once an
+        operator has elected this replica: the log is read and cut, which can take minutes. A caller
+        with a newer epoch may have heard of that election before this node."""
+        own = self.state
+        known = self._context.cluster.image.partition(own.topic_id, own.number)
+        if isinstance(failure, LogDamagedError) and known is not None:
+            elected = known.leader_id == own.node_id and known.recovering
+            if elected or (leader_epoch or 0) > known.leader_epoch:
+                return Refusal("LEADER_NOT_AVAILABLE", "the elected leader is not ready yet")
+        return self.refusal_of(failure)
+
     # Reading
 
     def check_readable(self) -> None:
         """Refuse unless this replica leads and its log is sound."""
         if self.log.failure is not None:
-            raise self.refusal_of(self.log.failure)
+            raise self._offline_refusal(self.log.failure, None)
         self.state.check_epoch(None)
 
     def check_fetchable(self, leader_epoch: int | None) -> None:
         """Refuse to be read from unless this replica leads, or copies and is in sync: then it
         serves what it knows to be committed (KIP-392)."""
         if self.log.failure is not None:
-            raise self.refusal_of(self.log.failure)
+            raise self._offline_refusal(self.log.failure, leader_epoch)
         state = self.state
         in_sync = state.role is Role.FOLLOWING and state.node_id in state.in_sync.committed
         if not in_sync or leader_epoch not in (None, state.leader_epoch):

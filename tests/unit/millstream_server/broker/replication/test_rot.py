@@ -1,6 +1,7 @@
 """Rot where nothing was synced yet, and the operator's switch for a log that is all there is."""
 
 import asyncio
+import threading
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
@@ -10,6 +11,7 @@ import pytest
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_server.broker.replicas.partition import Role
 from millstream_server.runtime.errors import reason_name
+from millstream_server.storage.directory import LogDirectory
 from millstream_server.storage.errors import LogDamagedError
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request
 from tests.fakes.cluster import FakeMetadata
@@ -106,6 +108,48 @@ async def test_the_operators_switch_cuts_at_the_damage_and_leads(
     assert node.replica("logs").log.end_offset == 1
     result = await produce(node, b"value new", acks=pb.ACKS_ALL)
     assert result.base_offset == 1
+
+
+async def refusals(node: BrokerNode, leader_epoch: int | None) -> set[str]:
+    """What a producer and a consumer that believe in this epoch are told."""
+    topic_id = node.metadata.image.topic_ids["logs"]
+    producing, fetching = node.stub.Produce(), node.stub.Fetch()
+    await producing.write(produce_request(topic_id, batch_of(b"new"), leader_epoch=leader_epoch))
+    position = pb.FetchPosition(topic_id=topic_id, offset=0, leader_epoch=leader_epoch)
+    await fetching.write(pb.FetchRequest(positions=[position], credit_bytes=1 << 20))
+    answers = (await producing.read()).results[0], (await fetching.read()).partitions[0]
+    producing.cancel()
+    fetching.cancel()
+    return {reason_name(answer.error) for answer in answers}
+
+
+async def test_clients_are_asked_to_wait_from_the_operators_order_until_the_log_is_cut(
+    node: BrokerNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for number in range(3):
+        await produce(node, b"value %d" % number)
+    await damaged_and_known(node, (1,))
+    assert await refusals(node, 2) == await refusals(node, None) == {"LOG_DAMAGED"}
+    # They heard of the order from another node, before this one did.
+    assert await refusals(node, 3) == {"LEADER_NOT_AVAILABLE"}
+    begun, may_end, cut = threading.Event(), threading.Event(), LogDirectory.cut_damaged_log
+
+    def cut_slowly(*arguments: Any) -> Any:
+        begun.set()
+        may_end.wait()
+        return cut(*arguments)
+
+    monkeypatch.setattr(LogDirectory, "cut_damaged_log", cut_slowly)
+    node.metadata.change_partition(
+        "logs", 0, isr=(1,), damaged=(), leader_id=1, leader_epoch=3, recovering=True, min_isr=1
+    )
+    try:
+        await until(begun.is_set)
+        assert await refusals(node, 3) == await refusals(node, None) == {"LEADER_NOT_AVAILABLE"}
+    finally:
+        may_end.set()
+    await node.until_leading("logs")
+    assert (await produce(node, b"value new", acks=pb.ACKS_ALL)).base_offset == 1
 
 
 async def test_a_sole_copy_is_reported_and_never_cut_without_an_order(node: BrokerNode) -> None:
