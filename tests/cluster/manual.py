@@ -17,8 +17,6 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from millstream_server.local_cluster import ReservedPorts
-
 ROOT = Path(__file__).resolve().parents[2]
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))]
 # In the manual, and what stands there instead where tests run.
@@ -92,8 +90,7 @@ class Terminal:
     def __init__(self, folder: Path, environment: Mapping[str, str], port: int = 9092) -> None:
         self._folder = folder
         self._port = port
-        self._reserved = ReservedPorts()
-        self._kafka_port = self._reserved.take()
+        self._kafka_port = port + 1
         path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
         kept = {name: value for name, value in os.environ.items() if "MILLSTREAM" not in name}
         self._environment = {**kept, "PATH": path, "PYTHONUNBUFFERED": "1", **environment}
@@ -106,15 +103,12 @@ class Terminal:
             process.terminate()
         for process in self._background:
             process.wait(TIMEOUT_S)
-        self._reserved.close()
 
     def start(self, example: Example) -> None:
         """Run a command that goes on; it must begin with what the manual says."""
         command = example.code.strip().removesuffix("&")
         if command.startswith("millstream up"):
             command = f"{command} --port {self._port}"
-            if example.output:  # the next port may be in use, and it would say so
-                command += f" --kafka-port {self._kafka_port}"
         output = self._folder / f"background-{len(self._background)}"
         with output.open("w") as file:
             process = subprocess.Popen(

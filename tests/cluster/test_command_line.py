@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from millstream import __version__
-from millstream_server.local_cluster import ReservedPorts
+from tests.fakes.ports import ports_in_a_row
 
 MILLSTREAM = [sys.executable, "-m", "millstream_server.cli"]
 TIMEOUT_S = 60
@@ -74,15 +74,16 @@ class Shell:
 
 @pytest.fixture(scope="module")
 def ports() -> Iterator[list[int]]:
-    with ReservedPorts() as reserved:
-        yield reserved.take_all([0, 0])
+    """For gRPC and for the admin port. The one between them goes to Kafka clients."""
+    with ports_in_a_row(3) as first:
+        yield [first, first + 2]
 
 
 @pytest.fixture(scope="module")
 def shell(tmp_path_factory: pytest.TempPathFactory, ports: list[int]) -> Iterator[Shell]:
     made = Shell(tmp_path_factory.mktemp("up") / "data", ports[0])
     said = made.up(ports[1])
-    assert said.pop("kafkaBootstrapServers").startswith("127.0.0.1:")
+    assert said.pop("kafkaBootstrapServers") == f"127.0.0.1:{ports[0] + 1}"
     assert said == {"bootstrapServers": made.address, "dataDir": str(made.folder)}
     yield made
     made.close()

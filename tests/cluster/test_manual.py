@@ -8,12 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from millstream_server.local_cluster import ReservedPorts
 from tests.cluster.manual import PAGES, ROOT, SETTINGS, Example, Terminal, examples
 from tests.cluster.programs import give_up
+from tests.fakes.ports import ports_in_a_row
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
+BROKERS = 4
 # Beginnings of commands that are not run here, and why.
 NOT_RUN = {
     "pip install": "needs a package registry",
@@ -64,8 +65,8 @@ def is_run(example: Example) -> bool:
 
 @pytest.fixture
 def port() -> Iterator[int]:
-    with ReservedPorts() as ports:
-        yield ports.take()
+    with ports_in_a_row(2 * BROKERS) as first:  # each has one for gRPC and one for Kafka
+        yield first
 
 
 @pytest.fixture
@@ -87,7 +88,7 @@ def test_a_page_for_one_node(page: str, terminal: Terminal) -> None:
 
 
 def test_a_page_for_a_cluster(terminal: Terminal) -> None:
-    terminal.start(Example("", "", "console", "millstream up --brokers 4\n"))
+    terminal.start(Example("", "", "console", f"millstream up --brokers {BROKERS}\n"))
     up = "until millstream cluster health; do sleep 0.2; done"
     terminal.check(Example("", "", "sh", up))
     page = ROOT / "docs/operations.md"

@@ -1,26 +1,16 @@
 """Which port ``millstream up`` gives to Kafka clients. No node is started."""
 
 import socket
-from contextlib import suppress
 
 import pytest
 
 from millstream_server.cli.main import main
-from millstream_server.local_cluster import ReservedPorts
+from tests.fakes.ports import ports_in_a_row
 
 
 @pytest.fixture
 def port():
-    """The first of four free ports in a row."""
-    with ReservedPorts() as ports:
-        while True:
-            first = ports.take()
-            with suppress(OSError, OverflowError):
-                for one in range(first + 1, first + 4):
-                    with socket.socket() as probe:  # also fails if another test has reserved it
-                        probe.bind(("127.0.0.1", one))
-                    ports.take(one)
-                break
+    with ports_in_a_row(4) as first:
         yield first
 
 
