@@ -1,18 +1,15 @@
 """What the brokers of a cluster counted: requests, messages between processes, bytes of batches."""
 
-import urllib.request
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from prometheus_client.parser import text_string_to_metric_families
-
 from millstream_server.local_cluster.supervisor import LocalCluster
+from tests.cluster.scraping import samples
 
 _MESSAGES = ("grpc_server_msg_received_total", "grpc_server_msg_sent_total")
 _METHODS = ("Produce", "Replicate", "Fetch")
 _BYTES_IN = "millstream_topic_bytes_in_total"
 _BYTES_OUT = "millstream_topic_bytes_out_total"
-_TIMEOUT_S = 10
 
 
 @dataclass(frozen=True)
@@ -64,9 +61,5 @@ def metric_sum(cluster: LocalCluster, metric: str) -> float:
 
 def _samples(cluster: LocalCluster) -> Iterator[tuple[str, dict[str, str], float]]:
     for node in cluster.plan.with_role("broker"):
-        url = f"http://127.0.0.1:{node.admin_port}/metrics"
-        with urllib.request.urlopen(url, timeout=_TIMEOUT_S) as answer:
-            text = answer.read().decode()
-        for family in text_string_to_metric_families(text):
-            for sample in family.samples:
-                yield sample.name, sample.labels, sample.value
+        for sample in samples(node.admin_port):
+            yield sample.name, sample.labels, sample.value

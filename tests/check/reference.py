@@ -8,7 +8,6 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, fields
 from pathlib import Path
 from typing import Any
-from urllib.request import urlopen
 
 import annotated_types
 import grpc
@@ -21,6 +20,7 @@ from millstream_metadata.topic_config import TOPIC_CONFIG_KEYS
 from millstream_server.local_cluster import LocalCluster
 from millstream_server.node.config import NodeConfig
 from tests.cluster.replicated import wait_until
+from tests.cluster.scraping import scrape
 from tests.fakes.authority import Authority
 from tests.fakes.kafka_admin import KafkaAdmin
 
@@ -208,11 +208,6 @@ def serve_everything(folder: Path) -> Iterator[tuple[str, str]]:
         with Consumer.from_config(reading, "logs") as consumer:
             consumer.getone()
             consumer.commit()
-
-            def scrape(port: int) -> str:
-                with urlopen(f"http://127.0.0.1:{port}/metrics", timeout=10) as answer:
-                    return str(answer.read().decode())
-
             [coordinator] = [node for node in cluster.plan.nodes if node.role == "coordinator"]
             wait_until(
                 lambda: "group_lag_seconds{" in scrape(coordinator.admin_port), "the group's lag"

@@ -3,15 +3,13 @@ was acknowledged."""
 
 import threading
 import time
-import urllib.request
 import uuid
 from collections.abc import Callable
-
-from prometheus_client.parser import text_string_to_metric_families
 
 from millstream import Admin, Consumer, Producer
 from millstream._client.cluster import PartitionInfo
 from millstream_server.local_cluster.supervisor import LocalCluster
+from tests.cluster.scraping import values
 
 TOPIC = "logs"
 _PATIENCE_S = 90.0
@@ -46,14 +44,7 @@ def wait_in_sync(cluster: LocalCluster, size: int = 3) -> None:
 
 def sample(cluster: LocalCluster, node: str, name: str, **labels: str) -> float | None:
     """A value that a node's admin port shows now."""
-    url = f"http://127.0.0.1:{cluster.node(node).admin_port}/metrics"
-    with urllib.request.urlopen(url, timeout=10) as response:
-        text = response.read().decode()
-    for family in text_string_to_metric_families(text):
-        for one in family.samples:
-            if one.name == name and labels.items() <= one.labels.items():
-                return one.value
-    return None
+    return next(iter(values(cluster.node(node).admin_port, name, **labels)), None)
 
 
 class Writer:

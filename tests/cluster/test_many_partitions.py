@@ -1,7 +1,6 @@
 """Clusters with many more partitions than file descriptors, or than streams on a connection."""
 
 import resource
-import urllib.request
 from pathlib import Path
 
 from millstream import Admin, Consumer, NewTopic, Producer
@@ -9,6 +8,7 @@ from millstream_server.local_cluster import LocalCluster, NodePlan, plan_cluster
 from millstream_server.local_cluster.plan import port_count
 from millstream_server.local_cluster.ports import ReservedPorts
 from millstream_server.local_cluster.supervisor import serve_command
+from tests.cluster.scraping import values
 
 PARTITIONS = 600
 DESCRIPTORS = 200
@@ -44,10 +44,7 @@ def test_partitions_outnumber_the_descriptors_of_every_broker(tmp_path: Path) ->
         assert None not in [partition.leader_id for partition in topic.partitions]
         for pid, node in zip(pids, brokers, strict=True):
             assert resource.prlimit(pid, resource.RLIMIT_NOFILE) == (DESCRIPTORS, DESCRIPTORS)
-            page = urllib.request.urlopen(f"http://127.0.0.1:{node.admin_port}/metrics").read()
-            assert b"} 0.0" in next(
-                line for line in page.splitlines() if line.startswith(b"millstream_log_dir_offline")
-            )
+            assert values(node.admin_port, "millstream_log_dir_offline") == [0]
 
 
 def test_groups_work_with_as_many_shards_as_streams_on_a_connection(tmp_path: Path) -> None:

@@ -2,7 +2,6 @@
 
 import subprocess
 import time
-import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -13,6 +12,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from millstream import Admin, Consumer, NewTopic, Producer
 from millstream_server.local_cluster.supervisor import LocalCluster
 from tests.cluster.prometheus import program
+from tests.cluster.scraping import scrape
 
 RECORDS = 300
 # Every replica shows its partition.
@@ -105,9 +105,7 @@ class Scrapes:
         self._families: dict[str, list[Metric]] = {}
         self._roles = {node.name: node.role for node in cluster.plan.nodes}
         for node in cluster.plan.nodes:
-            url = f"http://127.0.0.1:{node.admin_port}/metrics"
-            with urllib.request.urlopen(url, timeout=10) as answer:
-                text = answer.read().decode()
+            text = scrape(node.admin_port)
             self.texts[node.name] = text
             self._families[node.name] = list(text_string_to_metric_families(text))
 

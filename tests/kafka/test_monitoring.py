@@ -2,12 +2,11 @@
 
 import subprocess
 import sys
-import urllib.request
 from contextlib import closing
 
 import pytest
-from prometheus_client.parser import text_string_to_metric_families
 
+from tests.cluster.scraping import values
 from tests.kafka.clients.client import TIMEOUT_S, Record
 from tests.kafka.clients.confluent import Confluent
 from tests.kafka.native import Native, new_name, until
@@ -21,15 +20,7 @@ def node(tmp_path_factory):
 
 
 def metric(node, name, **labels):
-    url = f"http://127.0.0.1:{node.admin_port}/metrics"
-    with urllib.request.urlopen(url, timeout=TIMEOUT_S) as answer:
-        families = text_string_to_metric_families(answer.read().decode())
-    (value,) = (
-        sample.value
-        for family in families
-        for sample in family.samples
-        if sample.name == f"millstream_{name}" and labels.items() <= sample.labels.items()
-    )
+    (value,) = values(node.admin_port, f"millstream_{name}", **labels)
     return value
 
 
