@@ -1,9 +1,12 @@
 """The script ``millstream``. If libraries of the command line are missing, as in a base install, it
 says what to install. It also lets SIGTERM stop any command cleanly."""
 
+import gc
 import signal
 import sys
 from types import FrameType
+
+from millstream_server.runtime.memory import collect_garbage_rarely
 
 _LIBRARIES = ("typer", "rich", "yaml")
 
@@ -20,6 +23,7 @@ def main() -> int:
     # Without a handler, the first process of a container ignores the signal and is killed after its
     # grace period. Nodes replace this handler with their own.
     signal.signal(signal.SIGTERM, terminate)
+    collect_garbage_rarely()  # before the imports, which make many objects and no garbage
     code = _run()
     if terminated:
         sys.stdout.flush()
@@ -28,6 +32,7 @@ def main() -> int:
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
         signal.raise_signal(signal.SIGTERM)
         return 128 + signal.SIGTERM
+    gc.freeze()  # or Python searches all its objects for garbage again before it exits
     return code
 
 

@@ -11,7 +11,7 @@ from millstream_server.node.config import NodeConfig
 from millstream_server.node.data_folder import DataFolderError
 from millstream_server.node.node import Node, NodeStartError
 from millstream_server.runtime.logs import configure_logging
-from millstream_server.runtime.memory import collect_garbage_rarely, keep_big_blocks_on_the_heap
+from millstream_server.runtime.memory import keep_big_blocks_on_the_heap
 from millstream_server.runtime.system import SystemClock, SystemFiles
 
 EXIT_OK, EXIT_FAILED = 0, 1
@@ -28,7 +28,6 @@ def run_node(config: NodeConfig, unread_variables: Sequence[str] = ()) -> int:
             variables=sorted(unread_variables),
         )
     keep_big_blocks_on_the_heap()
-    collect_garbage_rarely()
     with asyncio.Runner(loop_factory=new_event_loop) as runner:
         return runner.run(_run(config))
 
