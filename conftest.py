@@ -1,8 +1,10 @@
 """Makes the repository root importable (``tests.fakes``), and sets what holds for every test."""
 
+import gc
 import os
 import signal
 
+import pytest
 from hypothesis import HealthCheck, settings
 
 # Durations decide nothing here: a loaded machine must not fail a test. CI runs the same examples
@@ -18,3 +20,15 @@ settings.load_profile("millstream")
 
 # A shell that starts its jobs in the background lets them ignore this, and so their children.
 signal.signal(signal.SIGINT, signal.default_int_handler)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection():
+    """Collecting makes millions of objects that stay to the end. The garbage collector would search
+    them again and again, and hold up a test for a second each time."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.enable()
