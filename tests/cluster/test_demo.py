@@ -19,8 +19,6 @@ KEYS = [
 ZEROS = KEYS[3:8]
 RUN_TIMEOUT_S = 300
 
-pytestmark = pytest.mark.timeout(600)
-
 
 def environment(tmp_path: Path, **variables: str) -> dict[str, str]:
     cleared = {

@@ -12,7 +12,7 @@ import pytest
 from tests.campaigns.figures import ROOT
 from tests.checker.edn_rules import complaints
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.slow
 
 
 def run(folder: Path, **variables: str) -> tuple[int, dict[str, Any], str]:

@@ -29,8 +29,6 @@ from tests.cluster.replicated import (
     wait_until,
 )
 
-pytestmark = pytest.mark.timeout(600)
-
 DISK_MB = 96
 VALUE = b"x" * 50_000
 

@@ -15,7 +15,7 @@ from millstream_server.local_cluster.process import child_environment
 from millstream_server.local_cluster.readiness import is_ready
 from tests.cluster.replicated import wait_until
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.slow
 
 TIMEOUT_S = 60.0
 

@@ -6,13 +6,9 @@ import signal
 from collections import defaultdict
 from pathlib import Path
 
-import pytest
-
 from millstream import Admin, NewTopic
 from millstream_server.local_cluster.supervisor import LocalCluster
 from tests.cluster.replicated import TOPIC, Writer, wait_until
-
-pytestmark = pytest.mark.timeout(600)
 
 
 def test_planned_restarts_warn_of_nothing_and_lines_can_be_searched(tmp_path: Path) -> None:

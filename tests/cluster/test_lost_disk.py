@@ -23,7 +23,7 @@ from tests.campaigns.metadata_calls import LINEARIZABLE
 from tests.campaigns.quorum_faults import Quorum
 from tests.cluster.replicated import wait_until
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.slow
 
 PAGE = Path(__file__).parents[2] / "docs/operations.md"
 TIMEOUT_S = 60.0

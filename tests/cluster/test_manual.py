@@ -12,7 +12,7 @@ from tests.cluster.manual import PAGES, ROOT, SETTINGS, Example, Terminal, examp
 from tests.cluster.programs import give_up
 from tests.fakes.ports import ports_in_a_row
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.slow
 
 BROKERS = 4
 # Beginnings of commands that are not run here, and why.

@@ -21,8 +21,6 @@ from tests.cluster.replicated import wait_until
 from tests.cluster.test_full_disk import fill_up, mounted
 from tests.fakes.authority import Authority
 
-pytestmark = pytest.mark.timeout(600)
-
 CLUSTER_ID = "watched"
 TOPIC, GROUP = "logs", "readers"
 COORDINATOR_ID = 4

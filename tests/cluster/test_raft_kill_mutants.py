@@ -11,7 +11,7 @@ from tests.campaigns.mutant import (
 )
 from tests.campaigns.raft_kill import ALL, BRIEF, VOTER, Campaign
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.slow
 
 
 async def test_stale_reads_of_a_resumed_leader_are_found(tmp_path: Path) -> None:

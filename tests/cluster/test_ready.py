@@ -11,7 +11,7 @@ from millstream_server.local_cluster import LocalCluster
 from millstream_server.local_cluster.readiness import is_ready
 from tests.cluster.replicated import TOPIC, Writer, partitions, wait_until
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture

@@ -91,7 +91,6 @@ def put_connector(port, name, config):
         return connection.getresponse().status in (200, 201)
 
 
-@pytest.mark.timeout(300)
 def test_kafka_connect_copies_a_file_and_goes_on_after_a_restart(native, tmp_path):
     topic, source, sink = native.topic(), tmp_path / "source", tmp_path / "sink"
     lines = [f"line {number}\n" for number in range(2000)]

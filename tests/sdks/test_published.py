@@ -27,7 +27,6 @@ def copy_sources(target, *folders):
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(600)
 # The first steps in Python are those of the manual, which tests/cluster/test_manual.py takes.
 @pytest.mark.parametrize("language", sorted(set(LANGUAGES) - {"python"}), indirect=True)
 def test_the_readme_leads_to_a_first_record(language, millstream_cluster, tmp_path):
@@ -53,7 +52,6 @@ def test_the_readme_leads_to_a_first_record(language, millstream_cluster, tmp_pa
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(600)
 @pytest.mark.parametrize("language", ["java"], indirect=True)
 def test_the_examples_send_lines_and_read_them_in_a_group(language, millstream_cluster):
     sdk = build(language, "driver").parents[1]

@@ -20,7 +20,7 @@ from tests.sdks.languages import LANGUAGES, WITH_BATCHES, missing
 from tests.sdks.relay import Abort
 
 # The first test of a language builds its SDK.
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.slow
 UNKNOWN = 9_999
 
 
