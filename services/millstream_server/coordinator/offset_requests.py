@@ -122,11 +122,10 @@ class OffsetRequests:
         """
         group = self._state.group(group_id)
         known = {} if group is None else group.committed_offsets
-        found = [
-            (partition, known[partition])
-            for partition in (sorted(known) if wanted is None else wanted)
-            if partition in known
-        ]
+        if wanted is None:
+            # Those of a topic that was deleted while the shard had no owner stay until they expire.
+            wanted = sorted(one for one in known if one[0] in self._rebalancer.topics.by_id)
+        found = [(partition, known[partition]) for partition in wanted if partition in known]
         return Result(found, _PROOF)
 
     def delete(self, group_id: str, partitions: Collection[Partition]) -> Result[None]:
@@ -220,6 +219,9 @@ class OffsetRequests:
             group = self._state.group(group_id)
             known = group.committed_offsets.get(partition) if group is not None else None
             try:
+                # It may have been deleted while the request waited for the bounds of its log.
+                if commit.topic_id not in self._rebalancer.topics.by_id:
+                    raise Refusal("UNKNOWN_TOPIC", "the topic was deleted")
                 if known is None and group is not None:
                     self._check_room(group)
                 committed = change(known, commit, bounds.get(partition), self._limits, now.wall_ms)

@@ -4,6 +4,7 @@ import pytest
 
 from millstream_server.coordinator.changes import Moment
 from millstream_server.coordinator.committed_offsets import LogBounds, OffsetCommit
+from millstream_server.coordinator.record_codec import encode_record
 from millstream_server.coordinator.refusal import Refusal
 from tests.fakes.group_rules import contents, replayed
 from tests.fakes.group_world import CONFIG, GROUP, GroupWorld
@@ -99,6 +100,25 @@ def test_offsets_expire_after_the_last_member_left_not_after_the_commit(
 def test_offsets_of_a_deleted_topic_are_deleted(world: GroupWorld) -> None:
     world.core.offsets.commit(GROUP, [commit_of(world, 0, 5)], {}, world.moment())
     world.core.offsets.topics_removed({world.index().by_name["a"].topic_id})
+    assert not world.core.offsets.fetch(GROUP, None).reply
+
+
+def test_a_commit_that_its_topics_deletion_overtook_is_refused(world: GroupWorld) -> None:
+    late = commit_of(world, 0, 5)
+    world.change_topics({})
+    world.change_topics({"a": 2})
+    result = world.core.offsets.commit(GROUP, [late, commit_of(world, 1, 3)], {}, world.moment())
+    assert [refusal and refusal.reason for refusal in result.reply] == ["UNKNOWN_TOPIC", None]
+    assert [record.value.offset for record in result.records] == [3]
+
+
+def test_offsets_of_a_topic_that_was_deleted_between_two_owners_are_not_shown(
+    world: GroupWorld,
+) -> None:
+    stored = world.core.offsets.commit(GROUP, [commit_of(world, 0, 5)], {}, world.moment())
+    world.log += map(encode_record, stored.records)
+    world.change_topics({})
+    world.crash()
     assert not world.core.offsets.fetch(GROUP, None).reply
 
 

@@ -22,7 +22,7 @@ from millstream_server.coordinator.records import (
     MemberMetadata,
 )
 from millstream_server.coordinator.shard_runtime import Handler, ShardPhase, ShardRuntime
-from millstream_server.coordinator.topics import TopicIndex
+from millstream_server.coordinator.topics import TopicIndex, TopicInfo
 from millstream_server.runtime.errors import ServiceError
 from millstream_server.runtime.system import SystemClock
 from tests.fakes.group_world import Observer
@@ -52,7 +52,7 @@ async def take(log: FakePartitionLog) -> AsyncIterator[Take]:
             config=config,
             clock=SystemClock(),
             new_shard=lambda: GroupShard(config, Observer(), lambda: "m"),
-            topics=TopicIndex,
+            topics=lambda: TopicIndex([TopicInfo(TOPIC, "t", 10)]),
             in_session=in_session or (lambda: True),
         )
         taken.append(runtime)
