@@ -24,8 +24,7 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection():
-    """Collecting makes millions of objects that stay to the end. The garbage collector would search
-    them again and again, and hold up a test for a second each time."""
+    """What is collected stays to the end, so the garbage collector need not search it."""
     gc.disable()
     try:
         return (yield)
