@@ -418,19 +418,25 @@ class Connection(asyncio.BufferedProtocol):
         self._lost(reason)
 
     def _look_for_peer(self) -> None:
-        """Ping a silent peer, and give it up when it does not answer."""
-        silent_s = self.loop.time() - self._received_s
-        limits = self.limits
-        if silent_s >= limits.keepalive_s + limits.keepalive_timeout_s:
-            if self.transport is not None:
-                self.transport.abort()
-            self._end("the peer does not answer")
+        """Ping a silent peer. Its time to answer counts from the ping, because this process may
+        have been paused before."""
+        wait_s = self._received_s + self.limits.keepalive_s - self.loop.time()
+        if wait_s > 0:
+            self._keepalive = self.loop.call_later(wait_s, self._look_for_peer)
             return
-        wait_s = limits.keepalive_s - silent_s
-        if wait_s <= 0:
-            self.outbox.control(frame(PING, 0, 0, _KEEPALIVE_PING))
-            wait_s = limits.keepalive_timeout_s
-        self._keepalive = self.loop.call_later(wait_s, self._look_for_peer)
+        self.outbox.control(frame(PING, 0, 0, _KEEPALIVE_PING))
+        self._keepalive = self.loop.call_later(
+            self.limits.keepalive_timeout_s, self._check_answer, self._received_s
+        )
+
+    def _check_answer(self, silent_since_s: float) -> None:
+        """Give the peer up if nothing has arrived since the ping."""
+        if self._received_s > silent_since_s:
+            self._look_for_peer()
+            return
+        if self.transport is not None:
+            self.transport.abort()
+        self._end("the peer does not answer")
 
     # What differs between the ends
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import time
 from collections.abc import AsyncIterator
 
 import grpc
@@ -224,17 +225,22 @@ async def test_the_rest_of_a_message_that_is_too_large_is_not_taken(port: int) -
     assert (await refusal(port, data))[0] == ErrorCode.FLOW_CONTROL_ERROR
 
 
-async def test_a_dead_peer_is_given_up() -> None:
-    server = Server(limits=Limits(keepalive_s=0.05, keepalive_timeout_s=0.05))
+async def test_a_dead_peer_is_given_up_and_one_that_answers_stays() -> None:
+    """Even by a server that was paused for so long that both seem dead when it goes on."""
+    server = Server(limits=Limits(keepalive_s=0.2, keepalive_timeout_s=2))
     port = server.add_insecure_port("127.0.0.1:0")
     await server.start()
-    async with RawClient(port) as client:
-        client.greet()
-        frames = await asyncio.wait_for(client.frames(), 10)
-    assert PING in [kind for kind, *_ in frames]
-    async with Channel(f"127.0.0.1:{port}") as channel:  # it answers, so it stays
+    async with Channel(f"127.0.0.1:{port}") as channel:
         await channel.channel_ready()
-        await asyncio.sleep(0.3)
-        assert channel.get_state() is grpc.ChannelConnectivity.READY
+        (answering,) = server._connections
+        async with RawClient(port) as dead:
+            dead.greet()
+            # Right after a ping was answered, so that none is under way.
+            heard_s = answering._received_s
+            await until(lambda: answering._received_s > heard_s + 0.1)
+            time.sleep(2.3)  # noqa: ASYNC251 - the loop is meant to stand still
+            frames = await dead.frames()
+        assert PING in [kind for kind, *_ in frames]
+        assert not answering.ended
     await until(lambda: not server._connections)
     await server.stop(None)
