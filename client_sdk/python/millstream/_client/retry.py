@@ -64,12 +64,16 @@ class Attempts:
         self._retries = retries
         self._backoff = backoff
         self._indeterminate = False
+        self._last_error: MillstreamError | None = None
 
     def timeout_ms(self, now_ms: int, request_timeout_ms: int) -> int:
-        """Time limit of the next attempt. Raises TimedOutError if the deadline has passed."""
+        """Time limit of the next attempt. If the deadline has passed, raises the error of the last
+        attempt, or TimedOutError if there was none."""
         left = self.deadline_ms - now_ms
         if left <= 0:
-            raise TimedOutError("the call timed out", indeterminate=self._indeterminate)
+            error = self._last_error or TimedOutError("the call timed out")
+            error.indeterminate = self._indeterminate
+            raise error
         return min(left, request_timeout_ms)
 
     def delay_ms(self, error: MillstreamError, now_ms: int, *, idempotent: bool) -> int:
@@ -77,6 +81,7 @@ class Attempts:
 
         ``idempotent`` calls are also retried if the failed attempt may have taken effect.
         """
+        self._last_error = error
         self._indeterminate = self._indeterminate or error.indeterminate
         delay = max(self._backoff.next_ms(), error.retry_after_ms)
         out_of_time = now_ms + delay >= self.deadline_ms
