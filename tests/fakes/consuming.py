@@ -1,7 +1,7 @@
 """Consumers of the fakes, and what tests do with them again and again."""
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from typing import Any
 
@@ -10,6 +10,7 @@ from millstream._consumer.async_consumer import AsyncConsumer
 from millstream._fetch.records import ConsumerRecord
 from tests.fakes.coordinator import FakeCoordinator
 from tests.fakes.fetch_broker import FakeBroker
+from tests.fakes.waiting import LIMIT_S
 
 P0, P1, P2 = (TopicPartition("logs", number) for number in range(3))
 
@@ -51,11 +52,18 @@ def fill(broker: FakeBroker, batches: int = 4, size: int = 5) -> int:
 async def read(reader: AsyncConsumer, count: int) -> list[ConsumerRecord]:
     """At least so many records."""
     out: list[ConsumerRecord] = []
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(LIMIT_S):
         while len(out) < count:
             for records in (await reader.getmany(timeout_ms=200)).values():
                 out += records
     return out
+
+
+async def poll_until(reader: AsyncConsumer, condition: Callable[[], bool]) -> None:
+    """Keep polling a quiet topic: a consumer commits and calls its listener only in a poll."""
+    async with asyncio.timeout(LIMIT_S):
+        while not condition():
+            await reader.getmany(timeout_ms=10)
 
 
 def asked(broker: FakeBroker) -> list[Any]:

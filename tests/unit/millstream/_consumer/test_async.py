@@ -27,6 +27,7 @@ from tests.fakes.consuming import (
     cluster,
     consumer,
     fill,
+    poll_until,
     read,
 )
 from tests.fakes.fetch_broker import stored_batch
@@ -205,11 +206,10 @@ async def test_an_offset_out_of_range_follows_the_reset_policy(policy: str, firs
         broker.log("logs").start = 10
         reader.assign([P0])
         reader.seek(P0, 3)
-        assert await reader.poll(0.1) is None or policy == "earliest"
-        await until(lambda: (reader.lag(P0) or 0) <= 10)
+        reading = asyncio.create_task(reader.getone())
+        await until(lambda: len(asked(broker)) > 1)
         fill(broker, 1, 1)
-        offset = (await reader.getone()).offset
-        assert offset in (first, first + 1)
+        assert (await reading).offset == first
 
 
 async def test_without_a_reset_policy_out_of_range_is_raised_until_a_seek() -> None:
@@ -279,19 +279,16 @@ async def test_a_topic_made_again_is_another_log() -> None:
 async def test_positions_in_a_topic_made_again_are_committed() -> None:
     async with cluster(1) as broker:
         fill(broker)
-        options = {"group_id": "g", "auto_commit_interval_ms": 1}
-        async with consumer(broker, **options) as reader:
+        commits = broker.coordinator.commits
+        async with consumer(broker, group_id="g", auto_commit_interval_ms=1) as reader:
             reader.assign([P0])
             await read(reader, 20)
-            await reader.getmany(timeout_ms=50)
+            await poll_until(reader, lambda: ("", P0, 20) in commits)
             broker.logs.clear()
             broker.add_topic("logs", 1, generation=1)
             fill(broker, 1, 2)
             await read(reader, 2)
-            await reader.getmany(timeout_ms=50)
-            assert broker.coordinator is not None
-            committed = broker.coordinator.committed
-            await until(lambda: committed["logs", 0].offset == 2)
+            await poll_until(reader, lambda: commits[-1] == ("", P0, 2))
 
 
 async def test_buffers_are_bounded_by_the_window() -> None:

@@ -16,6 +16,7 @@ from tests.fakes.consuming import (
     cluster,
     consumer,
     fill,
+    poll_until,
     read,
 )
 from tests.fakes.waiting import until
@@ -159,15 +160,11 @@ async def test_listeners_hear_of_assignment_revocation_and_loss() -> None:
                     await second.getmany(timeout_ms=10)
             assert journal.told[1:] == [("revoke", [1])]
             await second.close()
-            async with asyncio.timeout(10):
-                while len(journal.told) < 3:
-                    await first.getmany(timeout_ms=10)
+            await poll_until(first, lambda: len(journal.told) >= 3)
             assert first.assignment() == {P0, P1}
             assert journal.told[2:] == [("assign", [1])]
             coordinator.fence(next(iter(coordinator.members)))
-            async with asyncio.timeout(10):
-                while len(journal.told) < 5:
-                    await first.getmany(timeout_ms=10)
+            await poll_until(first, lambda: len(journal.told) >= 5)
             assert journal.told[3] == ("lost", [0, 1])
             assert journal.told[4] == ("assign", [0, 1])
         assert journal.told[5] == ("revoke", [0, 1])
