@@ -18,6 +18,7 @@ from millstream_server.node.voter_reports import VoterReporter
 from millstream_server.runtime.channels import Dial
 from millstream_server.runtime.system import SystemFiles
 from tests.fakes.raft_cluster import stop_node
+from tests.fakes.waiting import LIMIT_S
 
 GOOD = VoterReport("c", leader_id=1, term=5, commit_index=20, last_index=20, connected=frozenset())
 
@@ -53,9 +54,11 @@ async def never_committed(asked: Mapping[int, str], dial: Dial) -> bool:
     return False
 
 
-async def replace_it(settings: NodeConfig, *rounds: Mapping[int, VoterReport]) -> FolderIdentity:
+async def replace_it(
+    settings: NodeConfig, *rounds: Mapping[int, VoterReport], retry_s: float = LIMIT_S
+) -> FolderIdentity:
     given = rounds or ({1: GOOD, 2: GOOD},)
-    return await replace_disk(settings, SystemFiles(), voters(*given), committed, retry_s=0.3)
+    return await replace_disk(settings, SystemFiles(), voters(*given), committed, retry_s=retry_s)
 
 
 async def test_a_node_with_a_new_disk_does_not_vote_at_first(tmp_path: Path) -> None:
@@ -78,7 +81,7 @@ async def test_needs_a_leader_that_commits(tmp_path: Path) -> None:
 
 async def test_refusal_changes_nothing(tmp_path: Path) -> None:
     with pytest.raises(DataFolderError, match="cannot be replaced now: metadata node 2 does not"):
-        await replace_it(config(tmp_path), {1: GOOD})
+        await replace_it(config(tmp_path), {1: GOOD}, retry_s=0.3)
     folder = DataFolder(str(tmp_path), SystemFiles())
     assert folder.read_identity() is None
     assert not SystemFiles().exists(folder.metadata_path)

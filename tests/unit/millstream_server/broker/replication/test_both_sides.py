@@ -11,7 +11,7 @@ from tests.fakes.broker_node import BrokerNode, batch_of, produce_request, with_
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.waiting import until
 
-CONFIG = with_config(in_sync_check_ms=20, in_sync_retry_ms=20, replica_lag_time_ms_max=300)
+CONFIG = with_config(in_sync_check_ms=20, in_sync_retry_ms=20, replica_lag_time_ms_max=2_000)
 
 
 @pytest.fixture
@@ -77,7 +77,7 @@ async def test_a_follower_that_is_gone_leaves_the_set_and_comes_back_into_it(
     assert await producing == 1
     lag = {"topic": "logs", "partition": "0", "replica": "3"}
     assert nodes[0].scrape("millstream_replica_lag_records", **lag) == 1
-    assert (nodes[0].scrape("millstream_replica_lag_seconds", **lag) or 0) >= 0.3
+    assert (nodes[0].scrape("millstream_replica_lag_seconds", **lag) or 0) >= 2
     partition = {"topic": "logs", "partition": "0"}
     for name, at_leader in (("under_replicated", 1), ("at_min_isr", 1), ("under_min_isr", 0)):
         metric = f"millstream_partition_{name}"

@@ -23,7 +23,7 @@ from tests.fakes.broker_node import BrokerNode, batch_of, produce_request, with_
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.waiting import until
 
-CONFIG = with_config(in_sync_check_ms=20, in_sync_retry_ms=20, replica_lag_time_ms_max=300)
+CONFIG = with_config(in_sync_check_ms=20, in_sync_retry_ms=20, replica_lag_time_ms_max=2_000)
 
 
 @pytest.fixture

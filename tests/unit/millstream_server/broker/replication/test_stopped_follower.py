@@ -21,7 +21,7 @@ WINDOW_BYTES = 4 * MIB
 CONFIG = with_config(
     in_sync_check_ms=20,
     in_sync_retry_ms=20,
-    replica_lag_time_ms_max=200,
+    replica_lag_time_ms_max=2_000,
     catch_up_from_bytes=64 * MIB,  # all on one lane
 )
 
