@@ -19,9 +19,9 @@ from millstream_server.cluster.metadata_plane import NodeRegistration
 from millstream_server.cluster.metadata_servicer import MetadataServicer
 from millstream_server.cluster.view import ClusterView
 from millstream_server.coordinator.app import CoordinatorApp
+from millstream_server.kafka.port.exchange import DirectRoute
 from millstream_server.kafka.port.limits import Limits
 from millstream_server.kafka.port.server import KafkaServer
-from millstream_server.kafka.routes import node_routes
 from millstream_server.metadata.app import MetadataApp, quorum_on_disk
 from millstream_server.node import settings
 from millstream_server.node.config import NodeConfig
@@ -117,7 +117,7 @@ class Node:
         _log.info("starting", node_id=identity.node_id, roles=sorted(identity.roles))
         try:
             await self._wire(identity, self._server)
-            await self._serve(identity, self._server)
+            await self._serve(self._server)
         except (StorageError, RaftDirectoryError, ServiceError, OSError) as error:
             raise NodeStartError(str(error)) from error
 
@@ -361,9 +361,18 @@ class Node:
                 callers=self._callers,
             )
 
-    async def _serve(self, identity: NodeIdentity, server: GrpcServer) -> None:
+    def _kafka_routes(self, view: ClusterView) -> list[DirectRoute]:
+        # Only a node with a Kafka port should pay for loading all of Kafka's messages.
+        from millstream_server.kafka.routes import node_routes
+
+        config = settings.cluster_config(self._config)
+        return node_routes(view, config, self._config.node_id, self._broker, self._coordinator)
+
+    async def _serve(self, server: GrpcServer) -> None:
         assert self._view is not None
         assert self._public_metadata is not None
+        # Before anything starts: loading their code would hold up what already runs.
+        kafka_routes = self._kafka_routes(self._view) if self._kafka is not None else []
         self._services = self._public_metadata.register(server.server)
         for app in (self._metadata, self._broker, self._groups):
             if app is not None:
@@ -390,10 +399,7 @@ class Node:
         if self._coordinator is not None:
             await self._coordinator.start()
         if self._kafka is not None:
-            config = settings.cluster_config(self._config)
-            self._kafka.start(
-                node_routes(self._view, config, identity.node_id, self._broker, self._coordinator)
-            )
+            self._kafka.start(kafka_routes)
         # From here on, a slow step is no reason for a startup probe to restart the process.
         self._started = True
         await server.set_serving(STARTUP)
