@@ -35,6 +35,9 @@ _END_S_MAX = 1.0
 _LAST_TURNS = 20
 # How often a loop that stands still looks whether the thread that it waits for is still there.
 _LOOK_S = 0.1
+# How often a waiting thread wakes to run signal handlers. A signal does not wake it if it came just
+# before the wait began, or if the system gave it to another thread.
+_SIGNALS_S = 0.25
 
 
 class _Result(NamedTuple):
@@ -77,6 +80,14 @@ class _Job:
             self.messages.put(_Result(None, _closed()))
         except BaseException as error:  # noqa: BLE001 - raised in the waiting thread
             self.messages.put(_Result(None, error))
+
+    def next_message(self) -> _Result | _Question:
+        """Wait for the loop. Called in the waiting thread."""
+        while True:
+            try:
+                return self.messages.get(timeout=_SIGNALS_S)
+            except Empty:
+                continue
 
     def abandon(self) -> None:
         """The thread has stopped waiting. Called on the loop."""
@@ -219,7 +230,7 @@ class LoopThread:
                     "a blocking client cannot wait in its own deserializers and log handlers"
                 )
             self._call_soon(job.begin)
-            while isinstance(message := job.messages.get(), _Question):
+            while isinstance(message := job.next_message(), _Question):
                 self._answer(message)
             self._waiting.discard(job)
             if message.error is None:

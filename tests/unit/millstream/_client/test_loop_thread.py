@@ -59,6 +59,20 @@ def test_an_interrupt_cancels_what_the_thread_waited_for(loop: LoopThread) -> No
     assert loop.run(name_of_thread()) == "millstream"
 
 
+def test_a_signal_that_another_thread_takes_ends_the_wait_too(loop: LoopThread) -> None:
+    slept = threading.Event()
+
+    async def wait() -> None:
+        await asyncio.sleep(0.1)  # until the caller sleeps
+        signal.pthread_kill(threading.get_ident(), signal.SIGINT)
+        await asyncio.sleep(20)
+        slept.set()
+
+    with pytest.raises(KeyboardInterrupt):
+        loop.run(wait())
+    assert not slept.is_set()
+
+
 def test_a_result_that_an_interrupt_kept_from_the_caller_is_undone(loop: LoopThread) -> None:
     finished, undone = threading.Event(), threading.Event()
 
