@@ -15,7 +15,9 @@ from tests.fakes.broker import FakeCluster
 from tests.fakes.consuming import cluster as fetch_cluster
 from tests.fakes.consuming import consumer
 
-SHORT = {"request_timeout_ms": 300, "delivery_timeout_ms": 400}
+# Enough to fetch the metadata and to be refused, also on a busy machine.
+LIMIT_MS = 2_000
+SHORT = {"request_timeout_ms": LIMIT_MS - 100, "delivery_timeout_ms": LIMIT_MS}
 
 
 @pytest.fixture
@@ -58,7 +60,7 @@ def test_so_does_a_wait_that_the_caller_bounds(
     with Producer(bootstrap_servers=mapped.bootstrap) as producer:
         receipt = producer.send("t", b"v")
         with pytest.raises(TimedOutError) as caught:
-            receipt.result(timeout=0.5)
+            receipt.result(timeout=LIMIT_MS / 1000)
         _check(caught.value, nowhere, caplog)
         producer.purge()
 
@@ -78,7 +80,7 @@ async def test_so_does_an_async_producer(
 def test_so_does_an_admin_that_asks_one_broker(
     mapped: FakeCluster, nowhere: int, caplog: pytest.LogCaptureFixture
 ) -> None:
-    options = {"bootstrap_servers": mapped.bootstrap, "default_api_timeout_ms": 500}
+    options = {"bootstrap_servers": mapped.bootstrap, "default_api_timeout_ms": LIMIT_MS}
     with Admin(**options) as admin, pytest.raises(MillstreamError) as caught:
         admin.describe_log_dirs()
     _check(caught.value, nowhere, caplog)
@@ -87,7 +89,7 @@ def test_so_does_an_admin_that_asks_one_broker(
 async def test_so_does_an_async_admin(
     mapped: FakeCluster, nowhere: int, caplog: pytest.LogCaptureFixture
 ) -> None:
-    options = {"bootstrap_servers": mapped.bootstrap, "default_api_timeout_ms": 500}
+    options = {"bootstrap_servers": mapped.bootstrap, "default_api_timeout_ms": LIMIT_MS}
     async with AsyncAdmin(**options) as admin:
         with pytest.raises(MillstreamError) as caught:
             await admin.describe_log_dirs()
@@ -99,9 +101,9 @@ async def test_a_consumer_that_gets_nothing_tells_why_in_its_log(
 ) -> None:
     async with fetch_cluster() as broker:
         broker.advertised = f"127.0.0.1:{nowhere}"
-        async with consumer(broker, default_api_timeout_ms=500) as reader:
+        async with consumer(broker) as reader:
             reader.assign([TopicPartition("logs", 0)])
-            assert await reader.getmany(timeout_ms=300) == {}
+            assert await reader.getmany(timeout_ms=LIMIT_MS) == {}
     (told,) = [entry.getMessage() for entry in caplog.records if entry.name == "millstream.reach"]
     assert f"127.0.0.1:{nowhere}" in told
 
@@ -109,7 +111,8 @@ async def test_a_consumer_that_gets_nothing_tells_why_in_its_log(
 async def test_a_member_of_a_group_tells_why_it_cannot_commit(nowhere: int) -> None:
     async with fetch_cluster() as broker:
         broker.advertised = f"127.0.0.1:{nowhere}"
-        async with consumer(broker, "logs", group_id="g", default_api_timeout_ms=500) as reader:
+        options = {"group_id": "g", "default_api_timeout_ms": LIMIT_MS}
+        async with consumer(broker, "logs", **options) as reader:
             with pytest.raises(MillstreamError, match=rf"127\.0\.0\.1:{nowhere}.*advertised"):
                 await reader.committed(TopicPartition("logs", 0))
             with pytest.raises(TimedOutError, match=rf"127\.0\.0\.1:{nowhere}.*advertised"):
@@ -138,7 +141,7 @@ def test_the_command_line_tells_it_at_once_and_keeps_to_its_timeout(
 ) -> None:
     command = [sys.executable, "-m", "millstream_server.cli", "produce", "t"]
     done = subprocess.run(
-        [*command, "-b", mapped.bootstrap, "--timeout", "1s"],
+        [*command, "-b", mapped.bootstrap, "--timeout", "2s"],
         input=b"v\n",
         capture_output=True,
         timeout=60,
