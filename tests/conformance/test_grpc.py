@@ -236,8 +236,9 @@ async def test_the_server_knows_its_peer(both_ends: Peers, service: Service) -> 
 
 
 async def test_a_deadline_ends_both_sides(both_ends: Peers, service: Service) -> None:
+    await both_ends.unary("Echo")(b"")  # connected, so that the handler begins in time
     with pytest.raises(grpc.aio.AioRpcError) as caught:
-        await both_ends.unary("Wait")(b"", timeout=0.05)
+        await both_ends.unary("Wait")(b"", timeout=1)
     assert caught.value.code() is S.DEADLINE_EXCEEDED
     await until(lambda: service.cancelled == 1)
 

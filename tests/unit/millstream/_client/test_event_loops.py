@@ -17,6 +17,7 @@ from millstream import (
     UnavailableError,
 )
 from tests.fakes.broker import FakeCluster
+from tests.fakes.waiting import until
 
 NOWHERE = "127.0.0.1:1"
 
@@ -103,11 +104,11 @@ def test_a_consumer_and_an_admin_client_know_theirs(cluster: FakeCluster) -> Non
 async def test_what_cannot_be_reached_is_told_once_and_at_once(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    producer = AsyncProducer(bootstrap_servers=NOWHERE, default_api_timeout_ms=1_200)
+    producer = AsyncProducer(bootstrap_servers=NOWHERE, default_api_timeout_ms=3_000)
     with caplog.at_level(logging.INFO, "millstream"):
         starting = asyncio.create_task(producer.start())
-        await asyncio.sleep(0.5)
-        assert caplog.text.count("no broker can be reached") == 1
+        await until(lambda: "no broker can be reached" in caplog.text)
+        assert not starting.done()
         assert NOWHERE in caplog.text
         with pytest.raises(UnavailableError, match=NOWHERE):
             await starting

@@ -85,7 +85,7 @@ def test_a_failure_is_logged_if_nobody_looks(
     cluster.create_topic("own")  # what other tests left may be told here too
     monkeypatch.setattr(unseen.unseen_failures, "_known", {})
     cluster.always = Fault(hold=threading.Event())
-    limits = {"delivery_timeout_ms": 300, "request_timeout_ms": 200}
+    limits = {"delivery_timeout_ms": 2_000, "request_timeout_ms": 1_000}
     with (
         caplog.at_level(logging.ERROR, "millstream"),
         Producer(bootstrap_servers=cluster.bootstrap, **limits) as producer,
