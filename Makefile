@@ -70,6 +70,10 @@ kafka-suites: setup ## Run the own tests of Kafka's Python clients: AIOKAFKA CON
 test-unit: setup ## Run the fast tests only
 	@$(BIN)/python -m pytest --numprocesses auto tests/unit
 
+.PHONY: test-paused
+test-paused: setup ## Find tests that need a fast machine, by pausing them again and again: ONLY
+	@$(BIN)/python -m pytest -p tests.pauses --numprocesses 8 $(or $(ONLY),tests/unit)
+
 .PHONY: reference
 reference: setup ## Write the pages of docs/ that list keys, metrics and errors from the code
 	@$(BIN)/python -m tests.check.reference
