@@ -226,19 +226,19 @@ async def test_the_rest_of_a_message_that_is_too_large_is_not_taken(port: int) -
 
 
 async def test_a_dead_peer_is_given_up_and_one_that_answers_stays() -> None:
-    """Even by a server that was paused for so long that both seem dead when it goes on."""
+    """Even by a server that was paused for so long that every peer seems dead."""
     server = Server(limits=Limits(keepalive_s=0.2, keepalive_timeout_s=2))
     port = server.add_insecure_port("127.0.0.1:0")
     await server.start()
     async with Channel(f"127.0.0.1:{port}") as channel:
         await channel.channel_ready()
         (answering,) = server._connections
+        # Right after a ping was answered, so that none is under way.
+        heard_s = answering._received_s
+        await until(lambda: answering._received_s > heard_s + 0.1)
+        time.sleep(2.3)  # noqa: ASYNC251 - the loop is meant to stand still
         async with RawClient(port) as dead:
             dead.greet()
-            # Right after a ping was answered, so that none is under way.
-            heard_s = answering._received_s
-            await until(lambda: answering._received_s > heard_s + 0.1)
-            time.sleep(2.3)  # noqa: ASYNC251 - the loop is meant to stand still
             frames = await dead.frames()
         assert PING in [kind for kind, *_ in frames]
         assert not answering.ended
