@@ -36,17 +36,24 @@ class _Interrupts:
     def __exit__(self, *_: object) -> None:
         sys.settrace(None)
 
-    def _trace(self, frame: FrameType, event: str, _: Any) -> Any:
+    def _trace(self, frame: FrameType, *_: Any) -> Any:
         # Python drops what a finalizer raises.
         if frame.f_code.co_filename not in _FILES or frame.f_code.co_name == "__del__":
             return None
+        if self.happened:
+            return None
+        # In this order, or Python 3.13 does not report the bytecodes.
+        frame.f_trace = self._step
         frame.f_trace_opcodes, frame.f_trace_lines = True, False
-        if event == "opcode" and not self.happened:
+        return frame.f_trace
+
+    def _step(self, frame: FrameType, event: str, _: Any) -> Any:
+        if event == "opcode":
             self._left -= 1
-            if self._left < 0:
+            if self._left == -1:
                 self.happened = True
                 self._function()
-        return self._trace
+        return frame.f_trace
 
 
 class _Application:
