@@ -97,7 +97,7 @@ bench: setup ## Rates, CPU and latency, beside a bare path: RECORDS REPEAT SECON
 	@$(BIN)/python -m tests.benchmarks.bench
 
 .PHONY: bench-peers
-bench-peers: setup ## Beside Kafka, RabbitMQ, NATS and Redis: RECORDS REPEAT SECONDS ONLY PROGRAMS
+bench-peers: setup ## Beside Kafka, RabbitMQ, NATS and Redis: RECORDS REPEAT SECONDS READS ONLY PROGRAMS
 	@$(BIN)/python -m tests.benchmarks.peers
 
 .PHONY: bench-transport

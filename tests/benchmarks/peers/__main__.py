@@ -1,8 +1,9 @@
 """``make bench-peers``: Millstream and other systems, with the same records and promises.
 
 Variables: RECORDS (of 100 B; a fifth of it for 1 KiB), REPEAT (medians are printed, with the lowest
-and the highest run), SECONDS (of each latency run), ONLY (a choice of systems, such as
-``millstream,kafka``), PROGRAMS (a folder that keeps the programs of the others for the next time).
+and the highest run), SECONDS (of each latency run), READS (how often a turn reads its records; the
+median counts), ONLY (a choice of systems, such as ``millstream,kafka``), PROGRAMS (a folder that
+keeps the programs of the others for the next time).
 ``ONLY=millstream-kafka,kafka`` runs the same clients with the same settings on both.
 
 The systems take turns, each alone on the machine and with fresh servers. Everything is installed
@@ -27,10 +28,11 @@ from tests.campaigns.figures import integer, print_result, progress
 class Comparison:
     """The systems that can be had, and their figures so far."""
 
-    def __init__(self, programs: Path, records: int, seconds: int) -> None:
+    def __init__(self, programs: Path, records: int, seconds: int, reads: int) -> None:
         self._programs = programs
         self._records = records
         self._seconds = seconds
+        self._reads = reads
         self.versions: dict[str, str] = {}
         # Runs of each measure, by column of the table.
         self.figures: dict[str, dict[str, list[float]]] = {}
@@ -58,7 +60,9 @@ class Comparison:
         system = SYSTEMS[key]
         with tempfile.TemporaryDirectory(prefix=f"millstream-bench-{key}-") as folder:
             servers = system.servers(self._programs / key, Path(folder))
-            turn = Turn(system, servers, self._packages(key), self._records, self._seconds)
+            turn = Turn(
+                system, servers, self._packages(key), self._records, self._seconds, self._reads
+            )
             progress(f"starting {system.name}")
             try:
                 servers.start()
@@ -91,6 +95,7 @@ def main() -> int:
     records = integer("RECORDS", 200_000)
     repeat = integer("REPEAT", 3)
     seconds = integer("SECONDS", 5)
+    reads = integer("READS", 1)
     chosen = (os.environ.get("ONLY") or ",".join(SYSTEMS)).split(",")
     if unknown := set(chosen) - set(SYSTEMS):
         print(f"ONLY: unknown {', '.join(unknown)}; known: {', '.join(SYSTEMS)}", file=sys.stderr)
@@ -98,7 +103,7 @@ def main() -> int:
     begin = time.monotonic()
     with tempfile.TemporaryDirectory(prefix="millstream-bench-programs-") as folder:
         programs = Path(os.environ.get("PROGRAMS") or folder).absolute()
-        comparison = Comparison(programs, records, seconds)
+        comparison = Comparison(programs, records, seconds, reads)
         for key in chosen:
             comparison.install(key)
         for _ in range(repeat):
@@ -115,6 +120,7 @@ def main() -> int:
         {
             "records": records,
             "repeat": repeat,
+            "reads": reads,
             "versions": comparison.versions,
             "notes": comparison.notes,
             "figures": comparison.figures,

@@ -1,6 +1,7 @@
 """One turn of a system: every measure of its client libraries, on fresh servers."""
 
 from pathlib import Path
+from statistics import median
 from typing import Any
 
 from tests.benchmarks.client_process import run_client
@@ -19,13 +20,20 @@ class Turn:
     that failed."""
 
     def __init__(
-        self, system: System, servers: Servers, packages: Path, records: int, seconds: int
+        self,
+        system: System,
+        servers: Servers,
+        packages: Path,
+        records: int,
+        seconds: int,
+        reads: int,
     ) -> None:
         self._system = system
         self._servers = servers
         self._packages = packages
         self._records = records
         self._seconds = seconds
+        self._reads = reads
         self._topics = 0
         self.results: dict[str, dict[str, float]] = {
             library.name: {} for library in system.libraries
@@ -55,12 +63,12 @@ class Turn:
         if not produced:
             return
         records = int(produced["records"])
-        consumed = self._run(library, "consume", topic, records=records)
+        reads = [self._run(library, "consume", topic, records=records) for _ in range(self._reads)]
         if warm:
             return
         self._keep(library, produce_per_s=produced["per_second"])
-        if consumed:
-            self._keep(library, consume_per_s=consumed["per_second"])
+        if rates := [row["per_second"] for row in reads if row]:
+            self._keep(library, consume_per_s=median(rates))
         if library.columns and (
             row := self._run(library, "consume-columns", topic, records=records)
         ):
