@@ -27,6 +27,7 @@ class Reason(Enum):
     TOPICS_CHANGED = 5
     PARTITION_RELEASED = 6
     RECONNECTED = 7
+    POLL_INTERVAL_EXCEEDED = 8
 
 
 @dataclass(frozen=True, slots=True)

@@ -170,7 +170,14 @@ class ClassicMembership:
         phase = classic_of(self._heard_from(sender, now)).phase
         return Result(phase is ClassicPhase.JOINING, membership_of=sender.group_id)
 
-    def leave(self, group_id: str, member_id: str, instance_id: str, now: Moment) -> Result[None]:
+    def leave(
+        self,
+        group_id: str,
+        member_id: str,
+        instance_id: str,
+        now: Moment,
+        reason: Reason = Reason.MEMBER_LEFT,
+    ) -> Result[None]:
         """Remove a member; without a member id, the one that has the instance id."""
         if (group_id, member_id) in self._pending:
             del self._pending[group_id, member_id]
@@ -180,7 +187,7 @@ class ClassicMembership:
             member_id = group.classic_instances.get(instance_id, "")
         group = _with_member(group, member_id, instance_id)
         changes = Changes(self._state)
-        self._rebalancer.remove(group, [member_id], Reason.MEMBER_LEFT, changes, now)
+        self._rebalancer.remove(group, [member_id], reason, changes, now)
         return changes.result(None)
 
     def check_commit(self, sender: Sender, now: Moment) -> None:

@@ -244,7 +244,8 @@ class ClassicRebalancer:
         # Static members stay until their sessions end, and are assigned to in their absence.
         late = group.classic_members.keys() - current.held.keys()
         late -= set(group.classic_instances.values())
-        self.remove(group, late, Reason.MEMBER_FENCED, changes, now)
+        # A member joins from its poll, and the rebalance timeout is its max.poll.interval.ms.
+        self.remove(group, late, Reason.POLL_INTERVAL_EXCEEDED, changes, now)
         if current.held:
             self._begin_generation(group, changes, now)
         elif classic_of(group).phase is ClassicPhase.JOINING:

@@ -17,7 +17,7 @@ import grpc
 from millstream.v1 import group_coordinator_service_pb2 as pb
 from millstream_server.coordinator import messages
 from millstream_server.coordinator.admission import Admission
-from millstream_server.coordinator.changes import AssignmentPush, Moment, Result
+from millstream_server.coordinator.changes import AssignmentPush, Moment, Reason, Result
 from millstream_server.coordinator.committed_offsets import OffsetCommit
 from millstream_server.coordinator.config import CoordinatorConfig
 from millstream_server.coordinator.end_offsets import EndOffsets
@@ -245,6 +245,7 @@ class MemberSessionStream:
 
     def _leave(self, shard: ShardRuntime, correlation_id: int, message: pb.Leave) -> None:
         self._check_member(message.member_id)
+        overdue = message.poll_interval_exceeded
         shard.submit(
             lambda core, now: core.membership.leave(
                 self._group_id,
@@ -253,6 +254,7 @@ class MemberSessionStream:
                 instance_id=self._instance_id,
                 stream=self._number,
                 now=now,
+                reason=Reason.POLL_INTERVAL_EXCEEDED if overdue else Reason.MEMBER_LEFT,
             ),
             self._answering(correlation_id, lambda _: pb.SessionResponse(left=pb.Left())),
         )

@@ -168,6 +168,7 @@ class Membership:
         instance_id: str,
         stream: int,
         now: Moment,
+        reason: Reason = Reason.MEMBER_LEFT,
     ) -> Result[None]:
         """Remove a member. A static member that leaves temporarily stays and keeps its partitions.
 
@@ -185,7 +186,7 @@ class Membership:
             self._rebalancer.watch_release(group, member_id, now)
             self._rebalancer.advance(group, changes, now)
         else:
-            self._remove(group, member_id, Reason.MEMBER_LEFT, changes, now)
+            self._remove(group, member_id, reason, changes, now)
         return changes.result(None)
 
     def stream_broken(self, group_id: str, member_id: str, stream: int) -> None:
@@ -384,7 +385,10 @@ class Membership:
         session = self._sessions.get(group.group_id, member_id)
         if session is not None and session.stream is not None:
             changes.push(session.stream, Refusal("UNKNOWN_MEMBER", f"member {member_id}: {why}"))
-        self._remove(group, member_id, Reason.MEMBER_FENCED, changes, now)
+        # The rebalance timeout of a member is its max.poll.interval.ms.
+        too_slow = session is not None and session.rebalance_timed_out
+        reason = Reason.POLL_INTERVAL_EXCEEDED if too_slow else Reason.MEMBER_FENCED
+        self._remove(group, member_id, reason, changes, now)
 
     def _remove(
         self, group: Group, member_id: str, reason: Reason, changes: Changes, now: Moment

@@ -11,6 +11,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Protocol
 
+import structlog
+
 from millstream_server.coordinator.added_partitions import commit_start_of_added
 from millstream_server.coordinator.assignors import (
     ASSIGNORS,
@@ -37,7 +39,9 @@ from millstream_server.coordinator.records import (
 from millstream_server.coordinator.refusal import IllegalState
 from millstream_server.coordinator.sessions import REBALANCE, MemberSession, Sessions
 from millstream_server.coordinator.topics import TopicIndex
+from millstream_server.runtime.shortening import shortened
 
+_log = structlog.get_logger()
 # How many changes of a group are kept, and how many topics are named in one.
 _CHANGES_KEPT = 50
 _TOPICS_TOLD = 20
@@ -143,6 +147,13 @@ class Rebalancer:
             topics[:_TOPICS_TOLD],
         )
         self._history.setdefault(group.group_id, deque(maxlen=_CHANGES_KEPT)).append(change)
+        if reason is Reason.POLL_INTERVAL_EXCEEDED:
+            _log.warning(
+                "a member exceeded max.poll.interval.ms and lost its partitions",
+                action="poll more often, or raise max.poll.interval.ms",
+                group=shortened(group.group_id),
+                client_id=shortened(client_id),
+            )
 
     def expect_target(self, group: Group, reason: Reason, now: Moment) -> None:
         """Start the timer for the target assignment, unless it is running."""

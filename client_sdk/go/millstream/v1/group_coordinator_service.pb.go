@@ -43,6 +43,8 @@ const (
 	AssignmentReason_ASSIGNMENT_REASON_PARTITION_RELEASED AssignmentReason = 6
 	// The member came back, or its coordinator changed; nothing else did.
 	AssignmentReason_ASSIGNMENT_REASON_RECONNECTED AssignmentReason = 7
+	// A member left or was removed because its application did not poll within `max.poll.interval.ms`.
+	AssignmentReason_ASSIGNMENT_REASON_POLL_INTERVAL_EXCEEDED AssignmentReason = 8
 )
 
 // Enum value maps for AssignmentReason.
@@ -56,16 +58,18 @@ var (
 		5: "ASSIGNMENT_REASON_TOPICS_CHANGED",
 		6: "ASSIGNMENT_REASON_PARTITION_RELEASED",
 		7: "ASSIGNMENT_REASON_RECONNECTED",
+		8: "ASSIGNMENT_REASON_POLL_INTERVAL_EXCEEDED",
 	}
 	AssignmentReason_value = map[string]int32{
-		"ASSIGNMENT_REASON_UNSPECIFIED":          0,
-		"ASSIGNMENT_REASON_MEMBER_JOINED":        1,
-		"ASSIGNMENT_REASON_MEMBER_LEFT":          2,
-		"ASSIGNMENT_REASON_MEMBER_FENCED":        3,
-		"ASSIGNMENT_REASON_SUBSCRIPTION_CHANGED": 4,
-		"ASSIGNMENT_REASON_TOPICS_CHANGED":       5,
-		"ASSIGNMENT_REASON_PARTITION_RELEASED":   6,
-		"ASSIGNMENT_REASON_RECONNECTED":          7,
+		"ASSIGNMENT_REASON_UNSPECIFIED":            0,
+		"ASSIGNMENT_REASON_MEMBER_JOINED":          1,
+		"ASSIGNMENT_REASON_MEMBER_LEFT":            2,
+		"ASSIGNMENT_REASON_MEMBER_FENCED":          3,
+		"ASSIGNMENT_REASON_SUBSCRIPTION_CHANGED":   4,
+		"ASSIGNMENT_REASON_TOPICS_CHANGED":         5,
+		"ASSIGNMENT_REASON_PARTITION_RELEASED":     6,
+		"ASSIGNMENT_REASON_RECONNECTED":            7,
+		"ASSIGNMENT_REASON_POLL_INTERVAL_EXCEEDED": 8,
 	}
 )
 
@@ -451,7 +455,7 @@ type Join struct {
 	Rack string `protobuf:"bytes,6,opt,name=rack,proto3" json:"rack,omitempty"`
 	// Names of the topics subscribed to.
 	Topics []string `protobuf:"bytes,7,rep,name=topics,proto3" json:"topics,omitempty"`
-	// Regular expression (RE2 subset, matched against the whole name) of topics subscribed to as well. Empty: none.
+	// Regular expression (RE2 syntax, matched against the whole name) of topics subscribed to as well. Empty: none.
 	TopicPattern string `protobuf:"bytes,8,opt,name=topic_pattern,json=topicPattern,proto3" json:"topic_pattern,omitempty"`
 	// Name of the assignor: "uniform" (default when empty) or "range".
 	Assignor string `protobuf:"bytes,9,opt,name=assignor,proto3" json:"assignor,omitempty"`
@@ -1045,9 +1049,11 @@ type Leave struct {
 	// Id of the member.
 	MemberId string `protobuf:"bytes,1,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
 	// True for a static member that will come back: its partitions stay reserved until its session times out.
-	Temporary     bool `protobuf:"varint,2,opt,name=temporary,proto3" json:"temporary,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Temporary bool `protobuf:"varint,2,opt,name=temporary,proto3" json:"temporary,omitempty"`
+	// True if the member leaves because its application did not poll within `max.poll.interval.ms`. The group's history records it.
+	PollIntervalExceeded bool `protobuf:"varint,1000,opt,name=poll_interval_exceeded,json=pollIntervalExceeded,proto3" json:"poll_interval_exceeded,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *Leave) Reset() {
@@ -1090,6 +1096,13 @@ func (x *Leave) GetMemberId() string {
 func (x *Leave) GetTemporary() bool {
 	if x != nil {
 		return x.Temporary
+	}
+	return false
+}
+
+func (x *Leave) GetPollIntervalExceeded() bool {
+	if x != nil {
+		return x.PollIntervalExceeded
 	}
 	return false
 }
@@ -1199,7 +1212,7 @@ type OffsetCommit struct {
 	Offset uint64 `protobuf:"varint,4,opt,name=offset,proto3" json:"offset,omitempty"`
 	// Leader epoch of the last record processed. Unset: not known.
 	LeaderEpoch *uint32 `protobuf:"varint,5,opt,name=leader_epoch,json=leaderEpoch,proto3,oneof" json:"leader_epoch,omitempty"`
-	// Anything, for the application; at most 4096 bytes.
+	// Anything, for the application; at most 4096 characters.
 	Metadata string `protobuf:"bytes,6,opt,name=metadata,proto3" json:"metadata,omitempty"`
 	// Offsets beyond `offset` that are done as well, disjoint and ascending. Kept beside it, for clients that use them.
 	Ranges []*OffsetRange `protobuf:"bytes,7,rep,name=ranges,proto3" json:"ranges,omitempty"`
@@ -2611,10 +2624,11 @@ const file_millstream_v1_group_coordinator_service_proto_rawDesc = "" +
 	"\fmember_epoch\x18\x02 \x01(\rR\vmemberEpoch\x125\n" +
 	"\aoffsets\x18\x03 \x03(\v2\x1b.millstream.v1.OffsetCommitR\aoffsets\"R\n" +
 	"\x13SessionCommitResult\x12;\n" +
-	"\aresults\x18\x01 \x03(\v2!.millstream.v1.OffsetCommitResultR\aresults\"B\n" +
+	"\aresults\x18\x01 \x03(\v2!.millstream.v1.OffsetCommitResultR\aresults\"y\n" +
 	"\x05Leave\x12\x1b\n" +
 	"\tmember_id\x18\x01 \x01(\tR\bmemberId\x12\x1c\n" +
-	"\ttemporary\x18\x02 \x01(\bR\ttemporary\"\x06\n" +
+	"\ttemporary\x18\x02 \x01(\bR\ttemporary\x125\n" +
+	"\x16poll_interval_exceeded\x18\xe8\a \x01(\bR\x14pollIntervalExceeded\"\x06\n" +
 	"\x04Left\"5\n" +
 	"\vOffsetRange\x12\x14\n" +
 	"\x05begin\x18\x01 \x01(\x04R\x05begin\x12\x10\n" +
@@ -2723,7 +2737,7 @@ const file_millstream_v1_group_coordinator_service_proto_rawDesc = "" +
 	"\x06topics\x18\b \x03(\tR\x06topics\"/\n" +
 	"\x12DeleteGroupRequest\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\tR\agroupId\"\x15\n" +
-	"\x13DeleteGroupResponse*\xc1\x02\n" +
+	"\x13DeleteGroupResponse*\xef\x02\n" +
 	"\x10AssignmentReason\x12!\n" +
 	"\x1dASSIGNMENT_REASON_UNSPECIFIED\x10\x00\x12#\n" +
 	"\x1fASSIGNMENT_REASON_MEMBER_JOINED\x10\x01\x12!\n" +
@@ -2732,7 +2746,8 @@ const file_millstream_v1_group_coordinator_service_proto_rawDesc = "" +
 	"&ASSIGNMENT_REASON_SUBSCRIPTION_CHANGED\x10\x04\x12$\n" +
 	" ASSIGNMENT_REASON_TOPICS_CHANGED\x10\x05\x12(\n" +
 	"$ASSIGNMENT_REASON_PARTITION_RELEASED\x10\x06\x12!\n" +
-	"\x1dASSIGNMENT_REASON_RECONNECTED\x10\a*\x90\x01\n" +
+	"\x1dASSIGNMENT_REASON_RECONNECTED\x10\a\x12,\n" +
+	"(ASSIGNMENT_REASON_POLL_INTERVAL_EXCEEDED\x10\b*\x90\x01\n" +
 	"\n" +
 	"GroupState\x12\x1b\n" +
 	"\x17GROUP_STATE_UNSPECIFIED\x10\x00\x12\x15\n" +

@@ -51,8 +51,9 @@ type GroupCoordinatorServiceClient interface {
 	// stream, before any later one: the same offset stored twice does no harm, and an older one never comes after a newer one. For
 	// the same reason a member has one commit under way at a time.
 	Session(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[SessionRequest, SessionResponse], error)
-	// Reads committed offsets. A partition without one was there before the group was, and its reader begins where it likes; in one
-	// that was added later the group has offset 0, so that nothing of it is skipped.
+	// Reads committed offsets. In a partition without one, the reader chooses where to start. A partition that was added after the group
+	// subscribed has offset 0, so that none of its records is skipped. Until the group commits for the first time, that offset is
+	// provisional: it is returned only if the request names the partition, and it is dropped if the group does not commit.
 	FetchOffsets(ctx context.Context, in *FetchOffsetsRequest, opts ...grpc.CallOption) (*FetchOffsetsResponse, error)
 	// Commits offsets for a group without members, as consumers with assigned partitions do. Fails with GROUP_NOT_EMPTY.
 	CommitOffsets(ctx context.Context, in *CommitOffsetsRequest, opts ...grpc.CallOption) (*CommitOffsetsResponse, error)
@@ -180,8 +181,9 @@ type GroupCoordinatorServiceServer interface {
 	// stream, before any later one: the same offset stored twice does no harm, and an older one never comes after a newer one. For
 	// the same reason a member has one commit under way at a time.
 	Session(grpc.BidiStreamingServer[SessionRequest, SessionResponse]) error
-	// Reads committed offsets. A partition without one was there before the group was, and its reader begins where it likes; in one
-	// that was added later the group has offset 0, so that nothing of it is skipped.
+	// Reads committed offsets. In a partition without one, the reader chooses where to start. A partition that was added after the group
+	// subscribed has offset 0, so that none of its records is skipped. Until the group commits for the first time, that offset is
+	// provisional: it is returned only if the request names the partition, and it is dropped if the group does not commit.
 	FetchOffsets(context.Context, *FetchOffsetsRequest) (*FetchOffsetsResponse, error)
 	// Commits offsets for a group without members, as consumers with assigned partitions do. Fails with GROUP_NOT_EMPTY.
 	CommitOffsets(context.Context, *CommitOffsetsRequest) (*CommitOffsetsResponse, error)

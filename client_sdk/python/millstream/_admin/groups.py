@@ -32,6 +32,7 @@ _REASONS = {
     pb.ASSIGNMENT_REASON_MEMBER_FENCED: "member timed out",
     pb.ASSIGNMENT_REASON_SUBSCRIPTION_CHANGED: "subscription changed",
     pb.ASSIGNMENT_REASON_TOPICS_CHANGED: "topics changed",
+    pb.ASSIGNMENT_REASON_POLL_INTERVAL_EXCEEDED: "max.poll.interval.ms exceeded",
 }
 _STATES = {name: number for number, name in _STATE_NAMES.items()}
 

@@ -167,7 +167,7 @@ class MemberDescription:
 @dataclass(frozen=True, slots=True)
 class GroupChange:
     """What made a group rebalance: ``reason`` is "member joined", "member left", "member
-    timed out", "subscription changed" or "topics changed"."""
+    timed out", "max.poll.interval.ms exceeded", "subscription changed" or "topics changed"."""
 
     timestamp_ms: int
     reason: str

@@ -43,6 +43,8 @@ class _AssignmentReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Assi
     """A partition became free that this member was waiting for."""
     ASSIGNMENT_REASON_RECONNECTED: _AssignmentReason.ValueType  # 7
     """The member came back, or its coordinator changed; nothing else did."""
+    ASSIGNMENT_REASON_POLL_INTERVAL_EXCEEDED: _AssignmentReason.ValueType  # 8
+    """A member left or was removed because its application did not poll within `max.poll.interval.ms`."""
 
 class AssignmentReason(_AssignmentReason, metaclass=_AssignmentReasonEnumTypeWrapper):
     """Why an assignment changed."""
@@ -63,6 +65,8 @@ ASSIGNMENT_REASON_PARTITION_RELEASED: AssignmentReason.ValueType  # 6
 """A partition became free that this member was waiting for."""
 ASSIGNMENT_REASON_RECONNECTED: AssignmentReason.ValueType  # 7
 """The member came back, or its coordinator changed; nothing else did."""
+ASSIGNMENT_REASON_POLL_INTERVAL_EXCEEDED: AssignmentReason.ValueType  # 8
+"""A member left or was removed because its application did not poll within `max.poll.interval.ms`."""
 Global___AssignmentReason: _TypeAlias = AssignmentReason  # noqa: Y015
 
 class _GroupState:
@@ -230,7 +234,7 @@ class Join(_message.Message):
     rack: _builtins.str
     """Rack of the client. Empty: unknown."""
     topic_pattern: _builtins.str
-    """Regular expression (RE2 subset, matched against the whole name) of topics subscribed to as well. Empty: none."""
+    """Regular expression (RE2 syntax, matched against the whole name) of topics subscribed to as well. Empty: none."""
     assignor: _builtins.str
     """Name of the assignor: "uniform" (default when empty) or "range"."""
     session_timeout_ms: _builtins.int
@@ -513,19 +517,23 @@ class Leave(_message.Message):
 
     MEMBER_ID_FIELD_NUMBER: _builtins.int
     TEMPORARY_FIELD_NUMBER: _builtins.int
+    POLL_INTERVAL_EXCEEDED_FIELD_NUMBER: _builtins.int
     member_id: _builtins.str
     """Id of the member."""
     temporary: _builtins.bool
     """True for a static member that will come back: its partitions stay reserved until its session times out."""
+    poll_interval_exceeded: _builtins.bool
+    """True if the member leaves because its application did not poll within `max.poll.interval.ms`. The group's history records it."""
     def __init__(
         self,
         *,
         member_id: _builtins.str = ...,
         temporary: _builtins.bool = ...,
+        poll_interval_exceeded: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["member_id", b"member_id", "temporary", b"temporary"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["member_id", b"member_id", "poll_interval_exceeded", b"poll_interval_exceeded", "temporary", b"temporary"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -599,7 +607,7 @@ class OffsetCommit(_message.Message):
     leader_epoch: _builtins.int
     """Leader epoch of the last record processed. Unset: not known."""
     metadata: _builtins.str
-    """Anything, for the application; at most 4096 bytes."""
+    """Anything, for the application; at most 4096 characters."""
     generation: _builtins.int
     """The `generation` that `FetchOffsets` told when the client began to read, 0 if there was no offset. The commit is refused if the group
     was reset since: it may be a late repeat, which would undo the reset. Unset: not checked. For groups without members.

@@ -106,8 +106,9 @@ class GroupCoordinatorServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def FetchOffsets(self, request, context):
-        """Reads committed offsets. A partition without one was there before the group was, and its reader begins where it likes; in one
-        that was added later the group has offset 0, so that nothing of it is skipped.
+        """Reads committed offsets. In a partition without one, the reader chooses where to start. A partition that was added after the group
+        subscribed has offset 0, so that none of its records is skipped. Until the group commits for the first time, that offset is
+        provisional: it is returned only if the request names the partition, and it is dropped if the group does not commit.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

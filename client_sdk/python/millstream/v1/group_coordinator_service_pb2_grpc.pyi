@@ -50,8 +50,9 @@ class GroupCoordinatorServiceStub:
     the same reason a member has one commit under way at a time.
     """
     FetchOffsets: _grpc.UnaryUnaryMultiCallable[_group_coordinator_service_pb2.FetchOffsetsRequest, _group_coordinator_service_pb2.FetchOffsetsResponse]
-    """Reads committed offsets. A partition without one was there before the group was, and its reader begins where it likes; in one
-    that was added later the group has offset 0, so that nothing of it is skipped.
+    """Reads committed offsets. In a partition without one, the reader chooses where to start. A partition that was added after the group
+    subscribed has offset 0, so that none of its records is skipped. Until the group commits for the first time, that offset is
+    provisional: it is returned only if the request names the partition, and it is dropped if the group does not commit.
     """
     CommitOffsets: _grpc.UnaryUnaryMultiCallable[_group_coordinator_service_pb2.CommitOffsetsRequest, _group_coordinator_service_pb2.CommitOffsetsResponse]
     """Commits offsets for a group without members, as consumers with assigned partitions do. Fails with GROUP_NOT_EMPTY."""
@@ -90,8 +91,9 @@ class GroupCoordinatorServiceAsyncStub(GroupCoordinatorServiceStub):
     the same reason a member has one commit under way at a time.
     """
     FetchOffsets: _aio.UnaryUnaryMultiCallable[_group_coordinator_service_pb2.FetchOffsetsRequest, _group_coordinator_service_pb2.FetchOffsetsResponse]  # type: ignore[assignment]
-    """Reads committed offsets. A partition without one was there before the group was, and its reader begins where it likes; in one
-    that was added later the group has offset 0, so that nothing of it is skipped.
+    """Reads committed offsets. In a partition without one, the reader chooses where to start. A partition that was added after the group
+    subscribed has offset 0, so that none of its records is skipped. Until the group commits for the first time, that offset is
+    provisional: it is returned only if the request names the partition, and it is dropped if the group does not commit.
     """
     CommitOffsets: _aio.UnaryUnaryMultiCallable[_group_coordinator_service_pb2.CommitOffsetsRequest, _group_coordinator_service_pb2.CommitOffsetsResponse]  # type: ignore[assignment]
     """Commits offsets for a group without members, as consumers with assigned partitions do. Fails with GROUP_NOT_EMPTY."""
@@ -139,8 +141,9 @@ class GroupCoordinatorServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _group_coordinator_service_pb2.FetchOffsetsRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_group_coordinator_service_pb2.FetchOffsetsResponse, _abc.Awaitable[_group_coordinator_service_pb2.FetchOffsetsResponse]]:
-        """Reads committed offsets. A partition without one was there before the group was, and its reader begins where it likes; in one
-        that was added later the group has offset 0, so that nothing of it is skipped.
+        """Reads committed offsets. In a partition without one, the reader chooses where to start. A partition that was added after the group
+        subscribed has offset 0, so that none of its records is skipped. Until the group commits for the first time, that offset is
+        provisional: it is returned only if the request names the partition, and it is dropped if the group does not commit.
         """
 
     @_abc_1.abstractmethod

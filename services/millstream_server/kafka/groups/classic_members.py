@@ -1,6 +1,6 @@
 """JoinGroup, SyncGroup, Heartbeat and LeaveGroup."""
 
-from millstream_server.coordinator.changes import Moment, Result
+from millstream_server.coordinator.changes import Moment, Reason, Result
 from millstream_server.coordinator.classic_membership import ClassicJoin, IdGiven, Sender
 from millstream_server.coordinator.classic_rebalancing import Joined, Synced
 from millstream_server.coordinator.group_shard import GroupShard
@@ -124,7 +124,7 @@ async def leave(groups: LocalGroups, request: LeaveGroupRequest, call: Call) -> 
             group = core.state.group(request.group_id)
             if group is not None and group.members:
                 return core.polling.leave(*who, now, temporary=False)
-            return core.classic.leave(*who, now)
+            return core.classic.leave(*who, now, _reason_to_leave(member))
 
         answer = MemberResponse(
             member_id=member.member_id, group_instance_id=member.group_instance_id
@@ -141,6 +141,14 @@ async def leave(groups: LocalGroups, request: LeaveGroupRequest, call: Call) -> 
     members = await each(remove, request.members)
     failures = (one.error_code for one in members if one.error_code not in _ABOUT_ONE_MEMBER)
     return LeaveGroupResponse(error_code=next(failures, 0), members=members)
+
+
+def _reason_to_leave(member: MemberIdentity) -> Reason:
+    """Since KIP-800 a client may give its reason as free text. Java's is "consumer poll timeout has
+    expired."."""
+    text = (member.reason or "").lower()
+    overdue = "poll timeout" in text or "max.poll.interval" in text
+    return Reason.POLL_INTERVAL_EXCEEDED if overdue else Reason.MEMBER_LEFT
 
 
 def _not_joined(code: ErrorCode, member_id: str, call: Call) -> JoinGroupResponse:
