@@ -7,6 +7,7 @@ from millstream.v1 import metadata_service_pb2 as public
 from millstream_metadata.delta import Delta
 from millstream_server.cluster.cluster_watch import ClusterWatch, in_parts
 from millstream_server.cluster.config import ClusterConfig
+from millstream_server.cluster.history import History
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.runtime.errors import ServiceError
 
@@ -43,6 +44,10 @@ class WatchStreams:
             raise ServiceError(
                 "THROTTLED", "too many clients are watching the cluster through this node"
             )
+        try:
+            seen = History.decode(request.history) if request.history else None
+        except ValueError as error:
+            raise ServiceError("INVALID_REQUEST", str(error)) from None
         watch = ClusterWatch(request.topics, all_topics=request.all_topics, voters=self._voters)
         changed = asyncio.Event()
 
@@ -59,9 +64,11 @@ class WatchStreams:
             await self._plane.wait_for_version(1)
             if not request.accept_out_of_touch and not self._plane.in_touch():
                 raise out_of_touch()
+            if seen is not None and seen.version > self._plane.image.version:
+                await self._catch_up()
             unsubscribe = self._plane.subscribe(note)
             changed.clear()
-            for part in in_parts(watch.first(self._plane.image)):
+            for part in in_parts(watch.first(self._plane.image, seen)):
                 yield part
             while True:
                 await changed.wait()
@@ -75,6 +82,13 @@ class WatchStreams:
             self._checks_left.pop(ended, None)
             if unsubscribe is not None:
                 unsubscribe()
+
+    async def _catch_up(self) -> None:
+        """Wait for the quorum's current image. A client that is still ahead of it has seen a
+        history that a restore has replaced."""
+        if not self._plane.in_touch():
+            raise out_of_touch()
+        await self._plane.read_barrier(timeout_ms=self._config.call_timeout_ms)
 
     def end_all(self, error: ServiceError) -> None:
         """End all streams with this error."""

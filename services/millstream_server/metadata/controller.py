@@ -21,6 +21,7 @@ from millstream_metadata.refusal import Refused
 from millstream_raft.consensus import Consensus, NotProposed, OutcomeUnknown
 from millstream_server.metadata.config import MetadataConfig
 from millstream_server.metadata.metrics import MetadataMetrics
+from millstream_server.metadata.producer_ids import draw_producer_id_base
 from millstream_server.metadata.replicated_image import ReplicatedImage
 from millstream_server.runtime.errors import ServiceError
 from millstream_server.runtime.identity import NodeIdentity
@@ -58,6 +59,7 @@ class Controller:
         self._metrics = metrics
         # Epoch in which this node decides; None while it is not the active controller.
         self._epoch: int | None = None
+        self._producer_id_base = 0
         self._take_over: asyncio.Task[None] | None = None
         self._deciding = asyncio.Lock()
         self._executes_pending = 0
@@ -211,7 +213,10 @@ class Controller:
             request_id=decision.request_id,
             reply=decision.reply.SerializeToString(),
         )
-        return pb.ExecuteResponse.FromString(result.reply)
+        response = pb.ExecuteResponse.FromString(result.reply)
+        if response.HasField("allocate_producer_id"):
+            response.allocate_producer_id.producer_id += self._producer_id_base
+        return response
 
     async def _propose(self, entry: bytes) -> command_pb.MetadataEntryResult:
         begun_ms = self._clock.monotonic_ms()
@@ -269,6 +274,7 @@ class Controller:
         if not self._consensus.is_leader or self.image.controller_epoch != epoch:
             return False
         self._epoch = epoch
+        self._producer_id_base = draw_producer_id_base(self._random)
         _log.info("became the active controller", controller_epoch=epoch)
         for callback in self._on_activity:
             callback(True)

@@ -441,12 +441,15 @@ class WatchClusterRequest(_message.Message):
     TOPICS_FIELD_NUMBER: _builtins.int
     ALL_TOPICS_FIELD_NUMBER: _builtins.int
     ACCEPT_OUT_OF_TOUCH_FIELD_NUMBER: _builtins.int
+    HISTORY_FIELD_NUMBER: _builtins.int
     all_topics: _builtins.bool
     """Watch all topics."""
     accept_out_of_touch: _builtins.bool
     """Be told what this node knows even while it is out of touch with the rest of the cluster, and its news may be old. Without it
     such a node answers UNAVAILABLE, also in the middle of a watch: another one may know more. For clients that tried all.
     """
+    history: _builtins.bytes
+    """`WatchClusterResponse.history` of the message with the highest version that the client has received. Empty: none yet."""
     @_builtins.property
     def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Names of the topics wanted; a name that does not exist yet is reported when it appears. Empty: see `all_topics`."""
@@ -457,10 +460,11 @@ class WatchClusterRequest(_message.Message):
         topics: _abc.Iterable[_builtins.str] | None = ...,
         all_topics: _builtins.bool = ...,
         accept_out_of_touch: _builtins.bool = ...,
+        history: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accept_out_of_touch", b"accept_out_of_touch", "all_topics", b"all_topics", "topics", b"topics"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accept_out_of_touch", b"accept_out_of_touch", "all_topics", b"all_topics", "history", b"history", "topics", b"topics"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -480,12 +484,21 @@ class WatchClusterResponse(_message.Message):
     TOPICS_FIELD_NUMBER: _builtins.int
     REMOVED_TOPIC_IDS_FIELD_NUMBER: _builtins.int
     MISSING_TOPICS_FIELD_NUMBER: _builtins.int
+    HISTORY_FIELD_NUMBER: _builtins.int
+    DIVERGED_FIELD_NUMBER: _builtins.int
     version: _builtins.int
     """Version of the metadata after this message."""
     complete: _builtins.bool
     """True for the first message: forget what was known."""
     cluster_id: _builtins.str
     """Id of the cluster."""
+    history: _builtins.bytes
+    """An opaque token for the cluster's history up to this version, to be sent with the next watch. Empty: keep the previous one."""
+    diverged: _builtins.bool
+    """True in the first message if the cluster was restored from a backup or emptied since the request's `history`. Versions, epochs
+    and offsets that the client knows are void: it takes this message whatever its version, and does not commit or read on from its
+    old positions. Without this flag, a lower version only means that the node lags.
+    """
     @_builtins.property
     def nodes(self) -> _containers.RepeatedCompositeFieldContainer[Global___Node]:
         """Nodes added or changed."""
@@ -517,10 +530,12 @@ class WatchClusterResponse(_message.Message):
         topics: _abc.Iterable[Global___Topic] | None = ...,
         removed_topic_ids: _abc.Iterable[_builtins.bytes] | None = ...,
         missing_topics: _abc.Iterable[_builtins.str] | None = ...,
+        history: _builtins.bytes = ...,
+        diverged: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "complete", b"complete", "missing_topics", b"missing_topics", "nodes", b"nodes", "removed_node_ids", b"removed_node_ids", "removed_topic_ids", b"removed_topic_ids", "topics", b"topics", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "complete", b"complete", "diverged", b"diverged", "history", b"history", "missing_topics", b"missing_topics", "nodes", b"nodes", "removed_node_ids", b"removed_node_ids", "removed_topic_ids", b"removed_topic_ids", "topics", b"topics", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1198,7 +1213,7 @@ class AllocateProducerIdResponse(_message.Message):
     PRODUCER_ID_FIELD_NUMBER: _builtins.int
     PRODUCER_EPOCH_FIELD_NUMBER: _builtins.int
     producer_id: _builtins.int
-    """The id, never zero."""
+    """The id, above zero and below 2^63. Ids are not consecutive."""
     producer_epoch: _builtins.int
     """Its first epoch."""
     def __init__(

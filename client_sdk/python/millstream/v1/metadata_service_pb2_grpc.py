@@ -216,7 +216,7 @@ class MetadataServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def AllocateProducerId(self, request, context):
-        """Hands out a producer id that was never handed out before.
+        """Issues a producer id that was never issued before, even if the cluster has been restored from a backup or emptied.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -61,7 +61,7 @@ class MetadataServiceStub:
     AlterConfigs: _grpc.UnaryUnaryMultiCallable[_metadata_service_pb2.AlterConfigsRequest, _metadata_service_pb2.AlterConfigsResponse]
     """Sets and unsets configuration keys of a topic, all of them or none. Fails with UNKNOWN_TOPIC or INVALID_CONFIG."""
     AllocateProducerId: _grpc.UnaryUnaryMultiCallable[_metadata_service_pb2.AllocateProducerIdRequest, _metadata_service_pb2.AllocateProducerIdResponse]
-    """Hands out a producer id that was never handed out before."""
+    """Issues a producer id that was never issued before, even if the cluster has been restored from a backup or emptied."""
     FindCoordinator: _grpc.UnaryUnaryMultiCallable[_metadata_service_pb2.FindCoordinatorRequest, _metadata_service_pb2.FindCoordinatorResponse]
     """Finds the coordinator of a consumer group. Fails with COORDINATOR_LOADING while there is none."""
     DescribeQuorum: _grpc.UnaryUnaryMultiCallable[_metadata_service_pb2.DescribeQuorumRequest, _metadata_service_pb2.DescribeQuorumResponse]
@@ -118,7 +118,7 @@ class MetadataServiceAsyncStub(MetadataServiceStub):
     AlterConfigs: _aio.UnaryUnaryMultiCallable[_metadata_service_pb2.AlterConfigsRequest, _metadata_service_pb2.AlterConfigsResponse]  # type: ignore[assignment]
     """Sets and unsets configuration keys of a topic, all of them or none. Fails with UNKNOWN_TOPIC or INVALID_CONFIG."""
     AllocateProducerId: _aio.UnaryUnaryMultiCallable[_metadata_service_pb2.AllocateProducerIdRequest, _metadata_service_pb2.AllocateProducerIdResponse]  # type: ignore[assignment]
-    """Hands out a producer id that was never handed out before."""
+    """Issues a producer id that was never issued before, even if the cluster has been restored from a backup or emptied."""
     FindCoordinator: _aio.UnaryUnaryMultiCallable[_metadata_service_pb2.FindCoordinatorRequest, _metadata_service_pb2.FindCoordinatorResponse]  # type: ignore[assignment]
     """Finds the coordinator of a consumer group. Fails with COORDINATOR_LOADING while there is none."""
     DescribeQuorum: _aio.UnaryUnaryMultiCallable[_metadata_service_pb2.DescribeQuorumRequest, _metadata_service_pb2.DescribeQuorumResponse]  # type: ignore[assignment]
@@ -238,7 +238,7 @@ class MetadataServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _metadata_service_pb2.AllocateProducerIdRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_metadata_service_pb2.AllocateProducerIdResponse, _abc.Awaitable[_metadata_service_pb2.AllocateProducerIdResponse]]:
-        """Hands out a producer id that was never handed out before."""
+        """Issues a producer id that was never issued before, even if the cluster has been restored from a backup or emptied."""
 
     @_abc_1.abstractmethod
     def FindCoordinator(
