@@ -2,14 +2,13 @@
 
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import replace
 from typing import Any
 
 from millstream_metadata import reassignments, topic_config
 from millstream_metadata.decide_elections import set_error
 from millstream_metadata.decision import ClusterDefaults, Decision
-from millstream_metadata.image import Image, NodeState, PartitionState, TopicState
-from millstream_metadata.placement import add_replicas, broker_loads, check_takes_replicas
+from millstream_metadata.image import Image, PartitionState, TopicState
+from millstream_metadata.placement import Placer, check_takes_replicas
 from millstream_metadata.refusal import Refused
 from millstream_server.v1 import controller_service_pb2 as pb
 from millstream_server.v1 import metadata_command_pb2 as command_pb
@@ -18,23 +17,6 @@ from millstream_server.v1 import metadata_command_pb2 as command_pb
 REASSIGNMENTS_MAX = 1_000
 
 Commands = tuple[command_pb.MetadataCommand, ...]
-
-
-class _Room:
-    """The brokers that may take replicas. Replicas that are placed count towards their load."""
-
-    def __init__(self, image: Image) -> None:
-        self.loads = broker_loads(image)
-        self._racks = {node_id: node.rack for node_id, node in image.nodes.items()}
-
-    def take(self, kept: Sequence[int], count: int) -> list[int]:
-        """Choose ``count`` more brokers for a partition, or fewer if there are not enough."""
-        taken = add_replicas(self.loads, kept, count, self._racks)
-        self.loads = [
-            replace(load, replicas=load.replicas + 1) if load.node_id in taken else load
-            for load in self.loads
-        ]
-        return taken
 
 
 def alter_partition_reassignments(
@@ -49,7 +31,7 @@ def alter_partition_reassignments(
     reply = pb.ExecuteResponse()
     reply.alter_partition_reassignments.SetInParent()
     commands: list[command_pb.MetadataCommand] = []
-    room = _Room(image)
+    placers = Placer(image), Placer(image, available=False)
     seen: set[tuple[bytes, int]] = set()
     for wanted in body.partitions:
         result = reply.alter_partition_reassignments.results.add(
@@ -60,7 +42,7 @@ def alter_partition_reassignments(
             if (wanted.topic_id, wanted.partition) in seen:
                 raise Refused("INVALID_REQUEST", "the partition is named twice")
             seen.add((wanted.topic_id, wanted.partition))
-            target, found = _alteration(image, topic, partition, wanted, room, defaults)
+            target, found = _alteration(image, topic, partition, wanted, placers, defaults)
         except Refused as refused:
             set_error(result, refused)
             continue
@@ -86,7 +68,7 @@ def decommission_broker(
     if node.decommissioning != body.cancel:  # already in the requested state
         return Decision(reply)
     if not body.cancel:
-        left = sum(_stays(one) for one in image.nodes.values()) - 1
+        left = sum(one.takes_replicas for one in image.nodes.values()) - 1
         factor = max((len(partition.target) for partition in held), default=0)
         if factor > left:
             raise Refused(
@@ -125,14 +107,15 @@ def decommissioning(image: Image, defaults: ClusterDefaults, ongoing_max: int) -
         for partition in topic.partitions:
             if not leaving.isdisjoint(partition.target):
                 waiting.append((topic, partition))
-            elif partition.adding:
+            # A move to a broker that is down makes no progress, and must not block the others.
+            elif any(image.nodes[one].may_lead for one in partition.adding):
                 moving += 1
-    room = _Room(image)
+    placer = Placer(image)
     commands: list[command_pb.MetadataCommand] = []
     for topic, partition in waiting:
         if moving + len(commands) >= ongoing_max:
             break
-        target = _without(partition, leaving, room)
+        target = _without(partition, leaving, placer)
         if target is None:
             continue
         # A partition that cannot move now must not stop the others.
@@ -141,14 +124,16 @@ def decommissioning(image: Image, defaults: ClusterDefaults, ongoing_max: int) -
     return tuple(commands)
 
 
-def _without(partition: PartitionState, leaving: set[int], room: _Room) -> tuple[int, ...] | None:
+def _without(
+    partition: PartitionState, leaving: set[int], placer: Placer
+) -> tuple[int, ...] | None:
     """The target with each leaving broker replaced, in the same order; None if there are not enough
     other brokers."""
     kept = [one for one in partition.target if one not in leaving]
     count = len(partition.target) - len(kept)
-    if len(room.loads) < count:
+    if len(placer.loads) < count:
         return None
-    taken = room.take(kept, count)
+    taken = placer.take(kept, count)
     if len(taken) < count:
         return None
     fresh = iter(taken)
@@ -160,7 +145,7 @@ def _alteration(
     topic: TopicState,
     partition: PartitionState,
     wanted: Any,
-    room: _Room,
+    placers: Sequence[Placer],
     defaults: ClusterDefaults,
 ) -> tuple[tuple[int, ...], Commands]:
     """The replicas after the move, and the command that starts it. Raises Refused."""
@@ -168,6 +153,7 @@ def _alteration(
         after = reassignments.cancelled(partition, image.nodes)
         if after is partition:
             return after.target, ()
+        _check_writable(after)
         command = command_pb.CancelReassignment(
             topic_id=topic.topic_id,
             partition=partition.number,
@@ -176,25 +162,26 @@ def _alteration(
         return after.target, (command_pb.MetadataCommand(cancel_reassignment=command),)
     target = tuple(wanted.replica_ids)
     if not target:
-        target = _with_factor(image, partition, wanted.replication_factor, room)
+        target = _with_factor(partition, wanted.replication_factor, placers)
     for node_id in target:
         check_takes_replicas(image, node_id, has_one=node_id in partition.replicas)
     return target, _begun(image, topic, partition, target, defaults)
 
 
 def _with_factor(
-    image: Image, partition: PartitionState, factor: int, room: _Room
+    partition: PartitionState, factor: int, placers: Sequence[Placer]
 ) -> tuple[int, ...]:
     # If replicas are removed, keep those that are in sync.
     ranked = sorted(partition.target, key=lambda one: one not in partition.isr)
-    kept = sorted(ranked[:factor], key=partition.target.index)
-    target = (*kept, *room.take(kept, factor - len(kept)))
+    target = sorted(ranked[:factor], key=partition.target.index)
+    for placer in placers:
+        target += placer.take(target, factor - len(target))
     if len(target) < factor:
         raise Refused(
             "INVALID_REPLICATION_FACTOR",
             f"replication factor {factor} exceeds the number of usable brokers, {len(target)}",
         )
-    return target
+    return tuple(target)
 
 
 def _begun(
@@ -212,6 +199,7 @@ def _begun(
     after = reassignments.begun(partition, target, min_isr, image.nodes)
     if after is partition:
         return ()
+    _check_writable(after)
     command = command_pb.ReassignPartition(
         topic_id=topic.topic_id,
         partition=partition.number,
@@ -222,6 +210,18 @@ def _begun(
     return (command_pb.MetadataCommand(reassign_partition=command),)
 
 
+def _check_writable(after: PartitionState) -> None:
+    """A partition that was created while brokers were down may need them to reach its
+    min.insync.replicas. Raises Refused if a change would drop them."""
+    min_isr = after.min_isr if after.reassignment is None else after.reassignment.min_isr
+    if min_isr > len(after.target):
+        raise Refused(
+            "INVALID_REPLICA_ASSIGNMENT",
+            f"replicas {list(after.target)} are too few for min.insync.replicas={min_isr}: "
+            "lower that setting first",
+        )
+
+
 def _partition(image: Image, wanted: Any) -> tuple[TopicState, PartitionState]:
     topic = image.topics.get(wanted.topic_id)
     if topic is None:
@@ -230,7 +230,3 @@ def _partition(image: Image, wanted: Any) -> tuple[TopicState, PartitionState]:
     if partition is None:
         raise Refused("UNKNOWN_PARTITION", f"{topic.name} has no partition {wanted.partition}")
     return topic, partition
-
-
-def _stays(node: NodeState) -> bool:
-    return "broker" in node.roles and not node.decommissioning

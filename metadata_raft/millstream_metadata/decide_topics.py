@@ -1,4 +1,11 @@
-"""Decisions on topics and their configuration. Pure, like ``decide.py``."""
+"""Decisions on topics and their configuration. Pure, like ``decide.py``.
+
+A new partition may have replicas on brokers that are down. Voters of version 0.2.0 reject such a
+broker in AddTopic and AddPartitions, and every voter must compute the same image. So the partition
+is created on its available brokers, with the min.insync.replicas of its full replication factor,
+and the same entry starts a reassignment that adds the other brokers outside of the ISR. The
+reassignment ends when they have caught up.
+"""
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
@@ -8,7 +15,12 @@ from typing import Any
 from millstream_metadata import topic_config
 from millstream_metadata.decision import ClusterDefaults, Decision
 from millstream_metadata.image import OFFSETS_TOPIC, Image, TopicState
-from millstream_metadata.placement import broker_loads, check_takes_replicas, place_partitions
+from millstream_metadata.placement import (
+    Placer,
+    broker_loads,
+    check_takes_replicas,
+    place_partitions,
+)
 from millstream_metadata.refusal import Refused
 from millstream_metadata.topic_name import check_topic_name
 from millstream_server.v1 import controller_service_pb2 as pb
@@ -47,9 +59,9 @@ def create_topic(
     if body.validate_only:
         topic.topic_id = b""
         topic.configs.update(command.configs)
-        _plan(topic, 0, command.assignments)
+        _plan(image, topic, 0, command.assignments)
         return Decision(reply)
-    return Decision(reply, (command_pb.MetadataCommand(add_topic=command),))
+    return Decision(reply, _creation(image, command))
 
 
 def delete_topic(image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults) -> Decision:
@@ -86,9 +98,9 @@ def create_partitions(
     grown = reply.create_partitions.topic
     grown.name, grown.topic_id = topic.name, topic.topic_id
     if body.validate_only:
-        _plan(grown, known, command.assignments)
+        _plan(image, grown, known, command.assignments)
         return Decision(reply)
-    return Decision(reply, (command_pb.MetadataCommand(add_partitions=command),))
+    return Decision(reply, _creation(image, command))
 
 
 def create_assigned_topic(
@@ -115,7 +127,7 @@ def alter_configs(image: Image, body: Any, topic_id: bytes, defaults: ClusterDef
             raise Refused("INVALID_CONFIG", f"{key} is both set and unset")
     configs = {key: value for key, value in topic.configs.items() if key not in body.unset}
     configs.update(changes)
-    factor = len(topic.partitions[0].settled)
+    factor = len(topic.partitions[0].counted)
     min_isr, flush_mode = _partition_settings(configs, factor, defaults)
     reply = pb.ExecuteResponse()
     reply.alter_configs.SetInParent()
@@ -138,12 +150,7 @@ def ensure_offsets_topic(
     if OFFSETS_TOPIC in image.topic_ids:
         return Decision(pb.ExecuteResponse())
     factor = default_factor(image, defaults.offsets_topic_replication_factor)
-    usable = len(broker_loads(image))
-    if factor > usable:  # groups wait until there are enough brokers
-        raise Refused(
-            "LEADER_NOT_AVAILABLE",
-            f"{OFFSETS_TOPIC} needs {factor} replicas, but only {usable} brokers are usable",
-        )
+    _check_enough_registered(image, OFFSETS_TOPIC, factor)
     command = _addition(
         image,
         OFFSETS_TOPIC,
@@ -154,7 +161,7 @@ def ensure_offsets_topic(
         defaults,
     )
     command.internal = True
-    return Decision(pb.ExecuteResponse(), (command_pb.MetadataCommand(add_topic=command),))
+    return Decision(pb.ExecuteResponse(), _creation(image, command))
 
 
 def auto_create_topic(
@@ -170,16 +177,55 @@ def auto_create_topic(
             "UNKNOWN_TOPIC",
             f"topic {body.name} does not exist, and auto.create.topics.enable is off",
         )
-    command = _addition(
-        image,
-        body.name,
-        topic_id,
-        defaults.partition_count,
-        default_factor(image, defaults.replication_factor),
-        {},
-        defaults,
-    )
-    return Decision(pb.ExecuteResponse(), (command_pb.MetadataCommand(add_topic=command),))
+    factor = default_factor(image, defaults.replication_factor)
+    _check_enough_registered(image, body.name, factor)
+    command = _addition(image, body.name, topic_id, defaults.partition_count, factor, {}, defaults)
+    return Decision(pb.ExecuteResponse(), _creation(image, command))
+
+
+def _check_enough_registered(image: Image, name: str, factor: int) -> None:
+    """The client did not choose the factor of a topic that is created on first use. Its request
+    succeeds once more brokers have registered, so the error is retriable."""
+    if factor > (usable := _broker_count(image)):
+        raise Refused(
+            "LEADER_NOT_AVAILABLE",
+            f"{name} needs {factor} replicas, but only {usable} brokers are usable",
+        )
+
+
+def _creation(
+    image: Image, command: command_pb.AddTopic | command_pb.AddPartitions
+) -> tuple[command_pb.MetadataCommand, ...]:
+    """The commands that create partitions: ``command`` without the brokers that are down, and a
+    reassignment for each partition that has some."""
+    if isinstance(command, command_pb.AddTopic):
+        creation, first = command_pb.MetadataCommand(add_topic=command), 0
+        assignments = creation.add_topic.assignments
+    else:
+        creation = command_pb.MetadataCommand(add_partitions=command)
+        assignments, first = creation.add_partitions.assignments, command.expected_partition_count
+    commands = [creation]
+    for number, assignment in enumerate(assignments, first):
+        available = _available(image, assignment.replica_ids)
+        if len(available) < len(assignment.replica_ids):
+            move = command_pb.ReassignPartition(
+                topic_id=command.topic_id,
+                partition=number,
+                expected_partition_epoch=0,
+                target_replica_ids=assignment.replica_ids,
+                min_isr=command.min_isr,
+            )
+            commands.append(command_pb.MetadataCommand(reassign_partition=move))
+            assignment.replica_ids[:] = available
+    return tuple(commands)
+
+
+def _available(image: Image, node_ids: Sequence[int]) -> list[int]:
+    return [one for one in node_ids if image.nodes[one].may_lead]
+
+
+def _broker_count(image: Image) -> int:
+    return sum(node.takes_replicas for node in image.nodes.values())
 
 
 def _addition(
@@ -230,7 +276,7 @@ def _min_isr_exceptions(
     for partition in topic.partitions:
         now, later = (
             topic_config.min_insync_replicas(configs, defaults.topic_configs, len(replicas))
-            for replicas in (partition.settled, partition.target)
+            for replicas in (partition.counted, partition.target)
         )
         if now != usual or partition.reassignment is not None:
             target = later if partition.reassignment is not None else 0
@@ -245,12 +291,7 @@ def _min_isr_exceptions(
 def default_factor(image: Image, configured: int) -> int:
     """Replicas of a topic if the request gives no number: as configured, or three, or one per
     broker if there are fewer. Brokers that are down count, because they will come back."""
-    if configured:
-        return configured
-    brokers = sum(
-        1 for node in image.nodes.values() if "broker" in node.roles and not node.decommissioning
-    )
-    return max(1, min(_AUTOMATIC_FACTOR, brokers))
+    return configured or max(1, min(_AUTOMATIC_FACTOR, _broker_count(image)))
 
 
 def _check_partition_count(image: Image, count: int, known: int, defaults: ClusterDefaults) -> None:
@@ -277,17 +318,18 @@ def _placed(
         raise Refused(
             "LEADER_NOT_AVAILABLE", "no broker is available for the partitions; try again"
         )
-    if factor > len(loads):
+    if factor > (usable := _broker_count(image)):
         raise Refused(
             "INVALID_REPLICATION_FACTOR",
-            f"replication factor {factor} exceeds the number of usable brokers, {len(loads)}",
+            f"replication factor {factor} exceeds the number of usable brokers, {usable}",
         )
     known = topic.partitions if topic is not None else ()
     leaders = Counter(partition.replicas[0] for partition in known)
-    return [
-        command_pb.ReplicaAssignment(replica_ids=replicas)
-        for replicas in place_partitions(loads, count, factor, topic_leaders=leaders)
-    ]
+    placed = place_partitions(loads, count, min(factor, len(loads)), topic_leaders=leaders)
+    if factor > len(loads):
+        down = Placer(image, available=False)
+        placed = [(*replicas, *down.take(replicas, factor - len(loads))) for replicas in placed]
+    return [command_pb.ReplicaAssignment(replica_ids=replicas) for replicas in placed]
 
 
 def _check_chosen(
@@ -307,15 +349,21 @@ def _check_chosen(
             )
         for node_id in replicas:
             check_takes_replicas(image, node_id)
+        if not _available(image, replicas):
+            raise Refused(
+                "INVALID_REPLICA_ASSIGNMENT",
+                f"none of the brokers {list(replicas)} is available to lead the partition",
+            )
 
 
-def _plan(topic: Any, first: int, assignments: Any) -> None:
+def _plan(image: Image, topic: Any, first: int, assignments: Any) -> None:
     for number, assignment in enumerate(assignments, first):
+        available = _available(image, assignment.replica_ids)
         topic.partitions.add(
             partition=number,
-            leader_id=assignment.replica_ids[0],
+            leader_id=available[0],
             replica_ids=assignment.replica_ids,
-            in_sync_replica_ids=assignment.replica_ids,
+            in_sync_replica_ids=available,
         )
 
 

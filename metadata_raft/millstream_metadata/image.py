@@ -74,6 +74,11 @@ class NodeState:
         )
 
     @property
+    def takes_replicas(self) -> bool:
+        """True if new replicas may be assigned to the node, even if it is down now."""
+        return "broker" in self.roles and not self.decommissioning
+
+    @property
     def may_coordinate(self) -> bool:
         """True if the node may own shards now."""
         return "coordinator" in self.roles and not self.fenced and not self.shutting_down
@@ -182,6 +187,18 @@ class PartitionState:
         return tuple(one for one in self.replicas if one not in added)
 
     @property
+    def counted(self) -> tuple[int, ...]:
+        """Node ids of the replicas that make up the replication factor.
+
+        Replicas that a reassignment adds count only if it removes none and the partition already
+        has the min.insync.replicas of its target. That is the state of a partition that was created
+        while one of its brokers was down (see ``decide_topics.py``)."""
+        move = self.reassignment
+        if move is not None and move.min_isr == self.min_isr and not self.removing:
+            return move.target
+        return self.settled
+
+    @property
     def _added(self) -> tuple[int, ...]:
         return self.reassignment.added if self.reassignment is not None else ()
 
@@ -192,8 +209,8 @@ class PartitionState:
 
     @property
     def under_replicated(self) -> bool:
-        """True while a replica is not in sync, other than those that a reassignment adds."""
-        return any(one not in self.isr for one in self.settled)
+        """True while a replica that counts towards the replication factor is not in sync."""
+        return any(one not in self.isr for one in self.counted)
 
 
 #: The *shape* of a partition: all of its fields except its number and its serialised form.

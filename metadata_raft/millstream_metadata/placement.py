@@ -23,8 +23,9 @@ class BrokerLoad:
     replicas: int
 
 
-def broker_loads(image: Image) -> list[BrokerLoad]:
-    """The brokers that may take replicas, by node id. Walks the whole image."""
+def broker_loads(image: Image, *, available: bool = True) -> list[BrokerLoad]:
+    """The brokers that may take replicas, by node id: those that can lead now or, if not
+    ``available``, those that are down, stopping or have a failed disk. Walks the whole image."""
     leaders: Counter[int] = Counter()
     replicas: Counter[int] = Counter()
     for topic in image.topics.values():
@@ -35,20 +36,19 @@ def broker_loads(image: Image) -> list[BrokerLoad]:
     return [
         BrokerLoad(node_id, node.rack, leaders[node_id], replicas[node_id])
         for node_id, node in sorted(image.nodes.items())
-        if node.may_lead and not node.decommissioning
+        if node.takes_replicas and node.may_lead == available
     ]
 
 
 def check_takes_replicas(image: Image, node_id: int, *, has_one: bool = False) -> None:
-    """Check a broker that a client chose for a partition; if it ``has_one`` of its replicas
-    already, it may be away. Raises Refused INVALID_REPLICA_ASSIGNMENT."""
+    """Check a broker that a client chose for a partition. It may be down, and if it ``has_one`` of
+    the replicas already, it may be decommissioned. Raises Refused INVALID_REPLICA_ASSIGNMENT."""
     node = image.nodes.get(node_id)
     if node is None or "broker" not in node.roles:
         role = "" if node is None else ": that node only coordinates groups"
         raise Refused("INVALID_REPLICA_ASSIGNMENT", f"there is no broker {node_id}{role}")
-    if not has_one and (node.decommissioning or not node.may_lead):
-        state = "leaving the cluster" if node.decommissioning else "not available"
-        raise Refused("INVALID_REPLICA_ASSIGNMENT", f"broker {node_id} is {state}")
+    if not has_one and node.decommissioning:
+        raise Refused("INVALID_REPLICA_ASSIGNMENT", f"broker {node_id} is leaving the cluster")
 
 
 def place_partitions(
@@ -98,6 +98,24 @@ def add_replicas(
         best = min(rest, key=lambda load: (used[load.rack], load.replicas, load.node_id))
         chosen.append(best.node_id)
     return chosen[len(kept) :]
+
+
+class Placer:
+    """Chooses brokers for more replicas of partitions. Each choice counts towards their load."""
+
+    def __init__(self, image: Image, *, available: bool = True) -> None:
+        """Chooses among the brokers that ``broker_loads`` returns."""
+        self.loads = broker_loads(image, available=available)
+        self._racks = {node_id: node.rack for node_id, node in image.nodes.items()}
+
+    def take(self, kept: Sequence[int], count: int) -> list[int]:
+        """Choose ``count`` more brokers for a partition, or fewer if there are not enough."""
+        taken = add_replicas(self.loads, kept, count, self._racks)
+        self.loads = [
+            replace(load, replicas=load.replicas + 1) if load.node_id in taken else load
+            for load in self.loads
+        ]
+        return taken
 
 
 def lease_shards(

@@ -11,8 +11,8 @@ from millstream_metadata.image import Image, NodeState, PartitionState
 def still_copying(image: Image, node_id: int) -> int:
     """How many replicas of a node have to copy before they are in sync again.
 
-    Not those that a reassignment adds or takes away, since they do not count yet; nor those of
-    partitions without a leader, or on a failed disk, since waiting would not help.
+    Replicas that a reassignment removes, or that do not count towards the replication factor yet,
+    are ignored. So are partitions without a leader and a failed disk, since waiting would not help.
     """
     node = image.node(node_id)
     if node is not None and node.log_dir_offline:
@@ -21,7 +21,7 @@ def still_copying(image: Image, node_id: int) -> int:
         partition.leader_id is not None
         and node_id not in partition.isr
         and node_id in partition.target
-        and node_id in partition.settled
+        and node_id in partition.counted
         for _, partition in image.partitions_of_node(node_id)
     )
 

@@ -149,7 +149,7 @@ class MetadataServicer(public_grpc.MetadataServiceServicer):
             await abort(context, error)
         response = public.DescribeConfigsResponse(version=image.version)
         defaults = self._config.topic_configs
-        factor = len(topic.partitions[0].settled)
+        factor = len(topic.partitions[0].counted)
         values = topic_config.effective(topic.configs, defaults, replication_factor=factor)
         for key, value in values.items():
             source = public.CONFIG_SOURCE_DEFAULT

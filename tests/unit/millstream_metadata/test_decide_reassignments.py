@@ -28,13 +28,12 @@ from tests.fakes.moved_partitions import (
     [
         ((1, 1), "INVALID_REPLICA_ASSIGNMENT"),
         ((1, 9), "INVALID_REPLICA_ASSIGNMENT"),
-        ((1, 4), "INVALID_REPLICA_ASSIGNMENT"),
         ((1, 5), "INVALID_REPLICA_ASSIGNMENT"),
     ],
 )
 def test_invalid_replicas_are_refused(replicas: tuple[int, ...], reason: str) -> None:
     image = cluster((1, 2))
-    image = images.after(image, images.fence(image, 4), decommission(5))
+    image = images.after(image, decommission(5))
     same, reply = execute(image, move(*replicas))
     assert same is image
     assert error(reply) == reason

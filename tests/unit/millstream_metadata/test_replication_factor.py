@@ -38,15 +38,15 @@ def test_by_default_a_topic_has_three_replicas_or_one_per_broker(
             assert partition.min_isr == min_isr
 
 
-def test_a_broker_that_is_down_counts_for_the_automatic_factor_and_is_waited_for() -> None:
+def test_a_broker_that_is_down_counts_for_the_automatic_factor() -> None:
     image = images.image_with(1, 2, 3)
     image = images.after(image, images.fence(image, 3))
-    assert refusal(image, create()).reason == "INVALID_REPLICATION_FACTOR"
-    assert refusal(image, ENSURE).reason == "LEADER_NOT_AVAILABLE", "groups retry"
     explicit = ClusterDefaults(replication_factor=2, offsets_topic_replication_factor=2)
     for request in (create(), ENSURE):
+        made, _ = execute(image, request)
+        assert {len(one.replicas) for one in made.topics[NEW_TOPIC_ID].partitions} == {3}
         made, _ = execute(image, request, defaults=explicit)
-        assert {len(one.replicas) for one in made.topics[NEW_TOPIC_ID].partitions} == {2}
+        assert all(set(one.replicas) == {1, 2} for one in made.topics[NEW_TOPIC_ID].partitions)
 
 
 def test_the_topics_own_minimum_wins_and_may_not_exceed_its_replicas() -> None:

@@ -52,7 +52,7 @@ def test_nobody_waits_for_a_failed_disk():
 
 def test_nobody_waits_for_replicas_that_a_reassignment_adds_or_takes_away():
     image = three_of_which_one_came_back()
-    added = replace(partition(image), reassignment=Reassignment((1, 2, 3), (3,), min_isr=2))
+    added = replace(partition(image), min_isr=1, reassignment=Reassignment((1, 2, 3), (3,), 2))
     leaves = replace(partition(image), reassignment=Reassignment((1, 2), (), min_isr=2))
     assert still_copying(with_partition(image, added), 3) == 0
     assert still_copying(with_partition(image, leaves), 3) == 0
