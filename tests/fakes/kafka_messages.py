@@ -61,6 +61,8 @@ class RandomMessages:
                 )
             case "error_code":
                 value = choice(list(ErrorCode))
+            case "uint16":
+                value = choice((0, 9092, 65535))
             case "bool":
                 value = choice((False, True))
             case "string":

@@ -60,6 +60,8 @@ class ClusterConfig:
     node_settings: dict[str, NodeSetting] = field(default_factory=dict)
     # Only used to describe the node's address.
     has_tls: bool = False
+    # Only used to describe a node that has no log directory.
+    data_dir: str = ""
 
     @property
     def image_timeout_ms(self) -> int:

@@ -90,6 +90,7 @@ def cluster_config(config: NodeConfig) -> ClusterConfig:
         topic_configs=topic_configs(config),
         node_settings=_node_settings(config),
         has_tls=config.has_tls,
+        data_dir=config.data_dir,
     )
 
 

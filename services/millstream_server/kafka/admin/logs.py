@@ -1,13 +1,14 @@
 """DeleteRecords and DescribeLogDirs: the requests about a broker's logs. A node that only
-coordinates answers like a broker that has none."""
+coordinates responds like a broker without replicas."""
 
 import asyncio
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 
 from millstream.v1 import broker_service_pb2 as public
 from millstream_metadata import topic_config
 from millstream_server.broker import log_dirs
 from millstream_server.broker.app import BrokerApp
+from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.kafka.admin.changes import Change, Changes
 from millstream_server.kafka.admin.partition_results import (
@@ -35,12 +36,13 @@ class Logs:
         self,
         plane: MetadataPlane,
         changes: Changes,
-        defaults: Mapping[str, str],
+        config: ClusterConfig,
         broker: BrokerApp | None,
     ) -> None:
         self._plane = plane
         self._changes = changes
-        self._defaults = defaults
+        self._defaults = config.topic_configs
+        self._data_dir = config.data_dir
         self._broker = broker
 
     def routes(self) -> list[Route]:
@@ -119,7 +121,9 @@ class Logs:
         self, request: describe.DescribeLogDirsRequest, call: Call
     ) -> describe.DescribeLogDirsResponse:
         if self._broker is None:
-            return describe.DescribeLogDirsResponse()
+            # Java's admin client reports a response without a directory as an authorization error.
+            empty = describe.DescribeLogDirsResult(log_dir=self._data_dir)
+            return describe.DescribeLogDirsResponse(results=[empty])
         wanted = None
         if request.topics is not None:
             wanted = {(one.topic, number) for one in request.topics for number in one.partitions}

@@ -10,6 +10,7 @@ from functools import partial
 from millstream_server.broker.nearest import nearest_replica
 from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.replica import Replica
+from millstream_server.kafka.partitions.early_answers import EarlyAnswers
 from millstream_server.kafka.partitions.leaders import Leaders, partition_code
 from millstream_server.kafka.partitions.reading import Reading, Wanted
 from millstream_server.kafka.port.exchange import Exchange
@@ -21,19 +22,23 @@ _FIRST_WITH_TOPIC_IDS = 13
 _RESPONSE_BYTES_MAX = 8 * 1024 * 1024
 
 
-def begin_fetch(leaders: Leaders, request: fetch.FetchRequest, exchange: Exchange) -> None:
-    """See ``DirectRoute``."""
+def begin_fetch(
+    leaders: Leaders, early: EarlyAnswers, request: fetch.FetchRequest, exchange: Exchange
+) -> None:
+    """Begin to serve a fetch. ``early`` belongs to its connection."""
     if request.session_epoch > 0:
         exchange.answer(fetch.FetchResponse(error_code=ErrorCode.FETCH_SESSION_ID_NOT_FOUND))
     elif _is_coming(leaders, request):
-        exchange.go_on_with(_begin_later(leaders, request, exchange))
+        exchange.go_on_with(_begin_later(leaders, early, request, exchange))
     else:
-        _Fetch(leaders, request, exchange).begin()
+        _Fetch(leaders, early, request, exchange).begin()
 
 
-async def _begin_later(leaders: Leaders, request: fetch.FetchRequest, exchange: Exchange) -> None:
+async def _begin_later(
+    leaders: Leaders, early: EarlyAnswers, request: fetch.FetchRequest, exchange: Exchange
+) -> None:
     await leaders.wait_for_take_over(partial(_is_coming, leaders, request))
-    _Fetch(leaders, request, exchange).begin()
+    _Fetch(leaders, early, request, exchange).begin()
 
 
 def _is_coming(leaders: Leaders, request: fetch.FetchRequest) -> bool:
@@ -48,7 +53,10 @@ def _is_coming(leaders: Leaders, request: fetch.FetchRequest) -> bool:
 class _Fetch:
     """One request. A ``Reader`` of its replicas while it waits."""
 
-    def __init__(self, leaders: Leaders, request: fetch.FetchRequest, exchange: Exchange) -> None:
+    def __init__(
+        self, leaders: Leaders, early: EarlyAnswers, request: fetch.FetchRequest, exchange: Exchange
+    ) -> None:
+        self._early = early
         self._leaders = leaders
         self._context = leaders.context
         self._request = request
@@ -56,6 +64,7 @@ class _Fetch:
         self._response = fetch.FetchResponse()
         self._wanted: dict[Replica, Wanted] = {}
         self._timer: asyncio.TimerHandle | None = None
+        self._deadline_s = 0.0
 
     def begin(self) -> None:
         request = self._request
@@ -76,8 +85,9 @@ class _Fetch:
             replica.readers[self] = None
         wait_ms = min(request.max_wait_ms, self._context.config.fetch_wait_ms_max)
         self._timer = self._context.call_later(wait_ms / 1000, self._time_is_up)
+        self._deadline_s = self._context.loop_time() + wait_ms / 1000
         self._exchange.on_abandoned = self._stop_waiting
-        self._exchange.on_hurried = self._wake
+        self._exchange.on_hurried = self._hurry
 
     def _add(
         self, topic_id: bytes, asked: fetch.FetchPartition, result: fetch.PartitionData
@@ -132,6 +142,17 @@ class _Fetch:
             for replica in [one for one in self._wanted if self not in one.readers]:
                 self._give_up(replica, refusal)
             self._wake()
+
+    def _hurry(self) -> None:
+        self._exchange.on_hurried = None
+        if self._timer is None:
+            return
+        delay_s = self._early.take(self._context.loop_time(), self._deadline_s)
+        if delay_s == 0:
+            self._wake()
+        elif delay_s is not None:
+            self._timer.cancel()
+            self._timer = self._context.call_later(delay_s, self._time_is_up)
 
     def _wake(self) -> None:
         if self._stop_waiting():  # not at once: a replica is in the middle of its work

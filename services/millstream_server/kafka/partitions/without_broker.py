@@ -5,7 +5,12 @@ It still has to serve these requests: some clients take one node's versions for 
 
 from millstream_server.kafka.partitions.producing import all_refused
 from millstream_server.kafka.port.exchange import DirectRoute, Exchange
-from millstream_server.kafka.protocol.messages import fetch, list_offsets, produce
+from millstream_server.kafka.protocol.messages import (
+    describe_producers,
+    fetch,
+    list_offsets,
+    produce,
+)
 from millstream_server.kafka.protocol.messages import offset_for_leader_epoch as epoch_ends
 from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
 
@@ -52,9 +57,21 @@ def _epoch_ends(request: epoch_ends.OffsetForLeaderEpochRequest, exchange: Excha
     exchange.answer(epoch_ends.OffsetForLeaderEpochResponse(topics=topics))
 
 
+def _producers(request: describe_producers.DescribeProducersRequest, exchange: Exchange) -> None:
+    result = describe_producers.PartitionResponse
+    topics = [
+        describe_producers.TopicResponse(
+            topic.name, [result(number, _CODE) for number in topic.partition_indexes]
+        )
+        for topic in request.topics
+    ]
+    exchange.answer(describe_producers.DescribeProducersResponse(topics=topics))
+
+
 ROUTES = (
     DirectRoute(produce.API, lambda: _produce),
     DirectRoute(fetch.API, lambda: _fetch),
     DirectRoute(list_offsets.API, lambda: _list_offsets),
     DirectRoute(epoch_ends.API, lambda: _epoch_ends),
+    DirectRoute(describe_producers.API, lambda: _producers),
 )

@@ -2,7 +2,7 @@
 
 import pytest
 
-from millstream import Producer
+from millstream import Admin, Producer
 from tests.fakes.waiting import until
 
 
@@ -60,7 +60,46 @@ def test_a_broker_tells_the_sizes_of_its_logs(cluster, admin, coordinator):
     (log,) = directory.topics[0].partitions
     assert 0 < log.partition_size < directory.usable_bytes <= directory.total_bytes
     assert "sized" in {one.name for one in admin.ask("describe_log_dirs").results[0].topics}
-    assert coordinator.ask("describe_log_dirs").results == ()
+    (empty,) = coordinator.ask("describe_log_dirs").results
+    assert empty.log_dir
+    assert (empty.error_code, empty.topics) == (0, ())
+
+
+async def test_followers_describe_their_producers_and_other_nodes_do_not(
+    cluster, admin, coordinator
+):
+    def described(client, number):
+        asked = [{"name": "written", "partition_indexes": (number,)}]
+        return client.ask("describe_producers", topics=asked).topics[0].partitions[0]
+
+    admin.create("written", on=[(3, 2), (3, 4)])
+    write(cluster, "written")
+    await until(lambda: [one.last_sequence for one in described(admin, 0).active_producers] == [4])
+    assert described(admin, 1).error_code.name == "not_leader_or_follower"
+    assert described(coordinator, 0).error_code.name == "not_leader_or_follower"
+
+
+async def test_a_topic_is_created_while_a_broker_is_down_and_it_catches_up(cluster, admin):
+    def partitions():
+        found = admin.topic("degraded").partitions
+        return [(sorted(one.replica_nodes), sorted(one.isr_nodes)) for one in found]
+
+    cluster.kill(4)
+    try:
+        await until(
+            lambda: 4 not in {one.broker_id for one in admin.ask("describe_cluster").brokers}
+        )
+        assert admin.create("degraded", replication_factor=3).replication_factor == 3
+        assert partitions() == [([2, 3, 4], [2, 3])] * 2
+        write(cluster, "degraded")
+    finally:
+        cluster.restart(4)
+    await until(lambda: partitions() == [([2, 3, 4], [2, 3, 4])] * 2)
+    await until(lambda: not admin.ask("list_partition_reassignments").topics)
+    with Admin(bootstrap_servers=cluster.bootstrap_servers) as native:
+        folders = native.describe_log_dirs(topics=["degraded"])
+    logs = [one for folder in folders for one in folder.partitions if one.partition == 0]
+    assert [one.log_end_offset for one in logs] == [5, 5, 5]
 
 
 async def test_a_partition_moves_and_gets_its_preferred_leader(admin):

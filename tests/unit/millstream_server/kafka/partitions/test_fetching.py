@@ -8,6 +8,7 @@ import pytest
 from kio.schema.errors import ErrorCode
 
 from millstream import Producer, TopicPartition
+from millstream_server.kafka.partitions import early_answers
 from millstream_server.kafka.partitions.leaders import Leaders
 from millstream_server.kafka.port.connection import Connection
 from tests.fakes.kafka_batches import NOW_MS, Sent, kafka_batch, read_by_kafka
@@ -74,6 +75,16 @@ def test_a_fetch_stops_waiting_for_the_request_behind_it(client, topic):
     client.send(topic.list_offsets(-1))
     assert offsets(client.receive()) == [[]]
     assert results(client.receive())[0].offset == 0
+
+
+def test_two_readers_of_one_connection_do_not_end_each_others_waits(client, topic, monkeypatch):
+    monkeypatch.setattr(early_answers, "_INTERVAL_S", 3_600)
+    client.send(topic.fetch(0, wait_s=60))
+    for _ in range(4):
+        client.send(topic.fetch(0, wait_s=60))
+        assert offsets(client.receive()) == [[]]
+    client.send(topic.fetch(0, wait_s=60))
+    assert is_waiting(client)
 
 
 def test_a_fetch_stops_waiting_when_its_topic_is_deleted(client, admin, topic):

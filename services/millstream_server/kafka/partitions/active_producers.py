@@ -1,0 +1,47 @@
+"""DescribeProducers: the idempotent producers that a replica knows (KIP-664)."""
+
+import asyncio
+
+from millstream_server.broker.replicas.refusal import Refusal
+from millstream_server.kafka.partitions.leaders import Leaders, partition_code
+from millstream_server.kafka.protocol.messages import describe_producers as describe
+from millstream_server.kafka.protocol.route import Call
+
+# The epoch of the transaction coordinator, for a producer without transactions.
+_NO_COORDINATOR = -1
+
+
+async def describe_producers(
+    leaders: Leaders, request: describe.DescribeProducersRequest, call: Call
+) -> describe.DescribeProducersResponse:
+    """Describe each partition once, however often it is named. Followers respond too."""
+    topics: dict[str, dict[int, describe.PartitionResponse]] = {}
+    for topic in request.topics:
+        results = topics.setdefault(topic.name, {})
+        for number in topic.partition_indexes:
+            if number not in results:
+                results[number] = _partition(leaders, topic.name, number)
+                await asyncio.sleep(0)  # each partition may have thousands of producers
+    return describe.DescribeProducersResponse(
+        topics=[describe.TopicResponse(name, list(one.values())) for name, one in topics.items()]
+    )
+
+
+def _partition(leaders: Leaders, name: str, number: int) -> describe.PartitionResponse:
+    try:
+        log = leaders.find(leaders.topic_id(name), number, or_follower=True).log
+    except Refusal as refusal:
+        return describe.PartitionResponse(number, partition_code(refusal), refusal.message)
+    now_ms = leaders.context.clock.monotonic_ms()
+    producers = [
+        describe.ProducerState(
+            producer_id=producer_id,
+            producer_epoch=state.epoch,
+            last_sequence=state.batches[-1].last_sequence,
+            last_timestamp=state.batches[-1].append_timestamp_ms,
+            coordinator_epoch=_NO_COORDINATOR,
+        )
+        for producer_id, state in log.producers
+        if log.knows_producer(producer_id, now_ms)
+    ]
+    return describe.PartitionResponse(number, active_producers=producers)
