@@ -13,6 +13,7 @@ from prometheus_client import CollectorRegistry
 from millstream_metadata.image import Image
 from millstream_server.broker.appender import Appender
 from millstream_server.broker.compacting import Compacting
+from millstream_server.broker.disk_watchdog import DiskWatchdog
 from millstream_server.broker.jobs import run_job
 from millstream_server.broker.log_reports import LogReports
 from millstream_server.broker.metrics import BrokerMetrics
@@ -42,7 +43,7 @@ from millstream_server.runtime.channels import Dial, NodeChannels, dial_plaintex
 from millstream_server.runtime.errors import ServiceError
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.ports import Clock, Executor, Files, run_in_turn
-from millstream_server.runtime.system import ThreadExecutor, ThreadTeam
+from millstream_server.runtime.system import ThreadExecutor, ThreadTeam, let_threads_run
 from millstream_server.storage.config import DirectoryConfig
 from millstream_server.storage.directory import LogDirectory, RecoveryProgress
 from millstream_server.storage.errors import StorageError
@@ -105,6 +106,11 @@ class BrokerApp:
             random=random,
             run_all=self._team or run_in_turn,
         )
+        self._watchdog = DiskWatchdog(
+            self.directory.health.stuck_ms,
+            let_threads_run if executor is None else lambda: None,
+            clock,
+        )
         self._executors: list[Executor] = []
         self._tasks: list[asyncio.Task[None]] = []
         self._unsubscribe: list[Unsubscribe] = []
@@ -143,7 +149,7 @@ class BrokerApp:
             clean_shutdown=self.directory.clean_shutdown,
             cut_logs=self.directory.cut_logs,
             on_registered=self._record_epoch,
-            stuck_ms=self.directory.health.stuck_ms,
+            stuck_ms=self._watchdog.stuck_ms,
             disk_refuses=self._disk_refuses,
         )
 

@@ -7,6 +7,7 @@ import fcntl
 import os
 import queue
 import shutil
+import sys
 import threading
 import time
 from collections.abc import Callable, Sequence
@@ -191,6 +192,11 @@ class SystemFiles:
             os.close(descriptor)
             raise
         return _SystemLock(descriptor)
+
+
+def let_threads_run() -> None:
+    """Block without the GIL for long enough that every thread that waits for it gets it."""
+    time.sleep(4 * sys.getswitchinterval())
 
 
 class ThreadTeam:

@@ -260,6 +260,13 @@ class DirectoryWriter:
 
     def _execute(self, steps: list[_Step]) -> None:
         """The job, on the directory's thread. Storage errors are stored in the steps."""
+        try:
+            self._execute_steps(steps)
+        finally:
+            # Not in ``_finish``: a busy event loop must not look like a disk that hangs.
+            self._directory.health.end_operations()
+
+    def _execute_steps(self, steps: list[_Step]) -> None:
         # After a failed append, a log writes nothing else in this job: the offsets of later appends
         # would leave a gap. The event loop undoes those appends afterwards (invariant 20).
         failed: dict[Log, StorageError] = {}
@@ -366,7 +373,6 @@ class DirectoryWriter:
     def _finish(self, steps: list[_Step], error: BaseException | None) -> None:
         """On the event loop: settle the logs, start the next job, call the callbacks."""
         self._running = False
-        self._directory.health.end_operations()
         if error is not None:  # a bug in this program: no callback may report success
             _fail_all(steps, self._directory.health.fail("writing", error))
         calls: list[Callable[[], None]] = []
