@@ -10,6 +10,7 @@ from typing import Any
 
 import grpc
 
+from millstream.transport.client_tasks import start_subtask
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_server.broker.cursor import Cursor
 from millstream_server.broker.fetch_wire import encode_entry, error_header, join_entries
@@ -51,7 +52,7 @@ class FetchStream:
 
     async def run(self, context: grpc.aio.ServicerContext[Any, Any]) -> None:
         """Serve until the client ends the stream. Raises ServiceError."""
-        reading = asyncio.get_running_loop().create_task(self._read_requests(context))
+        reading = start_subtask(self._read_requests(context))
         reading.add_done_callback(lambda _: self._wake.set())
         try:
             while True:

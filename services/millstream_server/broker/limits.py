@@ -2,17 +2,23 @@
 
 from millstream_server.broker.replicas.refusal import Refusal
 
+# While more than this is unanswered on a broker, each connection sends one request at a time, as on
+# Kafka. A longer queue would add no throughput: it would only make every request wait longer.
+_PIPELINED_REQUESTS_MAX = 1_024
+_PIPELINED_BYTES_MAX = 64 * 1024 * 1024
+
 
 class ByteBudget:
     """Counts bytes against a limit, and against the limit of the budget above it."""
 
-    __slots__ = ("_limit", "_parent", "_what", "throttled", "used")
+    __slots__ = ("_limit", "_parent", "_what", "requests", "throttled", "used")
 
     def __init__(self, limit: int, what: str, parent: "ByteBudget | None" = None) -> None:
         self._limit = limit
         self._what = what
         self._parent = parent
         self.used = 0
+        self.requests = 0
         # How often the budget refused.
         self.throttled = 0
 
@@ -32,6 +38,15 @@ class ByteBudget:
         if self._parent is not None:
             self._parent.take(size, retry_after_ms)
         self.used += size
+        self.requests += 1
+
+    @property
+    def may_pipeline(self) -> bool:
+        """False if the connection's next request should wait until its others are answered."""
+        broker = self._parent or self
+        return not self.requests or (
+            broker.requests < _PIPELINED_REQUESTS_MAX and broker.used < _PIPELINED_BYTES_MAX
+        )
 
     def has_room(self, size: int) -> bool:
         """True if ``take`` would not refuse."""
@@ -40,9 +55,10 @@ class ByteBudget:
         return self._parent is None or self._parent.has_room(size)
 
     def give_back(self, size: int) -> None:
-        """Return bytes that were taken."""
+        """Return the bytes of one request."""
         if size > self.used:
             raise ValueError(f"{size} bytes given back, {self.used} taken")
         self.used -= size
+        self.requests -= 1
         if self._parent is not None:
             self._parent.give_back(size)

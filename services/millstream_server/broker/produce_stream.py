@@ -11,6 +11,7 @@ from typing import Any
 
 import grpc
 
+from millstream.transport.client_tasks import start_subtask
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_server.broker.appender import Appender
 from millstream_server.broker.limits import ByteBudget
@@ -64,7 +65,7 @@ class ProduceStream:
 
     async def run(self, context: grpc.aio.ServicerContext[Any, Any]) -> None:
         """Serve until the client ends the stream. Raises ServiceError INVALID_REQUEST."""
-        writing = self._loop.create_task(self._write_results(context))
+        writing = start_subtask(self._write_results(context))
         broken: ServiceError | None = None
         try:
             try:
@@ -94,7 +95,10 @@ class ProduceStream:
             if request.acks == pb.ACKS_NONE:
                 await self._wait_for_room(size)
             self.handle(size, request)
-            while len(self._results) >= self._config.unsent_results_max:
+            while (
+                len(self._results) >= self._config.unsent_results_max
+                or not self._budget.may_pipeline
+            ):
                 self._taken.clear()
                 await self._taken.wait()
 

@@ -10,6 +10,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Iterator, S
 
 import grpc
 
+from millstream.transport.client_tasks import start_subtask
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_metadata.image import TopicState
 from millstream_server.broker.local_reading import LocalReading
@@ -125,7 +126,7 @@ class Subscribing:
                 leader = self._routing.partition(newest_known, number).leader_id
                 by_leader.setdefault(leader, []).append(number)
             for led in by_leader.values():
-                tasks.add(asyncio.ensure_future(pump(newest_known, led)))
+                tasks.add(start_subtask(pump(newest_known, led)))
 
         async def pump(topic: TopicState, led: list[int]) -> None:
             begun = False

@@ -58,6 +58,13 @@ class NodeConfig(BaseModel):
     kafka_max_connections: int = _key(
         "kafka.max.connections", 10_000, "Most connections to the Kafka port.", ge=1
     )
+    kafka_request_max_bytes: int = _key(
+        "kafka.request.max.bytes",
+        100 * 1024 * 1024,
+        "Largest request on the Kafka port, as Kafka's socket.request.max.bytes.",
+        ge=64 * 1024,
+        le=256 * 1024 * 1024,
+    )
     kafka_connections_max_idle_ms: int = _key(
         "kafka.connections.max.idle.ms",
         600_000,
@@ -235,10 +242,14 @@ class NodeConfig(BaseModel):
         1024 * 1024,
         "Default for the largest record.",
         ge=1024,
-        le=8 * 1024 * 1024,
+        le=15 * 1024 * 1024,
     )
     request_max_bytes: int = _key(
-        "request.max.bytes", 8 * 1024 * 1024, "Largest request.", ge=64 * 1024, le=15 * 1024 * 1024
+        "request.max.bytes",
+        15 * 1024 * 1024,
+        "Largest request on the gRPC port.",
+        ge=64 * 1024,
+        le=15 * 1024 * 1024,
     )
 
     broker_session_timeout_ms: int = _key(

@@ -10,6 +10,7 @@ from typing import Any, TypeVar
 import structlog
 from prometheus_client import CollectorRegistry, Gauge, Info, ProcessCollector
 
+from millstream.transport.time_budget import TimeBudget
 from millstream_raft.directory_errors import REPLACE_DISK, RaftDirectoryError
 from millstream_raft.fail_stop import exit_process
 from millstream_raft.ports import FailStop
@@ -36,6 +37,7 @@ from millstream_server.runtime.errors import ServiceError
 from millstream_server.runtime.grpc_server import READY, STARTUP, GrpcServer
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.loop_lag import LoopLag
+from millstream_server.runtime.overload import OverloadMetrics
 from millstream_server.runtime.ports import Clock, Files
 from millstream_server.runtime.tls import TlsError
 from millstream_server.runtime.tls_renewal import RenewedTls
@@ -82,6 +84,8 @@ class Node:
             lambda: "" if self._broker is None else self._broker.refusal(),
         )
         self._loop_lag = LoopLag(self._metrics)
+        self._budget = TimeBudget()
+        self._metrics.register(OverloadMetrics(self._budget))
         self._descriptors = DescriptorWatch()
         self._tls: RenewedTls | None = None
         self._callers: Callers = UnknownCallers()
@@ -225,6 +229,7 @@ class Node:
                 topic_names=self._topic_name,
                 tls=tls.server_context if tls is not None else None,
                 web=partial(WebFront, self._config.cors_allowed_origins),
+                budget=self._budget,
             )
         except RuntimeError:
             raise NodeStartError(
@@ -240,10 +245,11 @@ class Node:
             kafka = KafkaServer(
                 config.kafka_listener,
                 Limits(
-                    config.request_max_bytes,
+                    config.kafka_request_max_bytes,
                     config.kafka_max_connections,
                     config.kafka_connections_max_idle_ms,
                 ),
+                self._budget,
                 tls=self._tls.server_context if self._tls is not None else None,
                 on_refused=server.refused.note_connection,
             )

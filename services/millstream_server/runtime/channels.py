@@ -17,7 +17,10 @@ ChannelOptions = Sequence[tuple[str, int | str]]
 #: Opens a channel to a node (id, host:port) with these options.
 Dial = Callable[[int, str, ChannelOptions], grpc.aio.Channel]
 
+#: Begins the user agent of every call that a node makes.
+NODE_AGENT = "millstream-node"
 OPTIONS: ChannelOptions = (
+    ("grpc.primary_user_agent", NODE_AGENT),
     ("grpc.max_receive_message_length", MESSAGE_BYTES_MAX),
     ("grpc.max_send_message_length", MESSAGE_BYTES_MAX),
     # Detects a dead host even if nothing is sent to it. The answers of released nodes may wait

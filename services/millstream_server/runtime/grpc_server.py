@@ -1,6 +1,7 @@
 """The one gRPC port of a node: limits, health, reflection, browsers."""
 
 from collections.abc import Callable, Sequence
+from functools import partial
 
 import grpc
 from grpc_health.v1 import health_pb2_grpc
@@ -8,6 +9,7 @@ from prometheus_client import CollectorRegistry
 
 from millstream.transport import Limits, Server, TlsContext
 from millstream.transport.exchange import Web
+from millstream.transport.time_budget import TimeBudget
 from millstream_server.runtime.answer_size import AnswerSizeInterceptor
 from millstream_server.runtime.audit import AuditInterceptor, Names
 from millstream_server.runtime.callers import Callers, UnknownCallers
@@ -16,6 +18,7 @@ from millstream_server.runtime.health import SERVICE_NAME as HEALTH_SERVICE
 from millstream_server.runtime.health import HealthServicer
 from millstream_server.runtime.malformed import MalformedRequestInterceptor
 from millstream_server.runtime.node_gate import NodeGate, RefusedPeers, is_public
+from millstream_server.runtime.overload import priority_of
 from millstream_server.runtime.reflection import Reflection
 from millstream_server.runtime.requests import MESSAGE_BYTES_MAX
 
@@ -26,8 +29,11 @@ _RECEIVED_BYTES_MAX = 2 * MESSAGE_BYTES_MAX
 _ANSWER_MARGIN_BYTES = 64 * 1024
 # Streams of one connection.
 STREAMS_MAX = 1_000
+# Collectors send large batches, and drop a batch that is rejected.
+_OTLP_EXPORT = "/opentelemetry.proto.collector.logs.v1.LogsService/Export"
 _LIMITS = Limits(
     message_bytes_max=_RECEIVED_BYTES_MAX,
+    message_bytes_max_by_method={_OTLP_EXPORT: 64 * 1024 * 1024},
     connection_bytes=2 * _RECEIVED_BYTES_MAX,
     keepalive_s=30.0,
     keepalive_timeout_s=30.0,
@@ -41,14 +47,19 @@ def make_server(
     interceptors: Sequence[grpc.aio.ServerInterceptor] = (),
     on_refused: Callable[[str, str], None] | None = None,
     web: Web | None = None,
+    budget: TimeBudget | None = None,
+    callers: Callers | None = None,
 ) -> Server:
-    """A server with the limits of a node's port. ``on_refused`` and ``web``: see ``Server``."""
+    """A server with the limits and priorities of a node's port. ``callers`` identifies other nodes;
+    for the other arguments, see ``Server``."""
     return Server(
         interceptors,
         _LIMITS,
         streams_max=STREAMS_MAX,
         on_refused=on_refused or (lambda *_: None),
         web=web,
+        budget=budget,
+        priority_of=partial(priority_of, callers or UnknownCallers()),
     )
 
 
@@ -68,11 +79,13 @@ class GrpcServer:
         topic_names: Names = bytes.hex,
         tls: TlsContext | None = None,
         web: Callable[[Callable[[str, str], None]], Web] | None = None,
+        budget: TimeBudget | None = None,
     ) -> None:
         """``callers`` judges who may call internal methods; by default everybody. ``topic_names``
         turns ids into names for the audit log. ``tls`` gives the context of each new connection;
         without it the port is plaintext. ``web`` makes what serves browsers, given where to report
-        refusals. Raises RuntimeError when the address is in use."""
+        refusals. ``budget`` limits the time for clients. Raises RuntimeError when the address is in
+        use."""
         self._reflection = reflection
         self.refused = refused = RefusedPeers(registry)
         self.server = make_server(
@@ -85,6 +98,8 @@ class GrpcServer:
             ),
             refused.note_connection,
             web(refused.note_connection) if web is not None else None,
+            budget,
+            callers,
         )
         self._health = HealthServicer()
         health_pb2_grpc.add_HealthServicer_to_server(self._health, self.server)

@@ -7,8 +7,9 @@ each message. A connection is::
     frame_reader → connection → stream → server_call or client_call      messages in
     frames ← outbox ← stream ← server_call or client_call                messages out
 
-``windows`` bounds what waits in memory, ``floods`` what a peer may send for nothing. A server can
-hand requests that are not gRPC to its owner: see ``exchange``.
+``windows`` bounds what waits in memory, ``floods`` what a peer may send for nothing, and
+``time_budget`` the time that clients take of the event loop. A server can hand requests that are
+not gRPC to its owner: see ``exchange``.
 """
 
 from millstream.transport.channel import Channel

@@ -2,8 +2,9 @@
 
 import asyncio
 import socket
+from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import cast
 from weakref import WeakKeyDictionary
 
@@ -78,6 +79,8 @@ class Limits:
     """What one end accepts, and when it gives the other up."""
 
     message_bytes_max: int = 4 * 1024 * 1024
+    # The methods, by path, that have another limit than ``message_bytes_max``.
+    message_bytes_max_by_method: Mapping[str, int] = field(default_factory=dict)
     # What a stream's peer may send before it is read.
     stream_window: int = 1024 * 1024
     # What a connection may hold in memory before only its oldest message goes on.
@@ -145,13 +148,18 @@ class Connection(asyncio.BufferedProtocol):
         if self.ended:
             return
         self._received_s = self.loop.time()
+        self._take(self._buffer[: self._kept + nbytes])
+
+    def _take(self, view: memoryview) -> None:
+        self._parse(view)
+
+    def _parse(self, view: memoryview, frames_max: int = -1) -> bytes:
+        """See ``FrameReader.feed``."""
         try:
-            self._feed(self._buffer[: self._kept + nbytes])
+            return self._reader.feed(view, self, frames_max)
         except ConnectionFault as fault:
             self.close(fault.code, str(fault))
-
-    def _feed(self, view: memoryview) -> None:
-        self._reader.feed(view, self)
+            return b""
 
     def eof_received(self) -> bool:
         """See ``asyncio.BaseProtocol``."""

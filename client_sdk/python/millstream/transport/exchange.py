@@ -8,6 +8,7 @@ from typing import Any, Protocol
 from millstream.transport.connection import Limits
 from millstream.transport.header_fields import Fields
 from millstream.transport.server_call import FindHandler
+from millstream.transport.time_budget import Share
 from millstream.transport.windows import HeldBytes
 
 
@@ -67,7 +68,12 @@ class Web(Protocol):
         """See ``Answer``. ``find_handler`` leads through the server's interceptors."""
 
     def http1_connection(
-        self, limits: Limits, held: HeldBytes, answer: Answer, on_lost: Callable[[Accepted], None]
+        self,
+        limits: Limits,
+        held: HeldBytes,
+        share: Share,
+        answer: Answer,
+        on_lost: Callable[[Accepted], None],
     ) -> Accepted:
         """The server's end of a connection that speaks HTTP/1.1."""
 

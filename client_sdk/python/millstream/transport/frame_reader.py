@@ -61,8 +61,9 @@ class FrameReader:
         self._data_stream = 0
         self._data_end = False
 
-    def feed(self, view: memoryview, handler: FrameHandler) -> None:
-        """Read ``kept`` and what arrived after it. Raises ConnectionFault."""
+    def feed(self, view: memoryview, handler: FrameHandler, frames_max: int = -1) -> bytes:
+        """Read ``kept`` and the bytes that arrived after it. After ``frames_max`` frames, return
+        the rest, which the caller must feed next. Raises ConnectionFault."""
         have = len(view)
         at = 0
         if self._data_left:
@@ -72,6 +73,10 @@ class FrameReader:
             padding = max(0, self._data_padding - self._data_left)
             handler.data_received(self._data_stream, view[: max(0, at - padding)], at, ends)
         while have - at >= HEAD_BYTES:
+            if not frames_max:
+                self.kept = b""
+                return bytes(view[at:have])
+            frames_max -= 1
             high, low, kind, flags, stream_id = _head(view, at)
             length = high << 8 | low
             stream_id &= STREAM_ID_MAX
@@ -110,6 +115,7 @@ class FrameReader:
                 handler.frame_received(kind, flags, stream_id, bytes(view[begin:end]))
             at = end
         self.kept = bytes(view[at:have]) if at < have else b""
+        return b""
 
 
 def _join_run(view: memoryview, at: int) -> tuple[memoryview, int]:

@@ -3,12 +3,14 @@
 import asyncio
 from collections.abc import Callable
 
+from millstream.transport.client_tasks import start_client_task
 from millstream.transport.connection import Connection
 from millstream.transport.exchange import Answer, Request
 from millstream.transport.frames import FIRST_FRAME_MAX, header_frames
 from millstream.transport.header_fields import Fields, encode_fields
 from millstream.transport.messages import BodyReader, MessageFault
 from millstream.transport.stream import Stream
+from millstream.transport.time_budget import Share
 
 
 class Http2Exchange:
@@ -18,6 +20,7 @@ class Http2Exchange:
         self,
         stream_id: int,
         connection: Connection,
+        share: Share,
         end_stream: Callable[[Stream, bytes], None],
         request: Request,
         answer: Answer,
@@ -37,7 +40,7 @@ class Http2Exchange:
             connection.remove,
         )
         self._arrived = asyncio.Event()
-        self.task = connection.loop.create_task(answer(request, self))
+        self.task = start_client_task(share, answer(request, self))
 
     def stream_lost(self, code: int | None, reason: str) -> None:
         """See ``StreamOwner``."""

@@ -16,6 +16,9 @@ _log = logging.getLogger(__name__)
 #: Gives the TLS context of a new connection.
 TlsContext = Callable[[], ssl.SSLContext]
 _BACKLOG = 1024
+# The most connections that are accepted in one event loop iteration. A storm of new connections,
+# each of which may need a TLS handshake, then waits in the backlog and delays nothing else.
+_ACCEPTED_TOGETHER = 8
 _HANDSHAKE_S = 10.0
 _NOT_LISTENING = (errno.EBADF, errno.EINVAL)
 # Without descriptors or memory, connections wait to be accepted.
@@ -94,17 +97,17 @@ class Listener:
         loop = asyncio.get_running_loop()
         while True:
             try:
-                endpoint, _ = await loop.sock_accept(listener)
+                self._spawn(greet((await loop.sock_accept(listener))[0]))
+                for _ in range(_ACCEPTED_TOGETHER - 1):
+                    self._spawn(greet(listener.accept()[0]))
             except OSError as error:
                 if error.errno in _NOT_LISTENING:
                     return
-                if error.errno not in _OUT_OF_ROOM:
-                    await asyncio.sleep(0)
-                    continue  # the client went away before it was accepted
-                _log.warning("no connection can be accepted: %s", error)
-                await asyncio.sleep(_ROOM_RETRY_S)
-                continue
-            self._spawn(greet(endpoint))
+                # After any other error, no client is waiting, or one left before it was accepted.
+                if error.errno in _OUT_OF_ROOM:
+                    _log.warning("no connection can be accepted: %s", error)
+                    await asyncio.sleep(_ROOM_RETRY_S)
+            await asyncio.sleep(0)
 
     async def _greet(
         self,
@@ -117,6 +120,7 @@ class Listener:
         connection, tls = new_connection(), self._tls
         peer = ""
         try:
+            endpoint.setblocking(False)
             peer = address_of(endpoint.getpeername())
             if tls is None:
                 await loop.connect_accepted_socket(lambda: connection, endpoint)

@@ -12,8 +12,9 @@ from millstream.transport.connection import Limits
 from millstream.transport.exchange import Accepted, Answer, Web
 from millstream.transport.listener import Listener, TlsContext
 from millstream.transport.opening import Opening
-from millstream.transport.server_call import Handler
+from millstream.transport.server_call import Handler, Priority, PriorityOf
 from millstream.transport.server_connection import ServerConnection
+from millstream.transport.time_budget import TimeBudget
 from millstream.transport.windows import HeldBytes
 
 
@@ -37,11 +38,15 @@ class Server(grpc.aio.Server):
         held_bytes_max: int = 512 * 1024 * 1024,
         on_refused: Callable[[str, str], None] = lambda peer, reason: None,
         web: Web | None = None,
+        budget: TimeBudget | None = None,
+        priority_of: PriorityOf = lambda call: Priority.ORDINARY,
     ) -> None:
         """``streams_max`` is for each connection, ``held_bytes_max`` for all of them together: what
         may wait in memory to be read. ``on_refused`` is called with the address of a client whose
         connection was refused or ended for what it sent, and the reason. Without ``web``, only
-        gRPC is served."""
+        gRPC is served. Pass a ``budget`` to share it with the other ports of the process."""
+        self._budget = budget or TimeBudget()
+        self._priority_of = priority_of
         self._web = web
         self._interceptors = tuple(interceptors)
         self._limits = limits or Limits()
@@ -98,12 +103,17 @@ class Server(grpc.aio.Server):
         return self._noted(Opening(http1, http2, self._lost))
 
     def _http1(self, web: Web, answer: Answer) -> Accepted:
-        return self._noted(web.http1_connection(self._limits, self._held, answer, self._lost))
+        share = self._budget.new_share()
+        return self._noted(
+            web.http1_connection(self._limits, self._held, share, answer, self._lost)
+        )
 
     def _http2(self, answer: Answer | None) -> Accepted:
         connection = ServerConnection(
             self._limits,
             self._held,
+            self._budget,
+            self._priority_of,
             self._streams_max,
             self._find_handler,
             self._lost,

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import enum
 import inspect
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
@@ -9,17 +10,32 @@ from typing import Any, Generic, NoReturn, Protocol, TypeVar, cast
 
 import grpc
 
+from millstream.transport.client_tasks import give_way, start_client_task, time_is_up
 from millstream.transport.header_fields import Fields, metadata_fields, metadata_of
 from millstream.transport.messages import MessageFault
+from millstream.transport.time_budget import Share
 
 _log = logging.getLogger(__name__)
 _S = grpc.StatusCode
 _CODES = {code.value[0]: code for code in grpc.StatusCode}
 # A status waits so long for the first message of the client.
 _FIRST_MESSAGE_S = 1.0
+_OVERLOADED = "the server is overloaded and did not begin the call: try again later"
 
 Handler = Any
 FindHandler = Callable[[str, Any], Awaitable[Handler | None]]
+
+
+class Priority(enum.Enum):
+    """How a call is served while the server is behind: see ``time_budget``."""
+
+    #: The time budget does not apply.
+    UNLIMITED = enum.auto()
+    URGENT = enum.auto()
+    ORDINARY = enum.auto()
+
+
+PriorityOf = Callable[["ServerCall[Any]"], Priority]
 
 
 class CallStream(Protocol):
@@ -72,7 +88,9 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
         method: str,
         fields: Fields,
         timeout_s: float | None,
+        arrived_s: float,
     ) -> None:
+        """The timeout counts from ``arrived_s``, by the event loop's clock."""
         self.stream: _Stream
         self.method = method
         self.task: asyncio.Task[None] | None = None
@@ -92,14 +110,20 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
         self._cancelled = False
         self._callbacks: list[Callable[[Any], None]] = []
         self._deadline_s: float | None = None
+        self._arrived_s = arrived_s
+        self._share: Share | None = None
         self._timer: asyncio.TimerHandle | None = None
         if timeout_s is not None:
-            self._deadline_s = connection.loop.time() + timeout_s
-            self._timer = connection.loop.call_later(timeout_s, self._deadline_passed)
+            self._deadline_s = arrived_s + timeout_s
+            self._timer = connection.loop.call_at(self._deadline_s, self._deadline_passed)
 
-    def start(self, find_handler: FindHandler) -> None:
-        """Find the handler and run it."""
-        self.task = self._connection.loop.create_task(self._serve(find_handler))
+    def start(self, find_handler: FindHandler, share: Share | None) -> None:
+        """Find the handler and run it, within a share of the time budget if one is given."""
+        self._share = share
+        if share is None:
+            self.task = self._connection.loop.create_task(self._serve(find_handler))
+        else:
+            self.task = start_client_task(share, self._serve(find_handler))
         # Not within the task: one that is cancelled before its first step never runs.
         self.task.add_done_callback(self._handler_ended)
 
@@ -140,6 +164,8 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
             self._handler = await find_handler(self.method, self._metadata)
             if self._handler is None:
                 self._code, self._details = _S.UNIMPLEMENTED, "Method not found!"
+            elif self._waited_too_long():
+                self._code, self._details = _S.UNAVAILABLE, _OVERLOADED
             else:
                 await self._run()
             await self._let_client_begin()
@@ -148,6 +174,13 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
             self._send_status(_S.CANCELLED, "the call was cancelled")
         except Exception as error:  # noqa: BLE001 - the client is told, as gRPC does
             await self._handler_failed(error)
+
+    def _waited_too_long(self) -> bool:
+        """True if the call has spent half of its time waiting for a round. It might then take
+        effect after its client has given up, and the retry would take effect a second time."""
+        if self._deadline_s is None or self._share is None or not self._share.budget.behind:
+            return False
+        return self._connection.loop.time() > (self._arrived_s + self._deadline_s) / 2
 
     async def _let_client_begin(self) -> None:
         """grpcio's clients report an internal error if a status overtakes their first message."""
@@ -200,6 +233,8 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
 
     async def read(self) -> Any:
         """See ``grpc.aio.ServicerContext``."""
+        if self._received and time_is_up():
+            await give_way()
         try:
             data = await self.stream.receive()
         except MessageFault as fault:
@@ -222,6 +257,8 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
         if not self._headers_sent:
             self._send_headers()
         await self.stream.send(data)
+        if self._handler.response_streaming and time_is_up():
+            await give_way()
 
     async def send_initial_metadata(self, initial_metadata: Any) -> None:
         """See ``grpc.aio.ServicerContext``."""

@@ -3,6 +3,7 @@
 import asyncio
 import re
 from collections.abc import Callable, Iterable, Mapping
+from typing import cast
 
 import grpc
 
@@ -34,10 +35,12 @@ from millstream.transport.header_fields import (
     status_fields,
 )
 from millstream.transport.http2_exchange import Http2Exchange
+from millstream.transport.intake import SMALL_READ_BYTES, Intake
 from millstream.transport.messages import MessageReader, gunzip
 from millstream.transport.peers import address_of, identity_of
-from millstream.transport.server_call import FindHandler, ServerCall
+from millstream.transport.server_call import FindHandler, Priority, PriorityOf, ServerCall
 from millstream.transport.stream import Stream
+from millstream.transport.time_budget import Share, TimeBudget
 from millstream.transport.windows import HeldBytes
 
 # A client that connects has so long to send its first frames.
@@ -49,6 +52,8 @@ _LAST_PING = b"goawaydo"
 _CLOSING_S = 5.0
 # After the status a client gets so long to end its side of a stream.
 _LINGER_S = 5.0
+# The time budget is checked after so many frames.
+_FRAMES_PER_STEP = 32
 _GRPC_TYPE = re.compile(rb"application/grpc(?!-web)")
 _ENCODINGS = {b"identity": None, b"gzip": gunzip, b"deflate": gunzip}
 _FIRST_FIELDS = (
@@ -69,6 +74,8 @@ class ServerConnection(Connection, Accepted):
         self,
         limits: Limits,
         held: HeldBytes,
+        budget: TimeBudget,
+        priority_of: PriorityOf,
         streams_max: int,
         find_handler: FindHandler,
         on_lost: Callable[["ServerConnection"], None],
@@ -76,6 +83,12 @@ class ServerConnection(Connection, Accepted):
         answer_web: Answer | None = None,
     ) -> None:
         super().__init__(limits, held)
+        self._priority_of = priority_of
+        self._share = budget.new_share()
+        self._urgent_share: Share | None = None
+        self._intake: Intake
+        # True once the connection has carried a call that the time budget does not apply to.
+        self._unlimited = False
         self._answer_web = answer_web
         self._web_tasks: set[asyncio.Task[None]] = set()
         self._streams_max = streams_max
@@ -97,6 +110,9 @@ class ServerConnection(Connection, Accepted):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """See ``asyncio.BaseProtocol``."""
+        self._intake = Intake(
+            cast("asyncio.Transport", transport), self.window, self._share, self._parse_step
+        )
         super().connection_made(transport)
         self._peer = address_of(transport.get_extra_info("peername"))
         self._auth_context = identity_of(transport.get_extra_info("peercert"))
@@ -115,18 +131,40 @@ class ServerConnection(Connection, Accepted):
             }
         )
 
-    def _feed(self, view: memoryview) -> None:
-        if self._greeted < len(PREFACE):
-            begin = bytes(view[: len(PREFACE) - self._greeted])
-            if not PREFACE.startswith(begin, self._greeted):
-                raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "the client does not speak HTTP/2")
-            self._greeted += len(begin)
-            view = view[len(begin) :]
-        super()._feed(view)
-
     def _ready(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
+
+    # Reading
+
+    def get_buffer(self, sizehint: int) -> memoryview:
+        """See ``asyncio.BufferedProtocol``."""
+        buffer = super().get_buffer(sizehint)
+        if not self._unlimited and self._intake.reads_little:
+            return buffer[:SMALL_READ_BYTES]
+        return buffer
+
+    def _take(self, view: memoryview) -> None:
+        if self._greeted < len(PREFACE):
+            begin = bytes(view[: len(PREFACE) - self._greeted])
+            if not PREFACE.startswith(begin, self._greeted):
+                self.close(ErrorCode.PROTOCOL_ERROR, "the client does not speak HTTP/2")
+                return
+            self._greeted += len(begin)
+            view = view[len(begin) :]
+        if self._unlimited and not self._intake.paused:
+            self._parse(view)
+        elif view:
+            self._reader.kept = b""  # the view begins with these bytes
+            self._intake.received(view)
+
+    def _parse_step(self, view: memoryview) -> bytes:
+        return b"" if self.ended else self._parse(view, _FRAMES_PER_STEP)
+
+    def _check_answer(self, silent_since_s: float) -> None:
+        if self._intake.paused:  # the answer may be in the socket
+            self._received_s = self.loop.time()
+        super()._check_answer(silent_since_s)
 
     # Calls
 
@@ -184,7 +222,11 @@ class ServerConnection(Connection, Accepted):
                 details = "grpc-timeout is no time"
                 self._refuse(stream_id, grpc.StatusCode.INTERNAL, details, end_stream)
                 return
-        call = ServerCall(self, found[b":path"].decode("latin-1"), fields, timeout_s)
+        call = ServerCall(
+            self, found[b":path"].decode("latin-1"), fields, timeout_s, self._received_s
+        )
+        limits = self.limits
+        bytes_max = limits.message_bytes_max_by_method.get(call.method, limits.message_bytes_max)
         call.stream = self.streams[stream_id] = Stream(
             stream_id,
             call,
@@ -192,18 +234,31 @@ class ServerConnection(Connection, Accepted):
             self.peer_stream_window,
             self.window,
             self.limits.stream_window,
-            MessageReader(self.limits.message_bytes_max, _ENCODINGS[encoding]),
+            MessageReader(bytes_max, _ENCODINGS[encoding]),
             self.remove,
         )
         if end_stream:
             call.stream.end_received()
         self.calls[call] = None
-        call.start(self._find_handler)
+        call.start(self._find_handler, self._share_of(call))
+
+    def _share_of(self, call: ServerCall[Stream]) -> Share | None:
+        """The share that a call runs in. The input of the connection gets the priority of its most
+        important call."""
+        priority = self._priority_of(call)
+        if priority is Priority.ORDINARY:
+            return self._share
+        if priority is Priority.UNLIMITED:
+            self._unlimited = True
+            return None
+        if self._urgent_share is None:
+            self._urgent_share = self._intake.share = self._share.budget.new_share(urgent=True)
+        return self._urgent_share
 
     def _accept_web(
         self, stream_id: int, request: Request, answer: Answer, end_stream: bool
     ) -> None:
-        exchange = Http2Exchange(stream_id, self, self._end_stream, request, answer)
+        exchange = Http2Exchange(stream_id, self, self._share, self._end_stream, request, answer)
         self.streams[stream_id] = exchange.stream
         self._web_tasks.add(exchange.task)
         exchange.task.add_done_callback(self._web_tasks.discard)
@@ -325,6 +380,7 @@ class ServerConnection(Connection, Accepted):
     def _lost(self, reason: str) -> None:
         if self._timer is not None:
             self._timer.cancel()
+        self._intake.close()
         self._on_lost(self)
 
 

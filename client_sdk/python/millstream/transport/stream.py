@@ -12,6 +12,8 @@ from millstream.transport.windows import ConnectionWindow, StreamWindow
 
 # A message is taken without waiting while less than this is waiting to be sent.
 _AHEAD_BYTES = 64 * 1024
+# A larger compressed message is unpacked on a thread, because gzip can expand it a thousandfold.
+_UNPACKED_ON_LOOP_BYTES_MAX = 4 * 1024
 
 
 class StreamOwner(Protocol):
@@ -150,9 +152,14 @@ class Stream:
             await self.wait()
             if not self._inbox:
                 return None
-        message = self._inbox.popleft()
+        message = self._inbox[0]
+        size = len(message)
+        if type(message) is Packed and size > _UNPACKED_ON_LOOP_BYTES_MAX:
+            # It stays in the inbox meanwhile, so that the windows count it.
+            message = await asyncio.to_thread(self._reader.unpack, message)
+        self._inbox.popleft()
         if not self._closed:
-            self._window.read(len(message) + PREFIX_BYTES)
+            self._window.read(size + PREFIX_BYTES)
         return self._reader.unpack(message) if type(message) is Packed else message
 
     async def send(self, message: bytes) -> None:

@@ -61,6 +61,8 @@ class ConnectionWindow:
         "held",
         "left",
         "low",
+        "on_read",
+        "unread",
         "update",
         "waiting",
     )
@@ -75,6 +77,9 @@ class ConnectionWindow:
         self.left = FIRST_WINDOW
         self.low = size - size // _PART
         self.bytes = 0
+        # The part of ``bytes`` that is in complete messages, and a callback for when it falls.
+        self.unread = 0
+        self.on_read: Callable[[], None] | None = None
         # Streams with a message that is arriving, oldest first.
         self.growing: dict[StreamWindow, None] = {}
         # Streams that would let their peer send more.
@@ -176,6 +181,7 @@ class StreamWindow:
         connection = self._connection
         connection.add(complete + partial - self._partial)
         self._unread += complete
+        connection.unread += complete
         if partial or self._partial:
             self._note_partial(complete, partial)
         if self._owed >= self._part:
@@ -196,6 +202,9 @@ class StreamWindow:
         self._unread -= size
         connection = self._connection
         connection.add(-size)
+        connection.unread -= size
+        if connection.on_read is not None:
+            connection.on_read()
         if self._owed >= self._part:
             self.give_back()
         if connection.left <= connection.low or connection.waiting:
@@ -217,6 +226,9 @@ class StreamWindow:
         self._connection.waiting.pop(self, None)
         self._stop_growing()
         self._connection.add(-(self._unread + self._partial))
+        self._connection.unread -= self._unread
+        if self._connection.on_read is not None:
+            self._connection.on_read()
         self._unread = self._partial = self._owed = 0
         self._connection.give_back()
 

@@ -1,7 +1,8 @@
 """Produce: one append for each partition, through the same ``Appender`` as every other write.
 
 Kafka reads a connection's next request when it has answered the last. Here the next begins as soon
-as the appends have their places, so a producer's batches share syncs and pushes to followers.
+as the appends have their places, so a producer's batches share syncs and pushes to followers. A
+broker with very many unanswered requests does as Kafka does.
 """
 
 import asyncio
@@ -23,7 +24,7 @@ from millstream_server.kafka.partitions.sequence_gaps import (
     Sequences,
     sequences_of,
 )
-from millstream_server.kafka.port.exchange import TURN_S, Exchange
+from millstream_server.kafka.port.exchange import Exchange
 from millstream_server.kafka.protocol.messages import produce
 from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
 
@@ -122,14 +123,14 @@ class Producing:
 
     def _take_turn(self, pending: _Pending, submissions: Iterator[None]) -> None:
         """Goes on even if the connection ends, so that the budget is given back."""
-        deadline_s = self._time() + TURN_S
-        for _ in submissions:
-            if self._time() > deadline_s:
+        share = pending.exchange.connection.share
+        for number, _ in enumerate(submissions):
+            if number and share.budget.time_is_up():
                 rest = partial(self._take_turn, pending, submissions)
-                asyncio.get_running_loop().call_soon(pending.exchange.run, rest)
+                share.queue(partial(pending.exchange.run, rest))
                 return
         pending.request.topic_data = ()  # the appends have their own copies
-        if pending.next_may_follow:
+        if pending.next_may_follow and self._budget.may_pipeline:
             pending.exchange.connection.let_next_begin(pending.exchange)
         self._count_down(pending)
 

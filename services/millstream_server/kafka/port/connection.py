@@ -1,29 +1,52 @@
 """One connection: begins its requests one after another, and sends their responses in order.
 
-A request begins when the one before it is answered, or has allowed it to. While a whole request
-waits, little more is read, so a client that sends too fast or reads too slowly is held up by TCP.
+A request begins when the one before it is answered, or has allowed it to, and when the node's time
+budget permits. While a whole request waits, little more is read, so TCP slows down a client that
+sends too fast or reads too slowly.
 """
 
 import asyncio
+import fcntl
 import socket
+import termios
+from array import array
 from collections import deque
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any, Protocol, cast
 
 import structlog
 
+from millstream.transport.connection import shared_buffer
+from millstream.transport.intake import SMALL_READ_BYTES
 from millstream.transport.peers import address_of
-from millstream_server.kafka.port.exchange import TURN_S, DirectRoute, Exchange
+from millstream.transport.time_budget import TimeBudget
+from millstream_server.kafka.port.backlog import Backlog
+from millstream_server.kafka.port.exchange import DirectRoute, Exchange
 from millstream_server.kafka.port.frames import Frames
 from millstream_server.kafka.port.limits import Limits
 from millstream_server.kafka.port.routes import Routes
 from millstream_server.kafka.protocol.encoding.wire import MalformedRequestError, Pieces
+from millstream_server.kafka.protocol.messages import (
+    consumer_group_heartbeat,
+    heartbeat,
+    join_group,
+    produce,
+    sync_group,
+)
 from millstream_server.kafka.protocol.route import Call
 from millstream_server.runtime.callers import certified_name
 
 _log = structlog.get_logger()
-# Not less, because uvloop's TLS drops what it holds if a client closes while reading is paused.
-_READ_AHEAD_BYTES = 1024 * 1024
+# uvloop's TLS drops its buffer if a client closes while reading is paused, as a producer with
+# acks=0 may do. So this much is read ahead over TLS, unless the client waits for responses.
+_TLS_READ_AHEAD_BYTES = 1024 * 1024
+# A group rebalances if these requests are late. Clients send them on a connection of their own.
+_URGENT_KEYS = frozenset(
+    one.API.key for one in (heartbeat, consumer_group_heartbeat, join_group, sync_group)
+)
+# The time that a client gets to read its last responses, if it is still sending requests.
+_LINGER_S = 1.0
 # Pieces that are smaller on average are cheaper to join than to send one by one.
 _PIECE_BYTES_MIN = 2048
 
@@ -32,6 +55,7 @@ class Port(Protocol):
     """What the connections of a port share."""
 
     limits: Limits
+    budget: TimeBudget
     routes: Routes
     held_bytes: int
     # Logs and counts why a client's connection is closed; takes its address and the reason.
@@ -43,16 +67,31 @@ class Port(Protocol):
     def forget(self, connection: "Connection") -> None:
         """The connection has ended."""
 
+    def may_grow(self, connection: "Connection") -> bool:
+        """Return True if more of a large request may be read. Otherwise the port calls the
+        connection's ``ask_for_turn`` when that may have changed."""
+
+    def stop_growing(self, connection: "Connection") -> None:
+        """The large request is complete."""
+
     def hold(self, more_bytes: int) -> None:
         """A connection holds so many bytes more, or fewer. May drop any connection."""
 
 
-class Connection(asyncio.Protocol):
+class Connection(asyncio.BufferedProtocol):
     """Implements ``Carrier``."""
 
     def __init__(self, port: Port) -> None:
         self._port = port
         self._loop = asyncio.get_running_loop()
+        self.share = port.budget.new_share()
+        self._urgent = False
+        self._buffer = shared_buffer(self._loop)
+        self._backlog = Backlog(self._loop.time())
+        # Whether the client waits for the responses to its Produce requests; None before the first.
+        self._acknowledged: bool | None = None
+        # True while a request that takes several reads is arriving.
+        self._growing = False
         self._frames = Frames(port.limits.request_bytes_max)
         self._handlers: dict[DirectRoute, Callable[[Any, Exchange], None]] = {}
         # Whose responses are not sent yet, oldest first.
@@ -73,31 +112,42 @@ class Connection(asyncio.Protocol):
         self._closed = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """See ``asyncio.Protocol``."""
+        """See ``asyncio.BaseProtocol``."""
         self._transport = cast("asyncio.Transport", transport)
         self._address = transport.get_extra_info("peername") or ("", 0)
         self._caller = certified_name(transport.get_extra_info("peercert"))
+        self._has_tls = transport.get_extra_info("ssl_object") is not None
         if (endpoint := transport.get_extra_info("socket")) is not None:
             endpoint.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._port.admit(self)
 
-    def data_received(self, data: bytes) -> None:
-        """See ``asyncio.Protocol``."""
-        if not self._closing:
-            self._frames.feed(data)
-            self._take_turn()
+    def get_buffer(self, sizehint: int) -> memoryview:
+        """See ``asyncio.BufferedProtocol``."""
+        if self._closing or self._reads_far_ahead:
+            return self._buffer
+        return self._buffer[: SMALL_READ_BYTES + self._frames.missing_bytes]
+
+    def buffer_updated(self, nbytes: int) -> None:
+        """See ``asyncio.BufferedProtocol``."""
+        if self._closing:
+            return
+        self._frames.feed(bytes(self._buffer[:nbytes]))
+        if self._has_turn or self._port.budget.behind:
+            self._take_stock()
+        else:
+            self.share.run(self._take_turn)
 
     def pause_writing(self) -> None:
-        """See ``asyncio.Protocol``."""
+        """See ``asyncio.BaseProtocol``."""
         self._writing = False
 
     def resume_writing(self) -> None:
-        """See ``asyncio.Protocol``."""
+        """See ``asyncio.BaseProtocol``."""
         self._writing = True
-        self._ask_for_turn()
+        self.ask_for_turn()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """See ``asyncio.Protocol``. Requests that have arrived are still served: a
+        """See ``asyncio.BaseProtocol``. Requests that have arrived are still served: a
         producer with acks=0 closes as soon as it has sent."""
         if exc is None and self._waiting and not self._closing:
             self._client_left = True
@@ -117,35 +167,70 @@ class Connection(asyncio.Protocol):
 
     # Requests
 
-    def _ask_for_turn(self) -> None:
-        # Not at once: an answer may come from the middle of a replica's work.
+    def ask_for_turn(self) -> None:
+        """Continue with the requests soon. Not at once, because a response may come from the middle
+        of a replica's work."""
         if not self._has_turn:
             self._has_turn = True
-            self._loop.call_soon(self._take_turn)
+            self.share.run_soon(self._take_turn)
 
     def _take_turn(self) -> None:
         self._has_turn = True
-        self._active_s = began_s = self._loop.time()
-        try:
-            while (waiting := not self._closing and self._frames.has_request()) and self._free():
-                if self._loop.time() - began_s > TURN_S:
-                    break
+        budget = self._port.budget
+        while self._has_request() and self._free():
+            try:
                 self._begin(self._frames.take_request())
+            except MalformedRequestError as error:
+                self.refuse(str(error))
+            if budget.time_is_up():
+                break
+        self._has_turn = False
+        self._take_stock()
+
+    def _has_request(self) -> bool:
+        try:
+            return not self._closing and self._frames.has_request()
         except MalformedRequestError as error:
             self.refuse(str(error))
-        self._has_turn = False
+            return False
+
+    def _take_stock(self) -> None:
+        """Arrange for the next request to begin, and decide whether to read more."""
+        self._active_s = self._loop.time()
+        waiting = self._has_request()
         if self._closing:
             return
         self._waiting = waiting
-        if waiting and self._free():
-            self._ask_for_turn()
-        elif waiting:
-            self._hurry()
+        if waiting:
+            if not self._urgent and self._frames.next_key() in _URGENT_KEYS:
+                self._urgent, self.share = True, self._port.budget.new_share(urgent=True)
+            if self._free():
+                self.ask_for_turn()
+            else:
+                self._hurry()
         if not self._client_left:
-            self._set_reading(not waiting or self._frames.held_bytes < _READ_AHEAD_BYTES)
+            self._set_reading(self._wants_input())
         elif not waiting:
             self._end()
         self._count_held()
+
+    def _wants_input(self) -> bool:
+        held_bytes = self._frames.held_bytes
+        if not self._waiting and held_bytes >= SMALL_READ_BYTES:
+            self._growing = True
+            return self._port.may_grow(self)
+        if self._growing:
+            self._growing = False
+            self._port.stop_growing(self)
+        if not self._waiting:
+            return True
+        if self._reads_far_ahead:
+            return held_bytes < _TLS_READ_AHEAD_BYTES
+        return held_bytes < SMALL_READ_BYTES and not self._port.budget.behind
+
+    @property
+    def _reads_far_ahead(self) -> bool:
+        return self._has_tls and not self._acknowledged
 
     def _free(self) -> bool:
         return (
@@ -167,6 +252,9 @@ class Connection(asyncio.Protocol):
 
     def _begin(self, data: memoryview) -> None:
         route, version, correlation_id, client_id, request = self._port.routes.read(data)
+        self._backlog.began(len(data))
+        if route.api is produce.API and self._acknowledged is not False:
+            self._acknowledged = bool(request.acks)
         call = Call(version, client_id, self._address[0], self._caller)
         self._current = exchange = Exchange(self, route.api, correlation_id, call, len(data))
         self._exchanges.append(exchange)
@@ -180,7 +268,7 @@ class Connection(asyncio.Protocol):
         if self._current is exchange:
             self._current = None
         if self._waiting:
-            self._ask_for_turn()
+            self.ask_for_turn()
 
     # Responses
 
@@ -195,7 +283,7 @@ class Connection(asyncio.Protocol):
         self._active_s = self._loop.time()
         self._count_held()
         if self._closing and not exchanges and not self._closed:
-            self._transport.close()
+            self._hang_up()
 
     def _send(self, pieces: Pieces) -> None:
         if int.from_bytes(pieces[0][:4]) < _PIECE_BYTES_MIN * len(pieces):
@@ -231,11 +319,32 @@ class Connection(asyncio.Protocol):
         stalled = quiet_ms > limits.stall_ms_max
         if stalled and not self._writing:
             self.drop(f"the client took nothing of its responses for {limits.stall_ms_max} ms")
-        elif stalled and not self._waiting and self._frames.held_bytes:
+        elif stalled and self._reading and not self._waiting and self._frames.held_bytes:
             self.drop(f"the rest of a request did not come within {limits.stall_ms_max} ms")
-        elif quiet_ms > limits.idle_ms_max and not self._exchanges:
+        elif quiet_ms > limits.idle_ms_max and self._reading and not self._exchanges:
             _log.info("idle connection closed", peer=address_of(self._address))
             self.abort()
+        elif self._acknowledged and not (self._closing or self._client_left):
+            self._check_backlog(now_s)
+
+    def _check_backlog(self, now_s: float) -> None:
+        limit_ms = self._port.limits.backlog_ms_max
+        queued_bytes = 0 if self._reading else self._frames.held_bytes
+        if self._exchanges or self._waiting:
+            queued_bytes += self._unread_bytes()
+        if 1000 * self._backlog.sample(queued_bytes, now_s) > limit_ms:
+            self.refuse(
+                f"the node has been behind with this producer's requests for {limit_ms} ms; the "
+                "producer will send the unanswered ones again, in larger batches"
+            )
+
+    def _unread_bytes(self) -> int:
+        """The input that waits in the socket."""
+        size = array("i", [0])
+        if (endpoint := self._transport.get_extra_info("socket")) is not None:
+            with suppress(OSError, ValueError):  # the socket is closed
+                fcntl.ioctl(endpoint.fileno(), termios.FIONREAD, size)
+        return size[0]
 
     # Closing
 
@@ -248,7 +357,20 @@ class Connection(asyncio.Protocol):
             if self._exchanges:
                 self._hurry()
             else:
-                self._transport.close()
+                self._hang_up()
+
+    def _hang_up(self) -> None:
+        """Close after the responses. Closing a socket with unread input resets the connection, and
+        a client that then misses a response would send a stored batch again."""
+        transport = self._transport
+        if transport.is_closing() or not (self._waiting or self._unread_bytes()):
+            transport.close()
+            return
+        self._set_reading(True)  # the input is discarded
+        if transport.can_write_eof():
+            with suppress(OSError):  # the client is gone
+                transport.write_eof()
+        self._loop.call_later(_LINGER_S, transport.close)
 
     def refuse(self, reason: str) -> None:
         """See ``Carrier``."""

@@ -6,17 +6,21 @@ from typing import Any, Protocol
 
 import structlog
 
+from millstream.transport.client_tasks import start_client_task
+from millstream.transport.time_budget import Share
 from millstream_server.kafka.protocol.encoding.api import Api, Request
 from millstream_server.kafka.protocol.encoding.wire import Pieces
 from millstream_server.kafka.protocol.route import Call, Route
 
 _log = structlog.get_logger()
-# After so long with the requests of one connection, the others have their turn.
-TURN_S = 0.005
 
 
 class Carrier(Protocol):
     """The connection of an exchange."""
+
+    @property
+    def share(self) -> Share:
+        """The client's part of the node's time budget."""
 
     @property
     def short_of_memory(self) -> bool:
@@ -80,13 +84,16 @@ class Exchange:
 
     def go_on_with(self, work: Coroutine[Any, Any, None]) -> None:
         """Run what answers the request as a task, which ends with the connection."""
-        task = asyncio.get_running_loop().create_task(work)
+        task = start_client_task(self.connection.share, work)
         self.on_abandoned = task.cancel
         task.add_done_callback(self._task_done)
 
     def go_on_soon(self, work: Callable[[], None]) -> None:
-        """Run what answers the request in the next turn of the event loop."""
-        self.on_abandoned = asyncio.get_running_loop().call_soon(self.run, work).cancel
+        """Run the rest of the request later, within the client's share of the time budget, unless
+        the connection ends first."""
+        pending = [work]
+        self.on_abandoned = pending.clear
+        self.connection.share.run_soon(lambda: self.run(pending[0]) if pending else None)
 
     def run(self, work: Callable[..., None], *arguments: object) -> None:
         """Run what answers the request now."""

@@ -41,6 +41,16 @@ class Frames:
             self._size = size
         return self.held_bytes >= self._size
 
+    @property
+    def missing_bytes(self) -> int:
+        """Bytes that the next request still lacks; 0 while its size is unknown."""
+        return max(0, self._size - self.held_bytes)
+
+    def next_key(self) -> int:
+        """The API key of the request that ``has_request`` found."""
+        first = self._chunks[0]
+        return first[0] << 8 | (first[1] if len(first) > 1 else self._chunks[1][0])
+
     def take_request(self) -> memoryview:
         """The request that ``has_request`` found, without its size."""
         size, self._size = self._size, 0
@@ -64,6 +74,6 @@ class Frames:
             return "the client speaks gRPC or HTTP, and this port speaks Kafka's protocol"
         if first.startswith(_TLS):
             return "the client speaks TLS, and this port does not"
-        if size > self._request_bytes_max:
-            return f"a request of {size} bytes exceeds request.max.bytes={self._request_bytes_max}"
+        if size > (limit := self._request_bytes_max):
+            return f"a request of {size} bytes exceeds kafka.request.max.bytes={limit}"
         return f"a request cannot have {size} bytes"

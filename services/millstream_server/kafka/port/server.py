@@ -8,13 +8,16 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metri
 from prometheus_client.registry import Collector
 
 from millstream.transport.listener import Listener, TlsContext
+from millstream.transport.time_budget import TimeBudget
 from millstream_server.kafka.port.connection import Connection
 from millstream_server.kafka.port.exchange import DirectRoute
 from millstream_server.kafka.port.limits import Limits
 from millstream_server.kafka.port.routes import Routes
 
 # Checks of all connections within the shortest of their time limits.
-_CHECKS_PER_LIMIT = 4
+_CHECKS_PER_LIMIT = 15
+# The part of ``Limits.held_bytes_max`` above which large requests are read one at a time.
+_CROWDED_PART = 8
 
 
 class KafkaServer(Collector):
@@ -24,18 +27,23 @@ class KafkaServer(Collector):
         self,
         address: str,
         limits: Limits,
+        budget: TimeBudget,
         *,
         tls: TlsContext | None,
         on_refused: Callable[[str, str], None],
     ) -> None:
         """Raises RuntimeError when the address cannot be used."""
         self.limits = limits
+        self.budget = budget
         self.on_refused = on_refused
         self.routes = Routes(())
         self.held_bytes = 0
         self._listener = Listener(address, tls, on_refused)
         self.port = self._listener.port
         self._connections: dict[Connection, None] = {}
+        # Connections on which a large request is arriving, oldest first, and whether each is read.
+        self._growing: dict[Connection, bool] = {}
+        self._crowded_bytes = limits.held_bytes_max // _CROWDED_PART
         self._all_closed = asyncio.Event()
         self._timer: asyncio.TimerHandle | None = None
 
@@ -70,13 +78,35 @@ class KafkaServer(Collector):
         """See ``Port``."""
         self._connections.pop(connection, None)
         self.held_bytes -= connection.held_bytes
+        self.stop_growing(connection)
         if not self._connections:
             self._all_closed.set()
+
+    def may_grow(self, connection: Connection) -> bool:
+        """See ``Port``."""
+        oldest = next(iter(self._growing), connection)
+        allowed = self.held_bytes <= self._crowded_bytes or oldest is connection
+        self._growing[connection] = allowed
+        return allowed
+
+    def stop_growing(self, connection: Connection) -> None:
+        """See ``Port``."""
+        if self._growing.pop(connection, None) is not None:
+            self._let_grow()
+
+    def _let_grow(self) -> None:
+        for number, (connection, allowed) in enumerate(self._growing.items()):
+            if number and self.held_bytes > self._crowded_bytes:
+                return
+            if not allowed:
+                connection.ask_for_turn()
 
     def hold(self, more_bytes: int) -> None:
         """See ``Port``."""
         self.held_bytes += more_bytes
-        if self.held_bytes > self.limits.held_bytes_max:
+        if self.held_bytes <= self._crowded_bytes < self.held_bytes - more_bytes:
+            self._let_grow()
+        elif self.held_bytes > self.limits.held_bytes_max:
             largest = max(self._connections, key=lambda connection: connection.held_bytes)
             largest.drop(
                 f"Kafka's clients hold more than {self.limits.held_bytes_max} bytes of memory, "
@@ -84,8 +114,8 @@ class KafkaServer(Collector):
             )
 
     def _check_progress(self) -> None:
-        loop = asyncio.get_running_loop()
-        shortest_s = min(self.limits.idle_ms_max, self.limits.stall_ms_max) / 1000
+        loop, limits = asyncio.get_running_loop(), self.limits
+        shortest_s = min(limits.idle_ms_max, limits.stall_ms_max, limits.backlog_ms_max) / 1000
         self._timer = loop.call_later(shortest_s / _CHECKS_PER_LIMIT, self._check_progress)
         for connection in tuple(self._connections):
             connection.check_progress(loop.time())

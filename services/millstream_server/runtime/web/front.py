@@ -11,6 +11,7 @@ from millstream.transport import Limits
 from millstream.transport.exchange import Accepted, Answer, Exchange, Request
 from millstream.transport.header_fields import HEADER_LIST_BYTES_MAX, Fields, list_bytes
 from millstream.transport.server_call import FindHandler
+from millstream.transport.time_budget import Share
 from millstream.transport.windows import HeldBytes
 from millstream_server.runtime.errors import ServiceError
 from millstream_server.runtime.node_gate import is_public
@@ -60,10 +61,17 @@ class WebFront:
         self._converter.close()
 
     def http1_connection(
-        self, limits: Limits, held: HeldBytes, answer: Answer, on_lost: Callable[[Accepted], None]
+        self,
+        limits: Limits,
+        held: HeldBytes,
+        share: Share,
+        answer: Answer,
+        on_lost: Callable[[Accepted], None],
     ) -> Accepted:
         """See ``Web``."""
-        return Http1Connection(limits, held, self._patience_s, answer, on_lost, self._on_refused)
+        return Http1Connection(
+            limits, held, share, self._patience_s, answer, on_lost, self._on_refused
+        )
 
     async def answer(self, find_handler: FindHandler, request: Request, exchange: Exchange) -> None:
         """See ``Web``."""

@@ -11,16 +11,16 @@ from typing import cast
 import grpc
 import h11
 
+from millstream.transport.client_tasks import start_client_task
 from millstream.transport.connection import Limits, shared_buffer
 from millstream.transport.exchange import Accepted, Answer, Request
 from millstream.transport.header_fields import HEADER_LIST_BYTES_MAX, Fields
 from millstream.transport.messages import BodyReader, MessageFault
 from millstream.transport.peers import address_of, identity_of
+from millstream.transport.time_budget import Share
 from millstream.transport.windows import HeldBytes
 from millstream_server.runtime.shortening import shortened
 
-# Parsed in one turn of the loop, so that a body in tiny chunks does not delay other clients.
-_EVENTS_MAX = 100
 _KEEPALIVE_PROBES = 3
 
 
@@ -31,6 +31,7 @@ class Http1Connection(Accepted):
         self,
         limits: Limits,
         held: HeldBytes,
+        share: Share,
         patience_s: float,
         answer: Answer,
         on_lost: Callable[[Accepted], None],
@@ -39,6 +40,9 @@ class Http1Connection(Accepted):
         """The connection is closed after ``patience_s`` without a request."""
         self._limits = limits
         self._held = held
+        self._share = share
+        # True while input waits for a round of the time budget. No more is read meanwhile.
+        self._deferred = False
         self._patience_s = patience_s
         self._answer = answer
         self._on_lost = on_lost
@@ -77,9 +81,13 @@ class Http1Connection(Accepted):
 
     def buffer_updated(self, nbytes: int) -> None:
         """See ``asyncio.BufferedProtocol``."""
-        if not self._deaf:
-            self._http.receive_data(bytes(self._buffer[:nbytes]))
-            self._parse()
+        if self._deaf:
+            return
+        self._http.receive_data(bytes(self._buffer[:nbytes]))
+        if self._share.budget.behind:
+            self._defer()
+        else:
+            self._share.run(self._parse)
 
     def pause_writing(self) -> None:
         """See ``asyncio.BaseProtocol``."""
@@ -98,9 +106,7 @@ class Http1Connection(Accepted):
     # Requests
 
     def _parse(self) -> None:
-        for _ in range(_EVENTS_MAX):
-            if self._deaf:
-                return
+        while not self._deaf:
             try:
                 event = self._http.next_event()
             except h11.RemoteProtocolError as error:
@@ -117,10 +123,18 @@ class Http1Connection(Accepted):
                 self._deaf = True
             else:
                 return
-        self._transport.pause_reading()
-        self._loop.call_soon(self._parse_on)
+            if self._share.budget.time_is_up():
+                self._defer()
+                return
 
-    def _parse_on(self) -> None:
+    def _defer(self) -> None:
+        if not self._deferred and not self._transport.is_closing():
+            self._deferred = True
+            self._transport.pause_reading()
+            self._share.queue(self._parse_deferred)
+
+    def _parse_deferred(self) -> None:
+        self._deferred = False
         if not self._transport.is_closing():
             self._transport.resume_reading()
             self._parse()
@@ -137,7 +151,7 @@ class Http1Connection(Accepted):
         self._last |= head.method not in (b"POST", b"OPTIONS")
         identity = identity_of(self._transport.get_extra_info("peercert"))
         request = Request(head.method, head.target, fields, self._peer, identity)
-        task = self._loop.create_task(self._serve(request))
+        task = start_client_task(self._share, self._serve(request))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 

@@ -6,6 +6,7 @@ from typing import Any
 
 from millstream.transport.frames import ErrorCode
 from millstream.transport.server_call import ServerCall
+from millstream.transport.time_budget import TimeBudget
 
 
 class Calls:
@@ -29,8 +30,8 @@ async def test_a_call_that_is_cancelled_before_it_runs_is_forgotten() -> None:
         raise AssertionError("the call was cancelled")
 
     connection = Calls()
-    call = ServerCall(connection, "/test.Service/Any", [], None)
-    call.start(find)
+    call = ServerCall(connection, "/test.Service/Any", [], None, 0.0)
+    call.start(find, TimeBudget().new_share())
     call.stream_lost(ErrorCode.CANCEL, "the peer reset the stream")
     assert call.task is not None
     await asyncio.wait([call.task])

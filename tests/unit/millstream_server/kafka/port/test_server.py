@@ -15,6 +15,7 @@ from kio.schema.sasl_handshake.v1 import SaslHandshakeRequest
 from kio.schema.sync_group.v0 import SyncGroupRequest
 from structlog.testing import capture_logs
 
+from millstream.transport.time_budget import TimeBudget
 from millstream_server.kafka.port.exchange import DirectRoute, by_tasks
 from millstream_server.kafka.port.frames import Frames
 from millstream_server.kafka.port.limits import Limits
@@ -49,6 +50,7 @@ class Port:
         self.server = KafkaServer(
             "127.0.0.1:0",
             dataclasses.replace(Limits(_MIB, 100, 600_000), **limits),
+            TimeBudget(),
             tls=tls,
             on_refused=lambda _, reason: self.reasons.append(reason),
         )
@@ -142,7 +144,7 @@ async def test_sasl_gets_its_own_error_and_a_line_in_the_log(open_port):
     [
         (b"PRI * HTTP/2.0\r\n", "the client speaks gRPC or HTTP"),
         (b"\x16\x03\x01\x02\x00", "the client speaks TLS"),
-        (struct.pack(">i", _MIB + 1), "exceeds request.max.bytes=1048576"),
+        (struct.pack(">i", _MIB + 1), "exceeds kafka.request.max.bytes=1048576"),
         (struct.pack(">i", -5), "a request cannot have -5 bytes"),
         (framed(b""), "a request cannot have 0 bytes"),
         (bare(26, 0), "the request EndTxn is not supported"),

@@ -1,0 +1,119 @@
+"""Tasks that work for a client. Each of their steps runs within the client's share of the time
+budget, so a handler needs no code of its own to wait while the server is behind."""
+
+import asyncio
+from collections.abc import Callable, Coroutine, Generator
+from contextvars import Context, ContextVar, copy_context
+from typing import Any, TypeVar
+
+from millstream.transport.time_budget import Share
+
+_Result = TypeVar("_Result")
+_share: ContextVar[Share | None] = ContextVar("share", default=None)
+
+
+def start_client_task(share: Share, work: Coroutine[Any, Any, _Result]) -> asyncio.Task[_Result]:
+    """Run a new request of a client as a task."""
+    context = copy_context()
+    context.run(_share.set, share)
+    return asyncio.get_running_loop().create_task(_Metered(share, work, new=True), context=context)
+
+
+def current_share() -> Share | None:
+    """The share of the client that the calling task works for."""
+    return _share.get()
+
+
+def start_subtask(work: Coroutine[Any, Any, _Result]) -> asyncio.Task[_Result]:
+    """Start a task within the share of the calling task. If the caller works for no client, the
+    new task is an ordinary one."""
+    share = _share.get()
+    return asyncio.get_running_loop().create_task(
+        work if share is None else _Metered(share, work, new=False)
+    )
+
+
+def time_is_up() -> bool:
+    """Return True if the calling task works for a client, and should await ``give_way``. A loop
+    that never has to wait calls this, since a task cannot be interrupted."""
+    share = _share.get()
+    return share is not None and share.budget.time_is_up()
+
+
+async def give_way() -> None:
+    """Let other work run before the calling task continues."""
+    share = _share.get()
+    await (asyncio.sleep(0) if share is None else _Turn(share, new=False))
+
+
+class _Turn:
+    """A future, in the sense of ``asyncio.isfuture``, that resumes its task from within a round.
+
+    An ``asyncio.Future`` would resume the task in the next event loop iteration, where the round
+    could neither measure the step nor stop when the budget is used up.
+    """
+
+    __slots__ = ("_asyncio_future_blocking", "_callback", "_context", "_new", "_share")
+
+    def __init__(self, share: Share, *, new: bool) -> None:
+        self._asyncio_future_blocking = True
+        self._share = share
+        self._new = new
+
+    def __await__(self) -> Generator["_Turn", None, None]:
+        yield self
+
+    def get_loop(self) -> asyncio.AbstractEventLoop:
+        return asyncio.get_running_loop()
+
+    def add_done_callback(self, callback: Callable[["_Turn"], object], *, context: Context) -> None:
+        self._callback, self._context = callback, context
+        self._share.queue(self._resume, new=self._new)
+
+    def _resume(self) -> None:
+        self._context.run(self._callback, self)
+
+    def result(self) -> None:
+        """A turn has no result."""
+
+    def cancel(self, msg: object = None) -> bool:
+        """The task gets its ``CancelledError`` when the turn has come."""
+        return False
+
+
+class _Metered(Coroutine[Any, Any, _Result]):
+    """Runs a step of a coroutine if the budget allows it, and otherwise waits for a turn first."""
+
+    __slots__ = ("_has_turn", "_new", "_share", "_work")
+
+    def __init__(self, share: Share, work: Coroutine[Any, Any, _Result], *, new: bool) -> None:
+        self._share = share
+        self._work = work
+        self._new = new
+        # True if a round resumes the task next.
+        self._has_turn = False
+
+    def send(self, value: None) -> Any:
+        new, self._new = self._new, False
+        if self._has_turn:
+            awaited = self._work.send(None)
+        elif (budget := self._share.budget).enter():
+            try:
+                awaited = self._work.send(None)
+            finally:
+                budget.leave()
+        else:
+            awaited = _Turn(self._share, new=new)
+        self._has_turn = type(awaited) is _Turn
+        return awaited
+
+    def throw(self, *error: Any) -> Any:
+        awaited = self._work.throw(*error)
+        self._has_turn = type(awaited) is _Turn
+        return awaited
+
+    def close(self) -> None:
+        self._work.close()
+
+    def __await__(self) -> Generator[Any, None, _Result]:
+        raise TypeError("only a task can run a metered coroutine")

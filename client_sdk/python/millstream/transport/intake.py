@@ -1,0 +1,109 @@
+"""Decides when a server reads from a client's HTTP/2 connection.
+
+A server that is behind leaves requests in the socket. TCP then slows the client down, so that it
+builds larger batches, and the server's memory does not grow with the load.
+"""
+
+import asyncio
+from collections.abc import Callable
+
+from millstream.transport.time_budget import Share
+from millstream.transport.windows import ConnectionWindow
+
+#: The most bytes in one read while the server is behind, unless a large message is arriving.
+SMALL_READ_BYTES = 16 * 1024
+# While all connections together hold more than this, one with unread messages is not read.
+_HELD_BYTES_MAX = 4 * 1024 * 1024
+# Such a connection is still read this often, since pings and window updates arrive on it too.
+_UNREAD_PAUSE_S = 1.0
+
+
+class Intake:
+    """Parses the input of one connection within its share of the time budget."""
+
+    def __init__(
+        self,
+        transport: asyncio.Transport,
+        window: ConnectionWindow,
+        share: Share,
+        parse: Callable[[memoryview], bytes],
+    ) -> None:
+        """``parse`` handles some frames, and returns the bytes that it left for its next call."""
+        self.share = share
+        self._transport = transport
+        self._window = window
+        self._parse = parse
+        #: Input that waits for a round.
+        self.unparsed = b""
+        self.paused = False
+        self._timer: asyncio.TimerHandle | None = None
+
+    @property
+    def reads_little(self) -> bool:
+        """True if the next read should take at most ``SMALL_READ_BYTES``."""
+        window = self._window
+        pressed = self.share.budget.behind or window.held.bytes > _HELD_BYTES_MAX
+        return pressed and window.bytes - window.unread < SMALL_READ_BYTES // 2
+
+    def received(self, data: memoryview) -> None:
+        """Parse the input now, or stop reading until a round has parsed it."""
+        budget = self.share.budget
+        if self.unparsed:
+            self.unparsed += data
+        elif budget.enter():
+            try:
+                self._parse_some(data)
+            finally:
+                budget.leave()
+        else:
+            self._defer(bytes(data))
+
+    def close(self) -> None:
+        """The connection has ended."""
+        self.unparsed = b""
+        self._resume()
+
+    def _parse_some(self, data: memoryview) -> None:
+        while rest := self._parse(data):
+            # Calls that have not begun take much more memory than their frames.
+            if self.share.budget.behind or self.share.budget.time_is_up():
+                self._defer(rest)
+                return
+            data = memoryview(rest)
+        window = self._window
+        if window.held.bytes > _HELD_BYTES_MAX and window.unread > SMALL_READ_BYTES:
+            self._pause()
+            window.on_read = self._message_read
+            if self._timer is None:
+                self._timer = asyncio.get_running_loop().call_later(_UNREAD_PAUSE_S, self._resume)
+        elif self.paused:
+            self._resume()
+
+    def _defer(self, data: bytes) -> None:
+        self.unparsed = data
+        self._pause()
+        self.share.queue(self._parse_deferred, new=True)
+
+    def _parse_deferred(self) -> None:
+        data, self.unparsed = self.unparsed, b""
+        if data:
+            self._parse_some(memoryview(data))
+
+    def _message_read(self) -> None:
+        if self._window.unread <= SMALL_READ_BYTES // 2:
+            self._resume()
+
+    def _pause(self) -> None:
+        if not self.paused and not self._transport.is_closing():
+            self.paused = True
+            self._transport.pause_reading()
+
+    def _resume(self) -> None:
+        self._window.on_read = None
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+        if self.paused and not self.unparsed:
+            self.paused = False
+            if not self._transport.is_closing():
+                self._transport.resume_reading()

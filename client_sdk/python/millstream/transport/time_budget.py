@@ -1,0 +1,215 @@
+"""One time budget for the work of all clients on an event loop, divided fairly among them.
+
+Client work runs as soon as it arrives, until it has used up the budget. The server is then
+*behind*: further work waits in the queue of its client, and the queues are served in rounds of one
+budget each. Everything that is not client work, such as Raft, replication and the heartbeats of
+nodes, runs between two rounds, so it waits for one budget at most, however many clients are busy.
+
+A round serves the client that has used the least processor time, as in start-time fair queuing
+(Goyal, Vin and Cheng, SIGCOMM 1996). A client that sends little is therefore served first.
+"""
+
+import asyncio
+import heapq
+import time
+from collections import deque
+from collections.abc import Callable
+from itertools import count
+
+Job = Callable[[], object]
+
+# The shortest election timeout of Raft is thirty times as long.
+_BUDGET_S = 0.010
+# A client's uninterrupted time while other clients wait.
+_QUANTUM_S = 0.001
+# The pause between two full rounds. It lets the event loop finish the other work, and lets threads
+# take the GIL.
+_PAUSE_S = 0.001
+# The part of a round that urgent clients may use while ordinary clients wait.
+_URGENT_PART = 0.75
+# The processor time that an idle client may save up, so that all steps of its next request run
+# ahead of the busy clients.
+_CREDIT_S = 0.010
+# One job is charged no more than this, because it may have included a garbage collection.
+_CHARGE_S_MAX = 0.005
+
+
+class _FairQueue:
+    """The shares that have waiting jobs, in the order of the time that they have used."""
+
+    def __init__(self) -> None:
+        self.heap: list[tuple[float, int, Share]] = []
+        # The used time of the share that was served last.
+        self.used_s = 0.0
+        self._arrivals = count()
+
+    def push(self, share: "Share") -> None:
+        share.used_s = max(share.used_s, self.used_s - _CREDIT_S)
+        heapq.heappush(self.heap, (share.used_s, next(self._arrivals), share))
+
+    def pop(self) -> "Share":
+        used_s, _, share = heapq.heappop(self.heap)
+        self.used_s = max(self.used_s, used_s)
+        return share
+
+
+class TimeBudget:
+    """Shared by all ports of a process. Use it only on their event loop."""
+
+    def __init__(
+        self,
+        timer: Callable[[], float] = time.perf_counter,
+        processor_timer: Callable[[], float] = time.thread_time,
+    ) -> None:
+        """``timer`` limits the length of a round. Clients are charged by ``processor_timer``, so
+        that they do not pay for time in which another thread or process ran."""
+        self._timer = timer
+        self._processor_timer = processor_timer
+        self._urgent = _FairQueue()
+        self._ordinary = _FairQueue()
+        self._left_s = _BUDGET_S
+        # When the running job should return; None between jobs.
+        self._deadline_s: float | None = None
+        # When the last round ended, if it left jobs waiting.
+        self._overloaded_at_s: float | None = None
+        #: True while new work has to wait for a round.
+        self.behind = False
+        #: The total time during which rounds left jobs waiting.
+        self.overloaded_s = 0.0
+
+    def new_share(self, *, urgent: bool = False) -> "Share":
+        """The share of one more client. Urgent clients are served before ordinary ones."""
+        return Share(self, self._urgent if urgent else self._ordinary)
+
+    @property
+    def waiting_clients(self) -> int:
+        """The number of shares that have waiting jobs."""
+        return len(self._urgent.heap) + len(self._ordinary.heap)
+
+    def enter(self) -> bool:
+        """Return True if client work may run now. The caller then calls ``leave`` after it."""
+        if self.behind:
+            return False
+        self._deadline_s = self._timer() + self._left_s
+        return True
+
+    def leave(self) -> None:
+        """Deduct the time since ``enter`` from the budget."""
+        if self._deadline_s is not None:
+            self._left_s, self._deadline_s = self._deadline_s - self._timer(), None
+        if self._left_s <= 0:
+            self.fall_behind()
+
+    def time_is_up(self) -> bool:
+        """Return True if the running job should queue the rest of its work and return."""
+        deadline_s = self._deadline_s
+        return self.behind if deadline_s is None else self._timer() >= deadline_s
+
+    def fall_behind(self) -> None:
+        """Make new work wait for a round, which begins in the next event loop iteration."""
+        if not self.behind:
+            self.behind = True
+            asyncio.get_running_loop().call_soon(self._run_round)
+
+    def _run_round(self) -> None:
+        urgent, ordinary = self._urgent, self._ordinary
+        now_s = self._timer()
+        end_s = now_s + _BUDGET_S
+        urgent_left_s = _URGENT_PART * _BUDGET_S
+        served_ordinary = False
+        while True:
+            if urgent.heap and now_s < end_s and (urgent_left_s > 0 or not ordinary.heap):
+                self._run_job(urgent, now_s)
+                began_s, now_s = now_s, self._timer()
+                urgent_left_s -= now_s - began_s
+            elif ordinary.heap and (now_s < end_s or not served_ordinary):
+                self._run_job(ordinary, now_s)
+                now_s, served_ordinary = self._timer(), True
+            else:
+                break
+        self._end_round(now_s, end_s)
+
+    def _run_job(self, queue: _FairQueue, now_s: float) -> None:
+        share = queue.pop()
+        self._deadline_s = now_s + _QUANTUM_S
+        began_s = self._processor_timer()
+        try:
+            share.take_job()()
+        except Exception as error:  # noqa: BLE001 - the other clients must still be served
+            report = {"message": "the work for a client failed", "exception": error}
+            asyncio.get_running_loop().call_exception_handler(report)
+        self._deadline_s = None
+        share.job_ended(min(self._processor_timer() - began_s, _CHARGE_S_MAX))
+
+    def _end_round(self, now_s: float, end_s: float) -> None:
+        if self._overloaded_at_s is not None:
+            self.overloaded_s += now_s - self._overloaded_at_s
+        if self.waiting_clients:
+            self._overloaded_at_s = now_s
+            asyncio.get_running_loop().call_later(_PAUSE_S, self._run_round)
+        else:
+            self._overloaded_at_s = None
+            self._left_s = max(end_s - now_s, _QUANTUM_S)
+            self.behind = False
+
+
+class Share:
+    """One client's part of the budget, and the jobs that wait for it."""
+
+    __slots__ = ("_fair_queue", "_jobs", "_new_jobs", "_queued", "budget", "used_s")
+
+    def __init__(self, budget: TimeBudget, fair_queue: _FairQueue) -> None:
+        self.budget = budget
+        # A new client has no credit, or a storm of new connections would starve the others.
+        self.used_s = fair_queue.used_s
+        self._fair_queue = fair_queue
+        self._jobs: deque[tuple[Job, bool]] = deque()
+        # Only the first job that begins new work is in ``_jobs``. The others wait here.
+        self._new_jobs: deque[Job] = deque()
+        # True while the share is in the fair queue, or one of its jobs runs.
+        self._queued = False
+
+    def run(self, job: Job) -> None:
+        """Run a job now if the budget allows it, and otherwise in a round."""
+        if not self.budget.enter():
+            self.queue(job)
+            return
+        try:
+            job()
+        finally:
+            self.budget.leave()
+
+    def run_soon(self, job: Job) -> None:
+        """Run a job as ``run`` does, but never within this call."""
+        if self.budget.behind:
+            self.queue(job)
+        else:
+            asyncio.get_running_loop().call_soon(self.run, job)
+
+    def queue(self, job: Job, *, new: bool = False) -> None:
+        """Run a job in a round. Jobs that begin ``new`` work run in their order, and take turns
+        with the other jobs, so that requests in progress finish before many more begin."""
+        if new:
+            self._new_jobs.append(job)
+        if not new or len(self._new_jobs) == 1:
+            self._jobs.append((job, new))
+        if not self._queued:
+            self._queued = True
+            self._fair_queue.push(self)
+            self.budget.fall_behind()
+
+    def take_job(self) -> Job:
+        """For the budget: remove the next job."""
+        job, new = self._jobs.popleft()
+        if new:
+            self._new_jobs.popleft()
+            if self._new_jobs:
+                self._jobs.append((self._new_jobs[0], True))
+        return job
+
+    def job_ended(self, took_s: float) -> None:
+        """For the budget: charge the time of the job that ``take_job`` returned."""
+        self.used_s += took_s
+        self._queued = bool(self._jobs)
+        if self._queued:
+            self._fair_queue.push(self)

@@ -1,0 +1,45 @@
+"""Detects a client whose requests will time out before the node reaches them. Pure.
+
+librdkafka sends any number of requests without waiting for responses, and socket buffers hold
+thousands of small ones. When the oldest request times out, the client reconnects and sends all of
+them again, while the node may still store the first copies. Without idempotence, that duplicates
+and reorders records.
+
+The node therefore closes such a connection in time, after it has answered every request that it
+began. The client sends the other records again, in their order and in large batches.
+"""
+
+# Clients that limit their requests in flight allow five. Their queue cannot grow.
+_DEEP_REQUESTS = 8
+# The node sees only its own side of the queue, and the client's send buffer can hold forty times as
+# much. A queue that takes this long to serve may therefore hide ten seconds.
+_SLOW_S = 0.25
+
+
+class Backlog:
+    """Follows the queue of one connection, from samples about a second apart."""
+
+    __slots__ = ("_bytes", "_request_bytes", "_requests", "_sampled_s", "_since_s")
+
+    def __init__(self, now_s: float) -> None:
+        self._sampled_s = self._since_s = now_s
+        # The requests that began since the last sample.
+        self._requests = self._bytes = 0
+        # The mean size of recent requests.
+        self._request_bytes = 0
+
+    def began(self, request_bytes: int) -> None:
+        """A request has left the queue."""
+        self._requests += 1
+        self._bytes += request_bytes
+
+    def sample(self, queued_bytes: int, now_s: float) -> float:
+        """Return for how many seconds the queue has been both deep and slow."""
+        if self._requests:
+            self._request_bytes = self._bytes // self._requests
+        deep = queued_bytes > _DEEP_REQUESTS * self._request_bytes
+        slow = queued_bytes * (now_s - self._sampled_s) > _SLOW_S * self._bytes
+        if not (deep and slow):
+            self._since_s = now_s
+        self._sampled_s, self._requests, self._bytes = now_s, 0, 0
+        return now_s - self._since_s

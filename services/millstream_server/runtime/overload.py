@@ -1,0 +1,54 @@
+"""Which calls a node serves first while it is overloaded, and the metrics of that state."""
+
+from collections.abc import Iterator
+from typing import Any
+
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
+from prometheus_client.registry import Collector
+
+from millstream.transport.server_call import Priority, ServerCall
+from millstream.transport.time_budget import TimeBudget
+from millstream_server.runtime.callers import Callers
+from millstream_server.runtime.channels import NODE_AGENT
+from millstream_server.runtime.node_gate import is_public
+
+# A group evicts a member with late heartbeats, and Kubernetes restarts a node with late probes.
+_URGENT_METHODS = frozenset(
+    {"/millstream.v1.GroupCoordinatorService/Session", "/grpc.health.v1.Health/Check"}
+)
+
+
+def priority_of(callers: Callers, call: ServerCall[Any]) -> Priority:
+    """Raft, replication and the sessions of nodes never wait for clients.
+
+    A node's call of a public method is urgent. It is either a coordinator's write, or a request
+    that has already waited at the node that forwards it, on one connection for all its clients.
+    """
+    if not is_public(call.method):
+        return Priority.UNLIMITED if callers.is_a_node(call) else Priority.ORDINARY
+    if call.method in _URGENT_METHODS:
+        return Priority.URGENT
+    for key, value in call.invocation_metadata():
+        if key == "user-agent" and value.startswith(NODE_AGENT) and callers.is_a_node(call):
+            return Priority.URGENT
+    return Priority.ORDINARY
+
+
+class OverloadMetrics(Collector):
+    """Reports whether clients have to wait for the node's processor time."""
+
+    def __init__(self, budget: TimeBudget) -> None:
+        self._budget = budget
+
+    def collect(self) -> Iterator[Metric]:
+        """See ``Collector``."""
+        yield CounterMetricFamily(
+            "millstream_overloaded_seconds",
+            "Time during which clients sent more work than the node could do.",
+            self._budget.overloaded_s,
+        )
+        yield GaugeMetricFamily(
+            "millstream_waiting_clients",
+            "Client connections with work that waits for the node's processor time.",
+            self._budget.waiting_clients,
+        )
