@@ -9,6 +9,8 @@ from millstream_server.kafka.protocol.route import Call
 
 # The epoch of the transaction coordinator, for a producer without transactions.
 _NO_COORDINATOR = -1
+# Epochs are unsigned over gRPC, and signed in the response.
+_EPOCH_MAX = 2**31 - 1
 
 
 async def describe_producers(
@@ -36,7 +38,7 @@ def _partition(leaders: Leaders, name: str, number: int) -> describe.PartitionRe
     producers = [
         describe.ProducerState(
             producer_id=producer_id,
-            producer_epoch=state.epoch,
+            producer_epoch=min(state.epoch, _EPOCH_MAX),
             last_sequence=state.batches[-1].last_sequence,
             last_timestamp=state.batches[-1].append_timestamp_ms,
             coordinator_epoch=_NO_COORDINATOR,

@@ -89,3 +89,16 @@ def test_a_string_that_is_too_long_is_cut_between_characters():
 
 def test_every_reason_with_a_code_exists():
     assert {f"ERROR_REASON_{one}" for one in errors._CODES} <= set(errors_pb2.ErrorReason.keys())
+
+
+def test_settings_of_thousands_of_topics_fit_one_request_up_to_a_limit():
+    def read(topics, keys):
+        resource = struct.pack(">bhi", 2, 0, keys) + keys * struct.pack(">hbh", 0, 1, -1)
+        data = struct.pack(">hhihi", 44, 0, 1, -1, topics) + topics * resource + b"\0"
+        return MODULES["incremental_alter_configs"].API.read_request(memoryview(data))[1]
+
+    assert len(read(2_000, 30).resources) == 2_000
+    with pytest.raises(MalformedRequestError, match="more than 25000 elements"):
+        read(25_001, 0)
+    with pytest.raises(MalformedRequestError, match="more than 500000 elements"):
+        read(21, 25_000)

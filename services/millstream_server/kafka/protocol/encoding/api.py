@@ -22,6 +22,11 @@ REQUEST_HEAD = struct.Struct(">hhih")
 _RESPONSE_HEAD = struct.Struct(">ii")
 # Its response has the old header in every version, for clients that do not know the versions yet.
 _API_VERSIONS_KEY = 18
+# These requests may have more elements: MirrorMaker names some 30 settings for each of its topics.
+_WITH_SETTINGS = frozenset(
+    {"AlterConfigs", "CreateTopics", "DescribeConfigs", "IncrementalAlterConfigs"}
+)
+_SETTINGS_MAX = 500_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +42,7 @@ class Api(Generic[Request, Response]):
     def read_request(self, data: memoryview) -> tuple[str, Request]:
         """The client's id and the request, from all that follows the request's size. Its version
         must be among ``readers``. Raises MalformedRequestError."""
-        room = [ELEMENTS_MAX]
+        room = [_SETTINGS_MAX if self.name in _WITH_SETTINGS else ELEMENTS_MAX] * 2
         try:
             _, version, _, size = REQUEST_HEAD.unpack_from(data)
             at, client_id = REQUEST_HEAD.size, ""

@@ -10,11 +10,12 @@ from struct import Struct
 
 # What is written, in pieces, so that records are not copied.
 Pieces = list[bytes | memoryview]
-# How many more elements of arrays and tagged fields a request may have. It is a list of one number
-# because all readers of the request lower it.
+# How many more elements of arrays and tagged fields a request may have, and how many it may have
+# in all. It is a list because all readers of the request lower the first number.
 Room = list[int]
 
-# An element may take one byte to send, but takes microseconds to read and to answer.
+# An element may take one byte to send, but takes microseconds to read and to answer. This limits
+# each array, and for most requests also all arrays together.
 ELEMENTS_MAX = 25_000
 NO_UUID = bytes(16)
 _STRING_BYTES_MAX = 0x7FFF
@@ -44,8 +45,9 @@ def take_room(count: int, room: Room) -> None:
     if count < 0:
         raise MalformedRequestError(f"an array has {count} elements")
     room[0] -= count
-    if room[0] < 0:
-        raise MalformedRequestError(f"it has more than {ELEMENTS_MAX} elements")
+    if room[0] < 0 or count > ELEMENTS_MAX:
+        limit = ELEMENTS_MAX if count > ELEMENTS_MAX else room[1]
+        raise MalformedRequestError(f"it has more than {limit} elements")
 
 
 def read_bytes(data: memoryview, at: int, size: int) -> memoryview:
