@@ -9,7 +9,7 @@ from millstream_server.kafka.admin.routes import admin_routes
 from millstream_server.kafka.groups.routes import group_routes
 from millstream_server.kafka.partitions.routes import partition_routes
 from millstream_server.kafka.port.exchange import DirectRoute, by_tasks
-from millstream_server.runtime.reconnect_probe import TcpReconnectProbe
+from millstream_server.runtime.reconnect_probe import ReconnectProbe, TcpReconnectProbe
 
 
 def node_routes(
@@ -18,9 +18,11 @@ def node_routes(
     node_id: int,
     broker: BrokerApp | None,
     coordinator: CoordinatorApp | None,
+    *,
+    probe: ReconnectProbe | None = None,
 ) -> list[DirectRoute]:
     """The same on every node, whichever of the two roles it has."""
-    dead_nodes = DeadNodes(node_id, TcpReconnectProbe())
+    dead_nodes = DeadNodes(node_id, probe or TcpReconnectProbe())
     return [
         *partition_routes(broker),
         *map(by_tasks, admin_routes(plane, config, node_id, dead_nodes, broker)),
