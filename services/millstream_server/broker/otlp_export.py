@@ -1,145 +1,256 @@
-"""OTLP's `Export`: publishes log records, and answers in the three ways that OTLP knows.
+"""OTLP's `Export`: decodes log records one at a time, and responds in OTLP's three ways.
 
-Records that can never be stored are counted in a partial success, and the others are stored. What
-may work later fails as UNAVAILABLE, the status that every exporter tries again; records that were
-stored until then are stored twice. A request of which nothing can be stored fails for good.
+Records that can never be stored are counted in a partial success, and the others are stored. A
+temporary error fails the export as UNAVAILABLE, so the exporter retries it, and the records that
+were stored until then are stored twice. An export of which nothing can be stored fails permanently.
 """
 
 import asyncio
+from array import array
+from collections.abc import AsyncIterator, Callable, Iterator
+from dataclasses import dataclass
+from functools import partial
+from typing import TypeVar
 
+from google.protobuf.message import Message
 from opentelemetry.proto.collector.logs.v1 import logs_service_pb2 as otlp
-from opentelemetry.proto.logs.v1.logs_pb2 import ResourceLogs
+from opentelemetry.proto.common.v1.common_pb2 import InstrumentationScope
+from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord
+from opentelemetry.proto.resource.v1.resource_pb2 import Resource
 
-from millstream.v1 import broker_service_pb2 as pb
-from millstream.v1.errors_pb2 import RETRY_ADVICE_NEVER
+from millstream.v1.broker_service_pb2 import PublishRecord
+from millstream.v1.record_pb2 import Header
 from millstream_metadata.topic_config import settings
-from millstream_server.broker.otlp.log_records import attributes_of, count_of, records_of
+from millstream_server.broker.limits import ByteBudget
+from millstream_server.broker.otlp.log_records import attributes_of, fields_of, line_of
+from millstream_server.broker.otlp.repair import TOO_DEEP, decode
 from millstream_server.broker.otlp.templates import key_of, topic_of
+from millstream_server.broker.otlp.wire import delimited_tag, fields
+from millstream_server.broker.otlp_delivery import Delivery, unavailable
 from millstream_server.broker.publishing import Publishing
 from millstream_server.broker.replicas.config import BrokerConfig
 from millstream_server.broker.replicas.refusal import Refusal
-from millstream_server.runtime.errors import ServiceError, retry_advice
+from millstream_server.broker.validation import check_record_size
+from millstream_server.runtime.errors import ServiceError
+from millstream_server.runtime.requests import MESSAGE_BYTES_MAX
 
 EXPORT = otlp.DESCRIPTOR.services_by_name["LogsService"].methods_by_name["Export"]
-# Of one request. Every record repeats its resource and its scope, so a small request could
-# otherwise fill a disk.
-_RECORDS_MAX = 100_000
-_REPEATED_BYTES_MAX = 256 * 1024 * 1024
-# Records are converted on the event loop: so many before others get their turn.
-_RECORDS_PER_TURN = 200
-# Of one `Publish`.
-_PORTION_RECORDS = 2_000
-_PORTION_BYTES = 1024 * 1024
+# Every record repeats its resource and its scope, so a small export could otherwise fill a disk.
+_RECORDS_MAX = 4_000_000
+_REPEATED_BYTES_MAX = 1_000_000_000
+# Field 1 of the request lists its `ResourceLogs`. In `ResourceLogs` and `ScopeLogs`, field 1 is the
+# resource or the scope, and field 2 lists the `ScopeLogs` or the log records.
+_FIRST, _SECOND = delimited_tag(1), delimited_tag(2)
+# A larger record, resource or scope is converted on a thread.
+_ON_LOOP_BYTES_MAX = 32 * 1024
+# Work is counted in estimated microseconds. After a slice of it, other tasks run.
+_SLICE_US = 1_000
+_FIELD_US = 2
+_MESSAGE_US = 20
+_BYTES_PER_US = 32
+
+_Message = TypeVar("_Message", bound=Message)
+_Result = TypeVar("_Result")
 
 
-async def export(
-    config: BrokerConfig, publishing: Publishing, request: otlp.ExportLogsServiceRequest
-) -> otlp.ExportLogsServiceResponse:
-    """Store the records of a request. Raises ServiceError."""
-    if not config.otlp_logs_topic:
-        raise ServiceError("UNSUPPORTED", "this broker takes no logs: otlp.logs.topic is empty")
-    count = _checked_count(request)
-    run = _Export(config, publishing)
-    for logs in request.resource_logs:
-        await run.add(logs)
-    await run.flush()
-    response = otlp.ExportLogsServiceResponse()
-    if run.first_error is not None:
-        if run.rejected == count:
-            raise run.first_error
-        response.partial_success.rejected_log_records = run.rejected
-        response.partial_success.error_message = run.first_error.message
-    return response
+class LogExports:
+    """Serves `Export`."""
+
+    def __init__(self, config: BrokerConfig, publishing: Publishing) -> None:
+        self._config = config
+        self._publishing = publishing
+        self._budget = ByteBudget(config.inflight_bytes_max, "broker")
+
+    async def export(self, request: bytes) -> otlp.ExportLogsServiceResponse:
+        """Store the records of an encoded request. Raises ServiceError."""
+        if not self._config.otlp_logs_topic:
+            raise ServiceError("UNSUPPORTED", "this broker takes no logs: otlp.logs.topic is empty")
+        try:
+            self._budget.take(len(request), self._config.throttle_retry_ms)
+        except Refusal as refusal:
+            raise unavailable(refusal) from None
+        try:
+            return await _Export(self._config, self._publishing).run(memoryview(request))
+        finally:
+            self._budget.give_back(len(request))
 
 
-def _checked_count(request: otlp.ExportLogsServiceRequest) -> int:
-    count = scopes = repeated_bytes = 0
-    for logs in request.resource_logs:
-        scopes += max(1, len(logs.scope_logs))
-        if scopes > _RECORDS_MAX:
-            break
-        resource_bytes = logs.resource.ByteSize()
-        for scoped in logs.scope_logs:
-            count += len(scoped.log_records)
-            repeated_bytes += len(scoped.log_records) * (resource_bytes + scoped.scope.ByteSize())
-    if max(count, scopes) > _RECORDS_MAX or repeated_bytes > _REPEATED_BYTES_MAX:
-        raise ServiceError(
-            "REQUEST_TOO_LARGE",
-            f"an export may have {_RECORDS_MAX} records, whose resources and scopes take "
-            f"{_REPEATED_BYTES_MAX} bytes: send smaller batches",
-        )
-    return count
+@dataclass(frozen=True, slots=True)
+class _Group:
+    """An encoded `ResourceLogs` or `ScopeLogs`."""
+
+    data: memoryview
+    # The encoded resource or scope.
+    shared: memoryview
+    # Where each of its `ScopeLogs` or log records begins and ends in ``data``.
+    begins: "array[int]"
+    ends: "array[int]"
+
+    def members(self) -> Iterator[memoryview]:
+        return (self.data[begin:end] for begin, end in zip(self.begins, self.ends, strict=True))
+
+
+@dataclass(frozen=True, slots=True)
+class _Target:
+    """Where the records of a resource go, and what they have in common."""
+
+    topic: str
+    partition: int
+    key: bytes | None
+    headers: list[Header]
+    shared_bytes: int
+    record_bytes_max: int
 
 
 class _Export:
-    """One request on its way. Portions are published one after another, which keeps their order."""
+    """One export in progress."""
 
     def __init__(self, config: BrokerConfig, publishing: Publishing) -> None:
-        self.rejected = 0
-        self.first_error: ServiceError | None = None
         self._config = config
         self._publishing = publishing
-        # Half leaves room for what a request has around its records.
-        self._portion_bytes_max = min(_PORTION_BYTES, config.request_bytes_max // 2)
-        self._portion = pb.PublishRequest()
-        self._portion_bytes = 0
+        self._delivery = Delivery(config, publishing)
+        self._worked_us = 0
+        self._pruned = False
 
-    async def add(self, logs: ResourceLogs) -> None:
-        """Take the records of a resource."""
-        if not (count := count_of(logs)):
-            return
-        attributes = attributes_of(logs)
+    async def run(self, request: memoryview) -> otlp.ExportLogsServiceResponse:
+        """Store the records. Raises ServiceError."""
+        count = await self._checked_count(request)
+        delivery = self._delivery
+        async for resource in self._resources(request):
+            await self._add_resource(resource)
+        await delivery.flush()
+        response = otlp.ExportLogsServiceResponse()
+        if delivery.first_error is not None:
+            if delivery.rejected == count:
+                raise delivery.first_error
+            response.partial_success.rejected_log_records = delivery.rejected
+            response.partial_success.error_message = delivery.first_error.message
+        elif self._pruned:  # without rejected records, OTLP takes the message as a warning
+            response.partial_success.error_message = f"values were replaced with {TOO_DEEP}"
+        return response
+
+    async def _checked_count(self, request: memoryview) -> int:
+        """The number of records. Checks the structure and the limits before anything is stored."""
+        count = repeated_bytes = 0
         try:
-            name = topic_of(self._config.otlp_logs_topic, attributes)
-            topic = await self._publishing.writable_topic(name)
-        except ServiceError as error:
-            if error.reason == "UNKNOWN_TOPIC":  # it must not hold up the records of other topics
-                self._reject(count, error)
+            async for resource in self._resources(request):
+                for member in resource.members():
+                    scope = await self._split(member)
+                    count += len(scope.begins)
+                    repeated_bytes += len(scope.begins) * (len(resource.shared) + len(scope.shared))
+                    if count > _RECORDS_MAX or repeated_bytes > _REPEATED_BYTES_MAX:
+                        raise ServiceError(
+                            "REQUEST_TOO_LARGE",
+                            f"an export may have {_RECORDS_MAX} records, whose resources and "
+                            f"scopes take {_REPEATED_BYTES_MAX} bytes: send smaller batches",
+                        )
+        except ValueError as error:
+            message = f"the bytes are not a message of type {EXPORT.input_type.name}: {error}"
+            raise ServiceError("INVALID_REQUEST", message) from None
+        return count
+
+    async def _resources(self, request: memoryview) -> AsyncIterator[_Group]:
+        for tag, begin, end in fields(request):
+            await self._worked(_FIELD_US)
+            if tag == _FIRST:
+                yield await self._split(request[begin:end])
+
+    async def _split(self, data: memoryview) -> _Group:
+        shared, begins, ends = bytearray(), array("I"), array("I")
+        await self._worked(_FIELD_US)
+        for tag, begin, end in fields(data):
+            if tag == _FIRST:  # Protobuf merges a message that is sent in several parts
+                shared += data[begin:end]
+            elif tag == _SECOND:
+                begins.append(begin)
+                ends.append(end)
+            await self._worked(_FIELD_US)
+        return _Group(data, memoryview(shared), begins, ends)
+
+    async def _add_resource(self, resource: _Group) -> None:
+        target: _Target | ServiceError | None = None
+        for member in resource.members():
+            scope = await self._split(member)
+            if not scope.begins:  # a resource without records must not create a topic
+                continue
+            target = target or await self._target(resource.shared)
+            if isinstance(target, ServiceError):
+                self._delivery.reject(len(scope.begins), target)
             else:
-                self._fail(count, error)
-            return
-        bytes_max = settings(topic.configs, self._config.topic_defaults).max_message_bytes
+                await self._add_scope(target, scope)
+
+    async def _target(self, resource: memoryview) -> _Target | ServiceError:
+        """The target of a resource, or the reason why its records can never be stored."""
+        try:
+            attributes = await self._convert(Resource, resource, attributes_of)
+        except Refusal as refusal:
+            return ServiceError(refusal.reason, refusal.message)
+        topic = await self._delivery.topic(topic_of(self._config.otlp_logs_topic, attributes))
+        if isinstance(topic, ServiceError):
+            return topic
         key = key_of(self._config.otlp_logs_key, attributes)
-        shared_bytes = len(key or b"") + sum(
-            len(header.encode()) + len(value or b"") for header, value in attributes.items()
+        sizes = (len(name.encode()) + len(value or b"") for name, value in attributes.items())
+        return _Target(
+            topic.name,
+            self._publishing.partition_for(topic, key),
+            key,
+            [Header(name=name, value=value) for name, value in attributes.items()],
+            len(key or b"") + sum(sizes),
+            settings(topic.configs, self._config.topic_defaults).max_message_bytes,
         )
-        for number, record in enumerate(records_of(logs, key, attributes)):
-            if number % _RECORDS_PER_TURN == 0:
-                await asyncio.sleep(0)
-            size = shared_bytes + len(record.value)
-            if size <= bytes_max:
-                await self._put(topic.name, record)
-            else:  # it would take its whole portion with it
-                message = f"a record of {size} bytes exceeds max.message.bytes={bytes_max}"
-                self._reject(1, ServiceError("RECORD_TOO_LARGE", message))
 
-    async def _put(self, topic: str, record: pb.PublishRecord) -> None:
-        size = record.ByteSize()
-        if (
-            topic != self._portion.topic
-            or len(self._portion.records) == _PORTION_RECORDS
-            or self._portion_bytes + size > self._portion_bytes_max
-        ):
-            await self.flush()
-            self._portion.topic = topic
-        self._portion.records.append(record)
-        self._portion_bytes += size
-
-    async def flush(self) -> None:
-        """Publish what waits."""
-        portion, self._portion, self._portion_bytes = self._portion, pb.PublishRequest(), 0
-        if portion.records:
+    async def _add_scope(self, target: _Target, scope: _Group) -> None:
+        try:
+            scope_fields = await self._convert(InstrumentationScope, scope.shared, fields_of)
+        except Refusal as refusal:
+            self._delivery.reject(len(scope.begins), refusal)
+            return
+        to_line = partial(line_of, scope_fields)
+        shared_us = (target.shared_bytes + len(scope.shared)) // _BYTES_PER_US
+        for member in scope.members():
+            await self._worked(shared_us)
             try:
-                await self._publishing.publish(portion)
-            except (ServiceError, Refusal) as error:
-                self._fail(len(portion.records), error)
+                value, timestamp_ms = await self._convert(LogRecord, member, to_line)
+                check_record_size(target.shared_bytes + len(value), target.record_bytes_max)
+            except Refusal as refusal:
+                self._delivery.reject(1, refusal)
+                continue
+            record = PublishRecord(
+                key=target.key,  # type: ignore[arg-type]
+                value=value,
+                headers=target.headers,
+                timestamp_ms=timestamp_ms,
+            )
+            await self._delivery.add(target.topic, target.partition, record)
 
-    def _fail(self, count: int, error: ServiceError | Refusal) -> None:
-        """Reject so many records, or fail the request if another try may store them."""
-        if error.indeterminate or retry_advice(error.reason) != RETRY_ADVICE_NEVER:
-            raise ServiceError("UNAVAILABLE", str(error), retry_after_ms=error.retry_after_ms)
-        self._reject(count, error)
+    async def _convert(
+        self, message_type: type[_Message], data: memoryview, convert: Callable[[_Message], _Result]
+    ) -> _Result:
+        """Decode a message and convert it. Raises Refusal."""
 
-    def _reject(self, count: int, error: ServiceError | Refusal) -> None:
-        self.rejected += count
-        self.first_error = self.first_error or ServiceError(error.reason, error.message)
+        def converted() -> _Result:
+            try:
+                message, pruned = decode(message_type, data)
+            except ValueError as error:
+                problem = f"a {message_type.__name__} cannot be decoded: {error}"
+                raise Refusal("INVALID_REQUEST", problem) from None
+            self._pruned |= pruned
+            return convert(message)
+
+        if len(data) <= _ON_LOOP_BYTES_MAX:
+            await self._worked(_MESSAGE_US + len(data) // _BYTES_PER_US)
+            return converted()
+        if len(data) > MESSAGE_BYTES_MAX:  # the parser would hold the GIL for too long
+            raise Refusal(
+                "RECORD_TOO_LARGE",
+                f"a {message_type.__name__} has {len(data)} bytes, at most {MESSAGE_BYTES_MAX} "
+                "are accepted",
+            )
+        return await asyncio.to_thread(converted)
+
+    async def _worked(self, work_us: int) -> None:
+        """Count work, and let other tasks run after each slice of it."""
+        self._worked_us += work_us
+        if self._worked_us >= _SLICE_US:
+            self._worked_us = 0
+            await asyncio.sleep(0)

@@ -85,9 +85,16 @@ class Publishing:
         return _merge(len(request.records), groups.values(), answers)
 
     async def writable_topic(self, name: str) -> TopicState:
-        """The topic that a `Publish` would write to. Raises ServiceError."""
-        await self._routing.catch_up([(name, ())])
+        """The topic that a `Publish` would write to. Raises ServiceError; UNKNOWN_TOPIC only if
+        the controller has confirmed that the topic does not exist."""
+        if self._routing.image.topic(name) is None:
+            await self._routing.refresh()
         return await self._find_or_create(name)
+
+    def partition_for(self, topic: TopicState, key: bytes | None) -> int:
+        """The partition of a key; a random one without a key."""
+        count = len(topic.partitions)
+        return crc32(key) % count if key else self._random.randrange(count)
 
     async def _find_or_create(self, name: str) -> TopicState:
         topic = self._routing.image.topic(name)
@@ -132,12 +139,11 @@ class Publishing:
         if request.HasField("partition"):
             self._routing.partition(topic, request.partition)
             return {request.partition: list(range(len(request.records)))}
-        count = len(topic.partitions)
-        keyless = self._random.randrange(count)
+        keyless = self.partition_for(topic, None)
         groups: dict[int, list[int]] = {}
         for index, record in enumerate(request.records):
             key = key_of(record)
-            number = crc32(key) % count if key else keyless
+            number = self.partition_for(topic, key) if key else keyless
             groups.setdefault(number, []).append(index)
         return groups
 

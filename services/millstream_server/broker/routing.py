@@ -49,8 +49,12 @@ class Routing:
             topic = self.image.topic(name)
             if topic is None or max(numbers, default=0) >= len(topic.partitions):
                 with contextlib.suppress(ServiceError):  # then what is known here counts
-                    await self._cluster.read_barrier(timeout_ms=self._config.leader_wait_ms)
+                    await self.refresh()
                 return
+
+    async def refresh(self) -> None:
+        """Wait until the image includes every committed change. Raises ServiceError."""
+        await self._cluster.read_barrier(timeout_ms=self._config.leader_wait_ms)
 
     def topic(self, name: str) -> TopicState:
         """The topic of a name. Raises ServiceError UNKNOWN_TOPIC."""

@@ -9,7 +9,6 @@ from __future__ import annotations  # grpc.RpcMethodHandler takes no parameters 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import contextmanager
-from functools import partial
 from typing import Any
 
 import grpc
@@ -22,7 +21,7 @@ from millstream_server.broker.appender import Appender
 from millstream_server.broker.fetch_stream import FetchStream
 from millstream_server.broker.log_dirs import describe_log_dirs
 from millstream_server.broker.offsets import Offsets
-from millstream_server.broker.otlp_export import EXPORT, export
+from millstream_server.broker.otlp_export import EXPORT, LogExports
 from millstream_server.broker.produce_stream import ProduceStream
 from millstream_server.broker.publishing import Publishing
 from millstream_server.broker.replicas.refusal import Refusal
@@ -74,11 +73,11 @@ class BrokerServicer:
 
     def add_to(self, server: grpc.aio.Server) -> list[str]:
         """Add the services to a server; returns their full names."""
-        export_logs = partial(export, self._replicas.context.config, self._publishing)
+        exports = LogExports(self._replicas.context.config, self._publishing)
         services = {
             SERVICE_NAME: self._handlers(),
             EXPORT.containing_service.full_name: {
-                EXPORT.name: self._unary(EXPORT, export_logs, "export_logs")
+                EXPORT.name: self._unary(None, exports.export, "export_logs")
             },
         }
         for name, handlers in services.items():
@@ -178,8 +177,10 @@ class BrokerServicer:
             self._counters.stream_closed(api)
 
     def _unary(
-        self, method: MethodDescriptor, serve: Callable[[Any], Awaitable[Any]], api: str
+        self, method: MethodDescriptor | None, serve: Callable[[Any], Awaitable[Any]], api: str
     ) -> grpc.RpcMethodHandler[Any, Any]:
+        """The handler of a unary call. Without ``method``, ``serve`` gets the request's bytes."""
+
         async def call(request: Any, context: _Context) -> Any:
             try:
                 if isinstance(request, ServiceError):
@@ -194,7 +195,7 @@ class BrokerServicer:
 
         return grpc.unary_unary_rpc_method_handler(
             call,
-            request_deserializer=parser_of(method),
+            request_deserializer=parser_of(method) if method is not None else None,
             response_serializer=lambda response: response.SerializeToString(),
         )
 

@@ -7,52 +7,40 @@ can read both.
 import json
 import math
 from base64 import b64encode
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime
 
-from opentelemetry.proto.common.v1.common_pb2 import AnyValue, KeyValue
-from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord, ResourceLogs
-
-from millstream.v1.broker_service_pb2 import PublishRecord
-from millstream.v1.record_pb2 import Header
+from opentelemetry.proto.common.v1.common_pb2 import AnyValue, InstrumentationScope, KeyValue
+from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord
+from opentelemetry.proto.resource.v1.resource_pb2 import Resource
 
 # Each stands for four severity numbers, from 1 on.
 _LEVELS = ("TRACE", "DEBUG", "INFO", "WARN", "ERROR", "FATAL")
 _encode = json.JSONEncoder(ensure_ascii=False).encode
 
 
-def count_of(logs: ResourceLogs) -> int:
-    """Number of log records of a resource."""
-    return sum(len(scope.log_records) for scope in logs.scope_logs)
-
-
-def attributes_of(logs: ResourceLogs) -> dict[str, bytes | None]:
+def attributes_of(resource: Resource) -> dict[str, bytes | None]:
     """The attributes of a resource as values of headers."""
-    return {one.key: _header_value(one.value) for one in logs.resource.attributes}
+    return {one.key: _header_value(one.value) for one in resource.attributes}
 
 
-def records_of(
-    logs: ResourceLogs, key: bytes | None, attributes: Mapping[str, bytes | None]
-) -> Iterator[PublishRecord]:
-    """The records of a resource, in order."""
-    headers = [Header(name=name, value=value) for name, value in attributes.items()]
-    for scoped in logs.scope_logs:
-        scope = scoped.scope
-        of_scope = _given(scope_version=scope.version, scope_attributes=_object(scope.attributes))
-        for record in scoped.log_records:
-            time_ns = record.time_unix_nano or record.observed_time_unix_nano
-            line = {
-                **_given(time=_time(time_ns), level=_level(record), logger=scope.name),
-                "message": _plain(record.body),
-                **_details(record),
-                **of_scope,
-            }
-            yield PublishRecord(
-                key=key,  # type: ignore[arg-type]
-                value=_encode(line).encode(),
-                headers=headers,
-                timestamp_ms=time_ns // 1_000_000 or None,
-            )
+def fields_of(scope: InstrumentationScope) -> dict[str, object]:
+    """The fields that a scope adds to each of its lines."""
+    return _given(
+        logger=scope.name, scope_version=scope.version, scope_attributes=_object(scope.attributes)
+    )
+
+
+def line_of(scope_fields: Mapping[str, object], record: LogRecord) -> tuple[bytes, int | None]:
+    """The value of a log record, and its timestamp in milliseconds if it has one."""
+    time_ns = record.time_unix_nano or record.observed_time_unix_nano
+    line = {
+        **_given(time=_time(time_ns), level=_level(record), logger=scope_fields.get("logger")),
+        "message": _plain(record.body),
+        **_details(record),
+        **scope_fields,
+    }
+    return _encode(line).encode(), time_ns // 1_000_000 or None
 
 
 def _details(record: LogRecord) -> dict[str, object]:

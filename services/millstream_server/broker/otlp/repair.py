@@ -1,0 +1,57 @@
+r"""Decodes OTLP messages, including those that Protobuf's parser rejects for one value. Pure.
+
+Collectors pass on the bytes of log files as they are, so strings are often not UTF-8. Each invalid
+byte is written as ``\xNN``, which keeps its value. Values that are nested deeper than the parser
+allows are replaced with a placeholder.
+"""
+
+from typing import Any, TypeVar
+
+from google.protobuf.message import DecodeError, Message
+from opentelemetry.proto.common.v1.common_pb2 import AnyValue
+
+from millstream.record.wire import encode_varint
+from millstream_server.broker.otlp.wire import delimited_tag, fields
+
+TOO_DEEP = "[nested too deeply]"
+# Protobuf's parser allows 100 levels of messages. A map takes three of them, and a list two.
+_DEPTH_MAX = 96
+_PLACEHOLDER = AnyValue(string_value=TOO_DEEP).SerializeToString()
+
+_Message = TypeVar("_Message", bound=Message)
+
+
+def decode(message_type: type[_Message], data: memoryview) -> tuple[_Message, bool]:
+    """The message, and whether a value in it was replaced with ``TOO_DEEP``. Raises ValueError if
+    the bytes are not a message of this type."""
+    try:
+        return message_type.FromString(bytes(data)), False
+    except DecodeError:
+        repaired, pruned = _repaired(message_type.DESCRIPTOR, data, 0)
+    try:
+        return message_type.FromString(repaired), pruned
+    except DecodeError as error:
+        raise ValueError(str(error)) from None
+
+
+def _repaired(descriptor: Any, data: memoryview, depth: int) -> tuple[bytes, bool]:
+    if depth >= _DEPTH_MAX and descriptor is AnyValue.DESCRIPTOR:
+        return _PLACEHOLDER, True
+    out = bytearray()
+    pruned = False
+    start = 0
+    for tag, begin, end in fields(data):
+        field = descriptor.fields_by_number.get(tag >> 3)
+        value = None
+        if field is not None and tag == delimited_tag(field.number):
+            if field.type == field.TYPE_STRING:
+                value = str(data[begin:end], "utf-8", "backslashreplace").encode()
+            elif field.type == field.TYPE_MESSAGE:
+                value, inner = _repaired(field.message_type, data[begin:end], depth + 1)
+                pruned |= inner
+        if value is None:
+            out += data[start:end]
+        else:
+            out += encode_varint(tag) + encode_varint(len(value)) + value
+        start = end
+    return bytes(out), pruned

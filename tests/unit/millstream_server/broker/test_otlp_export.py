@@ -1,0 +1,194 @@
+"""A bad value in an OTLP export costs at most its own record, and temporary errors are retried."""
+
+import json
+
+import grpc
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+from opentelemetry.proto.collector.logs.v1 import logs_service_pb2 as otlp
+from opentelemetry.proto.common.v1.common_pb2 import AnyValue, InstrumentationScope, KeyValue
+from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord
+from opentelemetry.proto.resource.v1.resource_pb2 import Resource
+
+from millstream.record.wire import encode_varint
+from millstream.v1 import broker_service_pb2 as pb
+from millstream_server.broker.otlp.repair import TOO_DEEP, decode
+from millstream_server.runtime.errors import ServiceError
+from tests.fakes.broker_node import with_config
+
+TOPIC = "otlp-logs"
+EXPORT = "/opentelemetry.proto.collector.logs.v1.LogsService/Export"
+
+
+def field(number, *parts):
+    value = b"".join(parts)
+    return encode_varint(number << 3 | 2) + encode_varint(len(value)) + value
+
+
+def text(value):
+    return AnyValue(string_value=value)
+
+
+def line(message, **fields):
+    return LogRecord(body=text(message), **fields).SerializeToString()
+
+
+def logs(*records, resource=b"", scope=b""):
+    """An encoded request with one resource. Requests are merged by concatenation."""
+    scope_logs = field(2, field(1, scope), *(field(2, one) for one in records))
+    return field(1, field(1, resource), scope_logs)
+
+
+def service(name):
+    return Resource(attributes=[KeyValue(key="service.name", value=text(name))]).SerializeToString()
+
+
+def nested(levels):
+    """An encoded value of lists inside lists."""
+    value = text("core").SerializeToString()
+    for _ in range(levels):
+        value = field(5, field(1, value))
+    return value
+
+
+async def export(broker, request):
+    answer = await broker.channel.unary_unary(EXPORT)(request, timeout=60)
+    return otlp.ExportLogsServiceResponse.FromString(answer).partial_success
+
+
+async def failure(broker, request):
+    with pytest.raises(grpc.aio.AioRpcError) as failed:
+        await export(broker, request)
+    return failed.value.code().name, failed.value.details()
+
+
+async def stored(broker, count):
+    request = pb.SubscribeRequest(topic=TOPIC, start=pb.Position(earliest=True))
+    call = broker.stub.Subscribe(request, timeout=60)
+    records = []
+    while len(records) < count:
+        records += (await call.read()).records
+    call.cancel()
+    assert len(records) == count
+    return records
+
+
+async def messages(broker, count):
+    return [json.loads(one.value)["message"] for one in await stored(broker, count)]
+
+
+async def test_invalid_utf8_is_escaped_in_every_string(broker):
+    await broker.lead(TOPIC)
+    pair = KeyValue(key="key#", value=AnyValue(array_value={"values": [text("item#")]}))
+    scope = InstrumentationScope(name="name#", version="version#", attributes=[pair])
+    request = logs(
+        line("größe#", severity_text="level#", event_name="event#", attributes=[pair]),
+        line("fine"),
+        resource=service("shop#"),
+        scope=scope.SerializeToString(),
+    )
+    schema_url = field(1, field(3, b"\xe9"), field(2, field(3, b"\xe9")))
+    answer = await export(broker, request.replace(b"#", b"\xe9") + schema_url)
+    assert not answer.ListFields()
+    first, second = await stored(broker, 2)
+    assert first.key == rb"shop\xe9"
+    assert json.loads(first.value) == {
+        "level": r"level\xe9",
+        "logger": r"name\xe9",
+        "message": r"größe\xe9",
+        "attributes": {r"key\xe9": [r"item\xe9"]},
+        "event_name": r"event\xe9",
+        "scope_version": r"version\xe9",
+        "scope_attributes": {r"key\xe9": [r"item\xe9"]},
+    }
+    assert json.loads(second.value)["message"] == "fine"
+
+
+async def test_values_that_are_nested_too_deeply_are_replaced_with_a_warning(broker):
+    await broker.lead(TOPIC)
+    deep_attribute = field(1, field(1, b"deep"), field(2, nested(2_000)))
+    records = field(5, nested(2_000)), field(5, nested(40)), line("last")
+    answer = await export(broker, logs(*records, resource=deep_attribute))
+    assert (answer.rejected_log_records, TOO_DEEP in answer.error_message) == (0, True)
+    deep, shallow, last = await messages(broker, 3)
+    assert json.dumps(deep).strip('[]"') == TOO_DEEP.strip("[]")
+    assert (json.dumps(shallow), last) == ("[" * 40 + '"core"' + "]" * 40, "last")
+
+
+async def test_a_record_or_resource_that_cannot_be_decoded_is_rejected_alone(broker):
+    await broker.lead(TOPIC)
+    truncated = line("truncated")[:-2]
+    request = logs(line("1"), truncated, line("2")) + logs(line("3"), resource=b"\xff")
+    answer = await export(broker, request + logs(line("4"), scope=b"\xff") + logs(line("5")))
+    assert answer.rejected_log_records == 3
+    assert answer.error_message == "a LogRecord cannot be decoded: a field is truncated"
+    assert await messages(broker, 3) == ["1", "2", "5"]
+
+
+async def test_a_truncated_export_stores_nothing(broker):
+    await broker.lead(TOPIC)
+    many = logs(*[line("early")] * 2_500)
+    assert (await failure(broker, many + logs(line("late"))[:-1]))[0] == "INVALID_ARGUMENT"
+    await export(broker, logs(line("next")))
+    assert await messages(broker, 1) == ["next"]
+
+
+async def test_a_record_above_the_request_limit_is_rejected_alone(start_broker):
+    broker = await start_broker(config=with_config(request_bytes_max=100_000))
+    await broker.lead(TOPIC)
+    answer = await export(broker, logs(line("1"), line("x" * 200_000), line("y" * 40_000)))
+    assert answer.rejected_log_records == 1
+    assert await messages(broker, 2) == ["1", "y" * 40_000]
+
+
+async def test_a_portion_that_is_rejected_is_split_and_keeps_its_order(start_broker):
+    broker = await start_broker(config=with_config(publish_records_max=3))
+    await broker.lead(TOPIC)
+    lines = [str(number) for number in range(20)]
+    assert not (await export(broker, logs(*map(line, lines)))).ListFields()
+    assert await messages(broker, 20) == lines
+
+
+async def test_a_resource_may_follow_its_records_and_come_in_parts(broker):
+    await broker.lead(TOPIC)
+    host = Resource(attributes=[KeyValue(key="host", value=text("a"))]).SerializeToString()
+    records = field(2, field(2, line("1")))
+    await export(broker, field(1, field(1, host), records, field(1, service("shop"))))
+    (record,) = await stored(broker, 1)
+    assert [header.name for header in record.headers] == ["host", "service.name"]
+
+
+@pytest.mark.parametrize(
+    ("step", "reason"),
+    [
+        ("execute", "INVALID_REPLICATION_FACTOR"),
+        ("execute", "INVALID_PARTITION_COUNT"),
+        ("execute", "THROTTLED"),
+        ("read_barrier", "QUORUM_UNAVAILABLE"),
+    ],
+)
+async def test_a_topic_that_cannot_be_found_or_created_yet_is_unavailable(
+    start_broker, step, reason
+):
+    async def fail(*_, **__):
+        raise ServiceError(reason, "not now")
+
+    broker = await start_broker(config=with_config(auto_create_topics=step == "execute"))
+    setattr(broker.view, step, fail)
+    assert await failure(broker, logs(line("1"))) == ("UNAVAILABLE", f"{reason}: not now")
+
+
+@given(st.binary(max_size=40))
+def test_any_body_is_decoded(body):
+    record, pruned = decode(LogRecord, memoryview(field(5, field(1, body))))
+    assert (record.body.string_value, pruned) == (body.decode(errors="backslashreplace"), False)
+
+
+@given(st.binary(max_size=40))
+def test_random_bytes_are_decoded_or_raise_value_error(data):
+    try:
+        record, _ = decode(LogRecord, memoryview(data))
+    except ValueError:
+        return
+    assert LogRecord.FromString(record.SerializeToString()).ByteSize() == record.ByteSize()
