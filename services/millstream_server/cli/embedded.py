@@ -1,21 +1,16 @@
 """Runs the embedded node of ``millstream up``, and prints a line when it is ready."""
 
 import shlex
-import threading
 from dataclasses import dataclass
 
 from millstream_server.cli.failures import CommandError
 from millstream_server.cli.output import Output
 from millstream_server.local_cluster.formatting import format_data_folder
-from millstream_server.local_cluster.readiness import is_ready
-from millstream_server.node.config import NodeConfig
 from millstream_server.node.config_sources import LoadedConfig
 from millstream_server.node.data_folder import DataFolderError
 from millstream_server.node.format import AlreadyFormattedError
-from millstream_server.runtime.addresses import split_address
 
 DEFAULT_ADDRESS = "127.0.0.1:9092"
-_POLL_S = 0.05
 
 
 @dataclass(frozen=True)
@@ -59,22 +54,4 @@ def run_embedded(loaded: LoadedConfig, announcement: Announcement) -> int:
         pass
     except DataFolderError as error:
         raise CommandError(str(error)) from None
-    ended = threading.Event()
-    if config.admin_listener:
-        threading.Thread(
-            target=_announce_when_ready, args=(config, announcement, ended), daemon=True
-        ).start()
-    try:
-        return run_node(config, loaded.unread_variables)
-    finally:
-        ended.set()
-
-
-def _announce_when_ready(
-    config: NodeConfig, announcement: Announcement, ended: threading.Event
-) -> None:
-    host, port = split_address(config.admin_listener)
-    while not ended.wait(_POLL_S):
-        if is_ready(host, port):
-            announcement.make()
-            return
+    return run_node(config, loaded.unread_variables, announcement.make)

@@ -26,6 +26,7 @@ _EMBEDDED_MARK = "node.json"
 _METADATA_NODES = 3
 _COORDINATORS = 2
 _KAFKA_KEY = "kafka.listener"
+_ADMIN_KEY = "admin.listener"
 
 
 def register(app: typer.Typer) -> None:
@@ -113,8 +114,10 @@ def _up_embedded(
         "data.dir": str(folder),
         "listeners": given.get("listeners", f"127.0.0.1:{port}"),
     }
-    if "admin.listener" not in given:
-        flags["admin.listener"] = f"127.0.0.1:{_free_port(_ADMIN_PORT)}"
+    loaded = load_node_config(config_path, os.environ, flags)
+    flags["listeners"] = _with_fixed_port(loaded.config.listeners)
+    if _ADMIN_KEY not in loaded.origins:
+        flags[_ADMIN_KEY] = f"127.0.0.1:{_free_port(_ADMIN_PORT)}"
     loaded = load_node_config(config_path, os.environ, flags)
     if kafka_port or _KAFKA_KEY not in loaded.origins or loaded.config.speaks_kafka:
         flags[_KAFKA_KEY] = _kafka_listener(invocation, loaded.config, kafka_port)
@@ -126,6 +129,21 @@ def _up_embedded(
     address = node.advertised_listeners or node.listeners
     announcement = Announcement(invocation.output, address, str(folder), kafka_address)
     raise Finished(run_embedded(loaded, announcement))
+
+
+def _with_fixed_port(listener: str) -> str:
+    """The address with a free port in place of port 0, because the address is printed."""
+    from millstream_server.local_cluster.ports import ReservedPorts
+    from millstream_server.runtime.addresses import join_address, split_address
+
+    host, port = split_address(listener)
+    if port:
+        return listener
+    try:
+        with ReservedPorts(host) as ports:
+            return join_address(host, ports.take())
+    except OSError as error:
+        raise CommandError(f"cannot listen on {host}: {error.strerror}") from None
 
 
 def _kafka_listener(invocation: Invocation, config: "NodeConfig", asked: int | None) -> str:
@@ -185,6 +203,12 @@ def _up_cluster(
     shared = load_node_config(config_path, os.environ, flags)
     values = shared.config.model_dump(by_alias=True)
     config = {key: _plain(values[key]) for key in shared.origins}
+    for key in ("listeners", _ADMIN_KEY):
+        if key in config:
+            invocation.output.note(
+                f"{key} is ignored: with --brokers, each node has a gRPC port and an admin port of "
+                "its own on 127.0.0.1"
+            )
     if kafka_port:
         config.pop(_KAFKA_KEY, None)
     if config.get(_KAFKA_KEY) or config.get("kafka.advertised.listener"):

@@ -2,7 +2,7 @@
 
 import asyncio
 import signal
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 import structlog
 
@@ -18,9 +18,13 @@ EXIT_OK, EXIT_FAILED = 0, 1
 _log = structlog.get_logger()
 
 
-def run_node(config: NodeConfig, unread_variables: Sequence[str] = ()) -> int:
+def run_node(
+    config: NodeConfig,
+    unread_variables: Sequence[str] = (),
+    on_ready: Callable[[], None] = lambda: None,
+) -> int:
     """Run the node in the foreground and return the exit code. ``unread_variables`` are environment
-    variables that match no key."""
+    variables that match no key. ``on_ready`` is called once, when the node is ready."""
     configure_logging(config.log_format, config.log_level, node_id=config.node_id)
     if unread_variables:
         _log.warning(
@@ -29,10 +33,10 @@ def run_node(config: NodeConfig, unread_variables: Sequence[str] = ()) -> int:
         )
     keep_big_blocks_on_the_heap()
     with asyncio.Runner(loop_factory=new_event_loop) as runner:
-        return runner.run(_run(config))
+        return runner.run(_run(config, on_ready))
 
 
-async def _run(config: NodeConfig) -> int:
+async def _run(config: NodeConfig, on_ready: Callable[[], None]) -> int:
     stopping = asyncio.Event()
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):
@@ -47,6 +51,7 @@ async def _run(config: NodeConfig) -> int:
         await asyncio.wait((ready, stop), return_when=asyncio.FIRST_COMPLETED)
         if ready.done():
             ready.result()
+            on_ready()
             await stop
         else:
             ready.cancel()

@@ -60,3 +60,19 @@ def test_a_port_in_use_stops_the_start_only_if_it_was_asked_for(up, port, broker
 def test_it_makes_way_for_the_admin_port(up, port):
     taken = f"127.0.0.1:{port + 1}"
     assert up("-X", f"admin.listener={taken}") not in (None, "", taken)
+
+
+def test_the_configuration_can_switch_the_admin_port_off(port, tmp_path, monkeypatch):
+    listeners = []
+    monkeypatch.setattr(
+        "millstream_server.cli.embedded.run_embedded",
+        lambda loaded, _: listeners.append(loaded.config.admin_listener) or 0,
+    )
+    monkeypatch.setenv("MILLSTREAM_ADMIN__LISTENER", "")
+    assert main(["up", "--data", str(tmp_path), "--port", str(port)]) == 0
+    assert listeners == [""]
+
+
+def test_a_cluster_says_that_it_keeps_its_admin_ports(up, capsys):
+    assert up("--brokers", 1, "-X", "admin.listener=")
+    assert "admin.listener is ignored" in capsys.readouterr().err

@@ -1,0 +1,24 @@
+"""``millstream up`` announces an address that works, whatever its listeners are."""
+
+import json
+import subprocess
+import sys
+
+import pytest
+
+from millstream import Admin
+
+
+@pytest.mark.parametrize("admin_listener", ["", "127.0.0.1:0"])
+def test_it_announces_itself_without_a_known_admin_port(tmp_path, admin_listener):
+    command = [sys.executable, "-m", "millstream_server.cli", "up", "--format", "jsonl"]
+    command += ["--data", str(tmp_path), "-X", "listeners=127.0.0.1:0"]
+    command += ["-X", f"admin.listener={admin_listener}"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE) as up:
+        try:
+            address = json.loads(up.stdout.readline())["bootstrapServers"]
+            with Admin(bootstrap_servers=address) as admin:
+                assert not admin.list_topics()
+        finally:
+            up.terminate()
+    assert up.returncode == 0
