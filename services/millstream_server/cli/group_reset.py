@@ -20,6 +20,8 @@ class ResetTarget:
     number: int = 0
     # The offsets to set, if they are listed.
     offsets: Mapping[tuple[str, int], int] = field(default_factory=dict)
+    # The parts of their file that were skipped.
+    notes: Sequence[str] = ()
 
 
 @dataclass(frozen=True)

@@ -1,61 +1,241 @@
-"""Reads a file of offsets for ``millstream group reset --from-file``.
+"""Reads a file of offsets for ``millstream group reset --from-file``. Pure.
 
-It may be what ``group describe`` and ``group reset`` print with ``--format json``, or the lines
-``topic,partition,offset`` that Kafka's own tool exports.
+The file may be the output of ``group describe`` or ``group reset`` in any format, or the lines
+``topic,partition,offset`` that Kafka's tool exports, also after a spreadsheet has saved them. A
+line is never skipped without a note.
 """
 
 import csv
 import json
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass, field
 from typing import Any
 
 Place = tuple[str, int]
 
+_JSON = re.compile(r"\{|\[\s*([{\]]|$)")
+_YAML = re.compile(r"(---\s+)?- \w+:")
+_SPACE = re.compile(r"\s*")
+# Spreadsheets and data frames may add ".0". In "1.000" the dot may separate thousands.
+_WHOLE_NUMBER = re.compile(r"\+?([0-9]{1,19})(\.00?)?")
+# Topic names contain none of these.
+_DELIMITERS = "\t;,|:"
+_NUMBER_CELL = re.compile(rf'(^|[\s"{_DELIMITERS}])[0-9]+($|[\s"{_DELIMITERS}])')
+# Column titles without case and punctuation. Of the offset columns, the first that exists is used.
+_TOPIC_TITLES = ("topic", "topicname")
+_PARTITION_TITLES = ("partition", "partitionid")
+_OFFSET_TITLES = ("newoffset", "offset", "committed", "committedoffset", "currentoffset")
+_GROUP_TITLES = ("group", "groupid", "consumergroup")
 
-def parse_offsets(text: str, group: str) -> dict[Place, int]:
+
+@dataclass
+class OffsetFile:
+    """The content of a file of offsets."""
+
+    offsets: dict[Place, int] = field(default_factory=dict)
+    # One sentence for each part of the file that was skipped.
+    notes: list[str] = field(default_factory=list)
+
+
+@dataclass(frozen=True)
+class _Entry:
+    # Its line or position in the file, for messages.
+    where: str
+    group: str | None
+    topic: str
+    partition: object
+    # None if the group has committed nothing.
+    offset: object
+
+
+@dataclass(frozen=True)
+class _Columns:
+    """The index of each column, and the number of columns."""
+
+    topic: int
+    partition: int
+    offset: int
+    group: int | None
+    count: int
+
+
+_WITHOUT_HEADER = {3: _Columns(0, 1, 2, None, 3), 4: _Columns(1, 2, 3, 0, 4)}
+
+
+def parse_offsets(text: str, group: str) -> OffsetFile:
     """The offset of each partition. Where the file has several groups, those of ``group``. Raises
     ValueError."""
-    if text.lstrip().startswith(("[", "{")):
-        found = _from_json(json.loads(text), group)
+    found = OffsetFile()
+    if _JSON.match(text.strip()):
+        entries = list(_from_documents(_json_documents(text), group))
+    elif _YAML.match(text.strip()):
+        entries = list(_from_documents(_yaml_documents(text), group))
     else:
-        found = _from_lines(text, group)
-    if not found:
-        raise ValueError(f"it has no offsets for the group {group}")
-    return found
-
-
-def _from_json(document: Any, group: str) -> dict[Place, int]:
-    entries = document if isinstance(document, list) else [document]
-    groups = [one for one in entries if isinstance(one, dict) and "offsets" in one]
-    if groups:
-        named = [one for one in groups if one.get("groupId") == group]
-        chosen = named or (groups if len(groups) == 1 else [])
-        entries = [entry for one in chosen for entry in one["offsets"]]
-    found = {}
+        entries = list(_from_lines(text, found.notes))
+    others: dict[str, None] = {}
     for entry in entries:
+        if entry.group not in (None, group):
+            others[str(entry.group)] = None
+        elif entry.offset is None:
+            found.notes.append(f"skipped {entry.where}: it has no committed offset")
+        else:
+            _add(found.offsets, entry)
+    names = ", ".join(others)
+    if not found.offsets:
+        raise ValueError(f"it has no offsets for the group {group}" + (names and f", only {names}"))
+    if others:
+        found.notes.append(f"skipped the offsets of other groups: {names}")
+    return found
+
+
+def _add(offsets: dict[Place, int], entry: _Entry) -> None:
+    partition = _number(entry.where, "partition", entry.partition)
+    offset = _number(entry.where, "offset", entry.offset)
+    earlier = offsets.setdefault((entry.topic, partition), offset)
+    if earlier != offset:
+        raise ValueError(
+            f"{entry.where}: {entry.topic}:{partition} is listed twice, with the offsets {earlier} "
+            f"and {offset}"
+        )
+
+
+def _number(where: str, name: str, value: object) -> int:
+    if found := _WHOLE_NUMBER.fullmatch(str(value).strip()):
+        return int(found[1])
+    raise ValueError(f"{where}: {value!r} is no {name}: write a number of 0 or more, digits only")
+
+
+def _json_documents(text: str) -> list[Any]:
+    """The items of one JSON document or of several, as in JSON Lines."""
+    items: list[Any] = []
+    at = len(text) - len(text.lstrip())
+    while at < len(text):
         try:
-            offset = entry["offset"] if "offset" in entry else entry["committedOffset"]
-            if offset is not None:  # a member reads the partition, and has committed nothing
-                found[str(entry["topic"]), int(entry["partition"])] = _offset(offset)
+            document, at = json.JSONDecoder().raw_decode(text, at)
+        except ValueError as error:
+            raise ValueError(f"it is not valid JSON: {error}") from None
+        items += document if isinstance(document, list) else [document]
+        if space := _SPACE.match(text, at):
+            at = space.end()
+    return items
+
+
+def _yaml_documents(text: str) -> list[Any]:
+    import yaml
+
+    try:
+        return list(yaml.safe_load(text))
+    except yaml.YAMLError as error:
+        raise ValueError(f"it is not valid YAML: {' '.join(str(error).split())}") from None
+
+
+def _from_documents(items: list[Any], group: str) -> Iterator[_Entry]:
+    rows: list[tuple[str | None, Any]] = []
+    for item in items:
+        if isinstance(item, dict) and isinstance(item.get("offsets"), list):
+            # The offsets of a single group may be copied to a group with another name.
+            name = group if len(items) == 1 else str(item.get("groupId"))
+            rows += [(name, row) for row in item["offsets"]]
+        else:
+            rows.append((None, item))
+    for number, (owner, row) in enumerate(rows, 1):
+        try:
+            offset = row["offset"] if "offset" in row else row["committedOffset"]
+            yield _Entry(f"entry {number}", owner, str(row["topic"]), row["partition"], offset)
         except (KeyError, TypeError):
-            raise ValueError(f"{json.dumps(entry)} has no topic, partition and offset") from None
-    return found
+            shown = json.dumps(row, default=str)
+            raise ValueError(f"{shown} has no topic, partition and offset") from None
 
 
-def _from_lines(text: str, group: str) -> dict[Place, int]:
-    found = {}
-    for number, row in enumerate(csv.reader(text.splitlines(), skipinitialspace=True), 1):
-        if not row:
+def _from_lines(text: str, notes: list[str]) -> Iterator[_Entry]:
+    lines = [
+        (f"line {number}", line)
+        for number, line in enumerate(text.splitlines(), 1)
+        if line.strip(f'{_DELIMITERS}" \xa0') and not line.lstrip().startswith(("#", "sep="))
+    ]
+    # The table begins with its header or, without one, with the first line that has a number.
+    headers = (at for at, (where, line) in enumerate(lines) if _header(where, line))
+    rows = (at for at, (_, line) in enumerate(lines) if _NUMBER_CELL.search(line))
+    start = next(headers, None)
+    if start is None or any(_is_row(line) for _, line in lines[:start]):
+        start = next(rows, 0)
+    notes += [f"skipped {where} as a title: {line.strip()!r}" for where, line in lines[:start]]
+    header = None
+    width = 0
+    for where, line in lines[start:]:
+        if new_header := _header(where, line):
+            header = new_header
             continue
-        *of_group, topic, partition, offset = row if len(row) in (3, 4) else ("", "", "")
-        if of_group and of_group != [group]:
-            continue
-        if not topic or not partition.strip().isdigit():
-            raise ValueError(f"line {number} is not topic,partition,offset")
-        found[topic, int(partition)] = _offset(offset)
-    return found
+        cells = _cells(line)
+        width = width or len(cells)
+        columns = header or _WITHOUT_HEADER.get(width)
+        if columns is None or not _fits(cells, columns, line):
+            shape = "topic,partition,offset"
+            if header is not None:
+                shape = "a row of the table above it"
+            elif width == 4:
+                shape = f"group,{shape}"
+            raise ValueError(f"{where} is not {shape}: {line.strip()!r}")
+        offset = cells[columns.offset]
+        yield _Entry(
+            where,
+            None if columns.group is None else cells[columns.group],
+            cells[columns.topic],
+            cells[columns.partition],
+            None if offset == "-" else offset,
+        )
 
 
-def _offset(value: Any) -> int:
-    if not str(value).strip().isdigit():
-        raise ValueError(f"{value!r} is no offset")
-    return int(value)
+def _is_row(line: str) -> bool:
+    cells = _cells(line)
+    return len(cells) in _WITHOUT_HEADER and cells[-2].isdigit() and cells[-1].isdigit()
+
+
+def _fits(cells: list[str], columns: _Columns, line: str) -> bool:
+    needed = max(columns.topic, columns.partition, columns.offset, columns.group or 0)
+    # In a table with a header that is aligned with spaces, a note may take several cells.
+    has_note = columns.count > needed + 1 and not _delimiter(line)
+    return (
+        len(cells) > needed
+        and (len(cells) <= columns.count or has_note)
+        and bool(cells[columns.topic])
+    )
+
+
+def _header(where: str, line: str) -> _Columns | None:
+    """The columns that a line names; None if it is not a header. Raises ValueError."""
+    # Titles in a table that is aligned with spaces may contain single spaces.
+    aligned = not _delimiter(line) and "  " in line.strip()
+    cells = re.split(r"\s{2,}", line.strip()) if aligned else _cells(line)
+    titles = [re.sub(r"[^a-z0-9]", "", cell.lower()) for cell in cells]
+
+    def index(names: tuple[str, ...]) -> int | None:
+        return next((titles.index(name) for name in names if name in titles), None)
+
+    topic, partition, offset = map(index, (_TOPIC_TITLES, _PARTITION_TITLES, _OFFSET_TITLES))
+    if topic is None or partition is None:
+        return None
+    if offset is None:
+        raise ValueError(f"the header in {where} has no column named offset")
+    return _Columns(topic, partition, offset, index(_GROUP_TITLES), len(titles))
+
+
+def _delimiter(line: str) -> str:
+    """The delimiter that occurs at least twice in a line; empty if there is none."""
+    return next((one for one in _DELIMITERS if line.strip().count(one) >= 2), "")
+
+
+def _cells(line: str) -> list[str]:
+    """The cells of a line, without empty ones at its end."""
+    delimiter = _delimiter(line)
+    if not delimiter:
+        return line.split()
+    try:
+        row = next(csv.reader([line], delimiter=delimiter, skipinitialspace=True))
+    except csv.Error as error:
+        raise ValueError(str(error)) from None
+    cells = [cell.strip() for cell in row]
+    while cells and not cells[-1]:
+        cells.pop()
+    return cells

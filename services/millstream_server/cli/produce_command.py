@@ -10,18 +10,28 @@ from typing import Annotated, Any, BinaryIO
 
 import typer
 
-from millstream_server.cli.failures import CommandError, UsageError, exit_code_of, sentence_of
+from millstream_server.cli.failures import (
+    EXIT_FAILED,
+    CommandError,
+    UsageError,
+    exit_code_of,
+    sentence_of,
+)
 from millstream_server.cli.invocation import Invocation, command
 from millstream_server.cli.names import complete_topic
 from millstream_server.cli.output import Progress
 from millstream_server.cli.record_format import unescape
-from millstream_server.cli.record_input import LineReader, parse_headers, parse_json_record
+from millstream_server.cli.record_input import JsonReader, LineReader, parse_headers
 from millstream_server.cli.text_input import TextInput
 
 _CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 _ACKS = ("all", "-1", "1", "0")
 # Most unfinished sends. With more, the command waits for the oldest one, to limit memory.
 _PENDING_MAX = 20_000
+# With -J, the topic's max.message.bytes is the limit: a backup may hold any record of a topic.
+_SAVED_RECORD_BYTES_MAX = 15 * 1024 * 1024
+# So many invalid lines are reported as they are read.
+_NOTED_FAILURES_MAX = 10
 
 
 def register(app: typer.Typer) -> None:
@@ -61,8 +71,8 @@ def produce(
         typer.Option(
             "-J",
             "--json",
-            help="Each line is a record in the format of `consume --format jsonl`; partition, key, "
-            "value, headers and time are kept.",
+            help="Each line is a record in the format of `consume --format jsonl` or `kcat -J`; "
+            "partition, key, value, headers and time are kept.",
         ),
     ] = False,
     raw: Annotated[
@@ -91,7 +101,10 @@ def produce(
         key, value = reader.read(line)
         return {"key": key, "value": value, "headers": shared_headers or None}
 
-    config = {"acks": acks, "compression.type": codec}
+    json_reader = JsonReader()
+    config: dict[str, object] = {"acks": acks, "compression.type": codec}
+    if from_json and "message.max.bytes" not in invocation.properties:
+        config["max.request.size"] = _SAVED_RECORD_BYTES_MAX
     with (
         _open(file) as opened,
         _progress(invocation, topic, opened) as progress,
@@ -103,7 +116,9 @@ def produce(
         if lines.note:
             invocation.output.note(lines.note)
         sending = _Sending(invocation, producer, topic, partition, progress)
-        sending.send_lines(lines, parse_json_record if from_json else read_text)
+        sending.send_lines(lines, json_reader.read if from_json else read_text)
+    for note in json_reader.notes():
+        invocation.output.note(note)
     sending.report()
 
 
@@ -131,52 +146,78 @@ class _Sending:
         self._pending: deque[tuple[int, Any]] = deque()
         self._delivered = 0
         self._failed = 0
-        # Line and error.
+        # The line, and an error of the SDK or the reason why the line is invalid.
         self._first_failure: tuple[int, Any] | None = None
+        # The error of each partition that the topic lacks: the producer would wait for it again.
+        self._missing: dict[int, Any] = {}
         self._gave_up = False
+        # The last line that was read, if the command stopped before the end of its input.
+        self._stopped_at: int | None = None
 
-    def send_lines(self, lines: Iterable[bytes], read: Callable[[bytes], dict[str, Any]]) -> None:
+    def send_lines(
+        self, lines: Iterable[bytes], read: Callable[[bytes], dict[str, Any] | None]
+    ) -> None:
         """Send every line, then wait for all results. ``read`` converts a line to the arguments of
-        ``send``. A record that is too large is left out. If a line is not a record, the lines
-        before it are sent, and then this raises CommandError."""
+        ``send``, or to None if it holds no record. A line that is invalid or too large is counted
+        as failed, and the others are sent. Raises CommandError if the first record is invalid,
+        because the input then has another format."""
         number = 0
-        wrong = None
         try:
             for number, line in enumerate(lines, 1):
-                if self._invocation.dry_run:
-                    read(line)
-                    self._delivered += 1
-                    continue
-                self._send(number, read(line))
+                self._send_line(number, line, read)
                 self._progress.advance(len(line))
                 self._settle(_PENDING_MAX)
                 if self._gave_up:
+                    self._stopped_at = number
                     break
-        except ValueError as error:
-            # Without a record of that number, it could not even be decoded.
-            wrong = f"line {max(1, number)} is not a record: {error}"
+        except UnicodeDecodeError as error:
+            self._fail(number + 1, f"the input is not valid {error.encoding.upper()}")
+            self._stopped_at = number
         self._wait_for_results()
-        if wrong is not None:
-            self.report()
-            raise CommandError(wrong)
+
+    def _send_line(
+        self, number: int, line: bytes, read: Callable[[bytes], dict[str, Any] | None]
+    ) -> None:
+        try:
+            record = read(line)
+        except ValueError as error:
+            problem = f"line {number} is not a record: {error}"
+            if not (self._delivered or self._failed or self._pending):
+                raise CommandError(f"{problem}; nothing was sent") from None
+            if self._failed < _NOTED_FAILURES_MAX:
+                self._invocation.output.note(problem)
+            self._fail(number, str(error))
+            return
+        if record is None:
+            return
+        if self._invocation.dry_run:
+            self._delivered += 1
+        else:
+            self._send(number, record)
 
     def _send(self, number: int, record: dict[str, Any]) -> None:
-        from millstream import MillstreamError, RecordTooLargeError
+        from millstream import MillstreamError, RecordTooLargeError, UnknownPartitionError
 
         if self._partition is not None:
             record["partition"] = self._partition
+        if record.get("partition") in self._missing:
+            self._fail(number, self._missing[record["partition"]])
+            return
         try:
             receipt = self._producer.send(self._topic, **record)
         except MillstreamError as error:
             self._fail(number, error)
-            # Other lines would meet the same end.
-            self._gave_up = not isinstance(error, RecordTooLargeError)
+            if isinstance(error, UnknownPartitionError) and self._partition is None:
+                self._missing[record["partition"]] = error
+            else:  # the other lines would fail in the same way
+                self._gave_up = not isinstance(error, RecordTooLargeError)
         else:
             self._pending.append((number, receipt))
 
     def _fail(self, number: int, error: Any) -> None:
         self._failed += 1
-        self._first_failure = self._first_failure or (number, error)
+        if self._first_failure is None or number < self._first_failure[0]:
+            self._first_failure = (number, error)
 
     def _wait_for_results(self) -> None:
         """Wait until every send has finished, or no result has arrived for too long."""
@@ -219,12 +260,17 @@ class _Sending:
         """Print how many records were sent. Raises CommandError if any was not."""
         if self._first_failure is not None:
             number, error = self._first_failure
-            text = sentence_of(error, self._invocation.bootstrap_servers)
+            text, code = str(error), EXIT_FAILED
+            if not isinstance(error, str):
+                text = sentence_of(error, self._invocation.bootstrap_servers)
+                code = exit_code_of(error)
+            if self._stopped_at is not None:
+                text += f"; the input was not read after line {self._stopped_at}"
             first = f"line {number}" if self._failed == 1 else f"the first is line {number}"
             raise CommandError(
                 f"{self._failed} of {self._failed + self._delivered} records were not sent"
                 f" ({first}): {text}",
-                exit_code_of(error),
+                code,
             )
         verb = "would send" if self._invocation.dry_run else "sent"
         noun = "record" if self._delivered == 1 else "records"

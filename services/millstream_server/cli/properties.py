@@ -31,7 +31,7 @@ def read_properties_file(path: str) -> dict[str, str]:
     except OSError as error:
         raise UsageError(f"cannot read --config {path}: {error.strerror}") from None
     try:
-        if path.endswith(".toml"):
+        if path.lower().endswith(".toml"):
             return _from_toml(decode_text(data))
         return parse_properties(decode_text(data, or_latin1=True))
     except (ValueError, tomllib.TOMLDecodeError) as error:

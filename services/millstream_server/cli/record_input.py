@@ -4,11 +4,22 @@ the format of ``consume --format jsonl``. Pure."""
 import base64
 import binascii
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
 Headers = tuple[tuple[str, bytes | None], ...]
+
+_KCAT_FIELDS = {"payload": "value", "ts": "timestampMs"}
+# The fields that a record keeps, and those that only say where it was read from.
+_FIELDS = frozenset(
+    {"key", "keyBase64", "value", "valueBase64", "headers", "partition", "timestampMs"}
+    | {"topic", "offset", "leaderEpoch", "tstype", "broker"}
+)
+_UNKNOWN_FIELDS_NAMED = 10
+# The limit of brokers. A larger number is in microseconds or nanoseconds.
+_TIMESTAMP_MS_MAX = 100_000_000_000_000
+_COMPRESSED = {"gzip": b"\x1f\x8b", "zstd": b"\x28\xb5\x2f\xfd"}
 
 
 @dataclass(frozen=True)
@@ -36,26 +47,96 @@ class LineReader:
         return key, value
 
 
-def parse_json_record(line: bytes) -> dict[str, Any]:
-    """The arguments of ``Producer.send`` for a record in the format of
-    ``record_format.record_object``, without its topic and offset. Raises ValueError."""
-    found = json.loads(line)
+class JsonReader:
+    """Reads lines in the format of ``record_format.record_object``, or of ``kcat -J``."""
+
+    def __init__(self) -> None:
+        self._untimed = 0
+        self._unknown: dict[str, None] = {}
+
+    def read(self, line: bytes) -> dict[str, Any] | None:
+        """The arguments of ``Producer.send``; None for a blank line. Raises ValueError."""
+        if not line.strip():
+            return None
+        found = _json_object(line)
+        if "value" not in found and "valueBase64" not in found:
+            if "payload" not in found:
+                raise ValueError(
+                    'it has no field "value" (write "value": null for a tombstone, or leave out -J '
+                    "to send each line as it is)"
+                )
+            found = _from_kcat(found)
+        headers = found.get("headers") or []
+        if not isinstance(headers, list) or not all(isinstance(one, dict) for one in headers):
+            raise ValueError("headers is not a list of objects")
+        partition, timestamp_ms = _integer("partition", found), _integer("timestampMs", found)
+        if partition is not None and partition < 0:
+            raise ValueError(f"partition is {partition}, not a number of 0 or more")
+        if timestamp_ms is not None and timestamp_ms > _TIMESTAMP_MS_MAX:
+            raise ValueError(f"timestampMs is {timestamp_ms}, not milliseconds since 1970")
+        record: dict[str, Any] = {
+            "key": _json_bytes("key", found),
+            "value": _json_bytes("value", found),
+            "headers": [(_text("name", one), _json_bytes("value", one)) for one in headers] or None,
+            "partition": partition,
+            "timestamp_ms": timestamp_ms,
+        }
+        # Kafka's clients can store negative timestamps (-1 means none), but the SDK cannot.
+        if timestamp_ms is not None and timestamp_ms < 0:
+            record["timestamp_ms"] = None
+            self._untimed += 1
+        if len(self._unknown) < _UNKNOWN_FIELDS_NAMED and not found.keys() <= _FIELDS:
+            self._unknown.update((name, None) for name in found if name not in _FIELDS)
+        return record
+
+    def notes(self) -> Iterator[str]:
+        """Sentences about the parts of the input that the records do not keep."""
+        if self._untimed:
+            yield f"records with a negative timestamp got the current time: {self._untimed}"
+        if self._unknown:
+            names = ", ".join(list(self._unknown)[:_UNKNOWN_FIELDS_NAMED])
+            yield f"ignored unknown fields: {names}; without -J, each line is sent as it is"
+
+
+def _json_object(line: bytes) -> dict[str, Any]:
+    for name, magic in _COMPRESSED.items():
+        if line.startswith(magic):
+            raise ValueError(f"the input is compressed: pipe it through {name} -dc")
+    try:
+        # Files that were concatenated may have a byte-order mark at the start of any line.
+        found = json.loads(line.decode("utf-8-sig"))
+    except UnicodeDecodeError:
+        raise ValueError("it is not UTF-8: save the file as UTF-8") from None
+    except json.JSONDecodeError as error:
+        if b"\0" in line:
+            raise ValueError("it is UTF-16 without a byte-order mark: save it as UTF-8") from None
+        raise ValueError(
+            f"{error.msg} at column {error.pos + 1}; each line must be one JSON object"
+        ) from None
+    except RecursionError:
+        raise ValueError("it is nested too deeply") from None
     if not isinstance(found, dict):
-        raise ValueError("not a JSON object")
-    headers = found.get("headers") or []
-    if not isinstance(headers, list) or not all(isinstance(one, dict) for one in headers):
-        raise ValueError("headers is not a list of objects")
-    out: dict[str, Any] = {
-        "key": _json_bytes("key", found),
-        "value": _json_bytes("value", found),
-        "headers": [(_text("name", one), _json_bytes("value", one)) for one in headers] or None,
-    }
-    for name, argument in (("partition", "partition"), ("timestampMs", "timestamp_ms")):
-        number = found.get(name)
-        if number is not None and (type(number) is not int or number < 0):
-            raise ValueError(f"{name} is {number!r}, not a number of 0 or more")
-        out[argument] = number
-    return out
+        raise ValueError("not a JSON object; jq -c '.[]' turns a list into lines")
+    return found
+
+
+def _from_kcat(found: dict[str, Any]) -> dict[str, Any]:
+    """Rename the fields of ``kcat -J``. Its headers are one list of names and values, or a map."""
+    renamed = {_KCAT_FIELDS.get(name, name): value for name, value in found.items()}
+    headers = found.get("headers")
+    if isinstance(headers, dict):
+        headers = [part for pair in headers.items() for part in pair]
+    if isinstance(headers, list) and len(headers) % 2 == 0:
+        pairs = zip(headers[::2], headers[1::2], strict=True)
+        renamed["headers"] = [{"name": name, "value": value} for name, value in pairs]
+    return renamed
+
+
+def _integer(name: str, found: Mapping[str, Any]) -> int | None:
+    number = found.get(name)
+    if number is not None and type(number) is not int:
+        raise ValueError(f"{name} is {number!r}, not a whole number")
+    return number
 
 
 def _text(name: str, found: Mapping[str, Any]) -> str:

@@ -69,8 +69,8 @@ _FROM_FILE = Annotated[
     typer.Option(
         "--from-file",
         metavar="FILE",
-        help="To the offsets that `group describe --format json` has saved, or that stand there as "
-        "lines of topic,partition,offset.",
+        help="To the offsets in a file: the saved output of `group describe`, or lines of "
+        "topic,partition,offset.",
     ),
 ]
 _EXECUTE = Annotated[
@@ -104,6 +104,8 @@ def reset(
         "from_file": from_file,
     }
     target = choose_target(given, now_ms(), group)
+    for note in target.notes:
+        invocation.output.note(f"{from_file}: {note}")
     try:
         choices = [parse_topic_choice(text) for text in topics or ()]
     except ValueError as error:
@@ -154,8 +156,8 @@ def choose_target(given: dict[str, Any], now: int, group: str = "") -> ResetTarg
         if name == "by_duration":
             return ResetTarget("time", now - parse_duration_ms(given[name]))
         if name == "from_file":
-            text = decode_text(given[name].read_bytes())
-            return ResetTarget("listed", offsets=parse_offsets(text, group))
+            found = parse_offsets(decode_text(given[name].read_bytes()), group)
+            return ResetTarget("listed", offsets=found.offsets, notes=found.notes)
     except (OSError, ValueError) as error:
         raise UsageError(f"--{name.replace('_', '-')}: {error}") from None
     if name == "to_offset":
@@ -165,6 +167,24 @@ def choose_target(given: dict[str, Any], now: int, group: str = "") -> ResetTarg
     if name == "to_earliest":
         return ResetTarget("earliest")
     return ResetTarget("latest" if name == "to_latest" else "current")
+
+
+def _partitions(admin: Any, names: list[str]) -> dict[str, list[int]]:
+    """The partition numbers of topics. Raises UnknownTopicError."""
+    return {
+        topic["name"]: [partition["partition"] for partition in topic["partitions"]]
+        for topic in gateway.describe_topics(admin, names)
+    }
+
+
+def _check_exist(admin: Any, places: list[tuple[str, int]]) -> None:
+    """Raises UnknownTopicError, or CommandError for a partition that does not exist."""
+    known = _partitions(admin, sorted({name for name, _ in places}))
+    for name, number in places:
+        if number >= len(known[name]):
+            raise CommandError(
+                f"topic {name} has no partition {number}: its last one is {len(known[name]) - 1}"
+            )
 
 
 def _bounds(
@@ -177,16 +197,17 @@ def _bounds(
     places = sorted(target.offsets or committed)
     if choices and target.offsets:
         places = [place for place in places if is_chosen(place, choices)]
+        if not places:
+            raise CommandError("the file has no offsets for the partitions of --topic")
     elif choices:
-        known = {
-            topic["name"]: [partition["partition"] for partition in topic["partitions"]]
-            for topic in gateway.describe_topics(admin, [name for name, _ in choices])
-        }
+        known = _partitions(admin, [name for name, _ in choices])
         places = [
             (name, number)
             for name, numbers in choices
             for number in (known[name] if numbers is None else numbers)
         ]
+    if choices or target.offsets:
+        _check_exist(admin, places)
     bounds = gateway.log_bounds(admin, places)
     missing = [place for place in places if place not in bounds]
     if missing:

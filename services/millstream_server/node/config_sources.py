@@ -76,12 +76,17 @@ def _read_file(path: str) -> dict[str, Any]:
             data = file.read()
     except OSError as error:
         raise ConfigError(f"cannot read {path}: {error.strerror}") from None
-    is_toml = not path.endswith(".properties")
+    is_toml = not path.lower().endswith(".properties")
     try:
         text = decode_text(data, or_latin1=not is_toml)
         return _flatten(tomllib.loads(text)) if is_toml else dict(parse_properties(text))
-    except ValueError as error:  # also for invalid TOML
-        raise ConfigError(f"{path} is not valid{' TOML' if is_toml else ''}: {error}") from None
+    except ValueError as error:
+        if not isinstance(error, tomllib.TOMLDecodeError):
+            raise ConfigError(f"{path} is not valid: {error}") from None
+        raise ConfigError(
+            f"{path} is not valid TOML: {error}; for key=value lines, the file's name must end in "
+            ".properties"
+        ) from None
 
 
 def _flatten(table: Mapping[str, Any], prefix: str = "") -> dict[str, Any]:

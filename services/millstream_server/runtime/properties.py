@@ -1,20 +1,25 @@
 """Reads files with ``key=value`` lines, as Kafka and other Java programs use them."""
 
+import re
 from collections.abc import Iterator
 
 _COMMENT = ("#", "!")
+# Whitespace alone separates only after a dotted key, so that a line of prose is an error.
+_PAIR = re.compile(r"([^=:\s]+)\s*[=:](.*)|([^=:\s]+\.\w+)\s(.*)", re.DOTALL)
+# Java writes these escapes when it saves properties.
+_ESCAPED = re.compile(r"\\([:=#!])")
 
 
 def parse_properties(text: str) -> dict[str, str]:
-    """Parse the text of a ``.properties`` file: ``key=value`` or ``key: value``. Comments and
-    continued lines are as in ``java.util.Properties``; other backslashes are kept as they are.
-    Raises ValueError."""
+    """Parse the text of a ``.properties`` file: ``key=value``, ``key: value`` or ``key value``.
+    Comments, continued lines and escaped separators are as in ``java.util.Properties``; other
+    backslashes are kept as they are. Raises ValueError."""
     out: dict[str, str] = {}
     for number, line in _logical_lines(text):
-        ends = [at for at in (line.find("="), line.find(":")) if at >= 0]
-        if not ends or min(ends) == 0:
+        pair = _PAIR.fullmatch(line)
+        if pair is None:
             raise ValueError(f"line {number} is not key=value")
-        out[line[: min(ends)].strip()] = line[min(ends) + 1 :].strip()
+        out[pair[1] or pair[3]] = _ESCAPED.sub(r"\1", (pair[2] or pair[4] or "").strip())
     return out
 
 

@@ -3,6 +3,7 @@
 import json
 
 import pytest
+import yaml
 
 from millstream_server.cli.offset_file import parse_offsets
 
@@ -25,10 +26,36 @@ COMMITTED = [
         "a,0,5\na,1,0\n",
         '"a", 0, 5\r\n\r\n"a", 1, 0\r\n',
         "g,a,0,5\nh,a,0,7\ng,a,1,0\n",
+        "\n".join(map(json.dumps, ROWS)),
+        yaml.safe_dump([{"groupId": "g", "offsets": COMMITTED}]),
+        "a,0,5\na,1,0,\n",
+        "a,0,5,,\n,,,,\n  \na,1,0,,\n",
+        "sep=;\na;0;5\na;1;0\n",
+        "a\t0\t5\ra\t1\t0\r",
+        "a:0:5\na:1:0\n",
+        "a 0 5\n# the second partition\na 1 0\na 1 0\n",
+        "a,0,5.0\na,1,0.0\n",
+        "Thema;Teil;Position\na;0;5\na;1;0\n",
+        "Saved on 26 December 2026,,\n\nOffset,Topic,Partition,Lag\n5,a,0,7\n0,a,1,\n",
+        "TOPIC  PARTITION  COMMITTED  NEW OFFSET  NOTE\n"
+        "a              0          9           5  7 is beyond the end of the log\n"
+        "a              1          -           0  -\n",
+        "GROUP  TOPIC  PARTITION  CURRENT-OFFSET  LOG-END-OFFSET  LAG\n"
+        "g      a      0          5               8               3\n"
+        "g      a      1          0               8               8\n"
+        "g      a      2          -               8               -\n",
     ],
 )
 def test_offsets_are_found(text: str) -> None:
-    assert parse_offsets(text, "g") == WANTED
+    assert parse_offsets(text, "g").offsets == WANTED
+
+
+def test_each_skipped_line_has_a_note() -> None:
+    assert parse_offsets("Offsets\ng,a,0,5\ngg,a,1,0\ng,a,2,-\n", "g").notes == [
+        "skipped line 1 as a title: 'Offsets'",
+        "skipped line 4: it has no committed offset",
+        "skipped the offsets of other groups: gg",
+    ]
 
 
 @pytest.mark.parametrize(
@@ -41,6 +68,17 @@ def test_offsets_are_found(text: str) -> None:
         ('[{"topic": "a", "partition": 0, "offset": "x"}]', "'x' is no offset"),
         ("a,0,5\nhello\n", "line 2 is not topic,partition,offset"),
         ("a,0,-1\n", "'-1' is no offset"),
+        ("a,0\na,1,0\n", "line 1 is not topic,partition,offset"),
+        ("a,0,\na,1,0\n", "line 1 is not topic,partition,offset"),
+        ("a,0,5\na,1,1,234\n", "line 2 is not topic,partition,offset"),
+        ("a,1,1,234\na,0,5\n", "line 2 is not group,topic,partition,offset"),
+        ("a;0;1.234\n", "line 1: '1.234' is no offset"),
+        ("a;0;1,2E+06\n", "is no offset"),
+        ("a,0,5\na,0,6\n", "line 2: a:0 is listed twice, with the offsets 5 and 6"),
+        ("h,a,0,5\n", "no offsets for the group g, only h"),
+        ("topic,partition,offset\na,0,1,234\n", "line 2 is not a row of the table"),
+        ("TOPIC  PARTITION  END OFFSET\na  0  5\n", "has no column named offset"),
+        ('[{"topic": "a", "partition": 0.5, "offset": 1}]', "0.5 is no partition"),
     ],
 )
 def test_others_are_refused_in_one_sentence(text: str, why: str) -> None:

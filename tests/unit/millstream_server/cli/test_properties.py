@@ -11,6 +11,7 @@ from millstream_server.cli.properties import (
     parse_assignments,
     read_properties_file,
 )
+from millstream_server.node.config_sources import load_config
 
 
 def flags(**given: Any) -> dict[str, Any]:
@@ -25,6 +26,13 @@ def test_toml_tables_become_dotted_keys(tmp_path: Path):
         "bootstrap.servers": "a:1,b:2",
         "check.crcs": "false",
     }
+
+
+def test_the_case_of_the_suffix_does_not_matter(tmp_path: Path):
+    (tmp_path / "CLIENT.TOML").write_text('acks = "all"')
+    assert read_properties_file(str(tmp_path / "CLIENT.TOML")) == {"acks": "all"}
+    (tmp_path / "NODE.PROPERTIES").write_text("data.dir=here")
+    assert load_config(str(tmp_path / "NODE.PROPERTIES"), {}, {}).config.data_dir == "here"
 
 
 def test_a_file_that_is_missing_or_malformed_is_a_usage_error(tmp_path: Path):

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from millstream import ConsumerRecord
 from millstream_server.cli.consume_progress import EndOfLog
 from millstream_server.cli.record_format import record_object
-from millstream_server.cli.record_input import LineReader, parse_headers, parse_json_record
+from millstream_server.cli.record_input import JsonReader, LineReader, parse_headers
 
 
 @pytest.mark.parametrize(
@@ -50,7 +50,7 @@ BYTES = st.none() | st.binary(max_size=9) | st.text(max_size=9).map(str.encode)
 def test_a_record_written_as_json_is_read_back_whole(key, value, headers):
     record = ConsumerRecord(("logs", 2, 7, 1234, key, value, tuple(headers), 3))
     line = json.dumps(record_object(record)).encode()
-    assert parse_json_record(line) == {
+    assert JsonReader().read(line) == {
         "key": key,
         "value": value,
         "headers": headers or None,
@@ -62,19 +62,48 @@ def test_a_record_written_as_json_is_read_back_whole(key, value, headers):
 @pytest.mark.parametrize(
     ("line", "words"),
     [
-        (b"", "Expecting value"),
+        (b"hello", "Expecting value at column 1"),
+        (b'{"message": "paid"}', 'no field "value"'),
+        (b'{"key": "k"}', 'no field "value"'),
+        (b'{"value": "caf\xe9"}', "not UTF-8"),
+        ('{"value": "v"}'.encode("utf-16-le"), "UTF-16"),
+        (b"\x28\xb5\x2f\xfd\x00", "zstd -dc"),
+        pytest.param(b"[" * 100_000, "nested too deeply", id="deep"),
+        (b'{"value": "", "timestampMs": 1767225600000000}', "not milliseconds"),
         (b"[]", "not a JSON object"),
         (b'{"value": 1}', "value is 1, not a text"),
         (b'{"valueBase64": "x"}', "not base64"),
-        (b'{"partition": -1}', "partition is -1"),
-        (b'{"timestampMs": "now"}', "timestampMs is 'now'"),
-        (b'{"headers": {"a": "b"}}', "headers is not a list"),
-        (b'{"headers": [{"value": "b"}]}', "name is None"),
+        (b'{"value": "", "partition": -1}', "partition is -1"),
+        (b'{"value": "", "timestampMs": "now"}', "timestampMs is 'now'"),
+        (b'{"value": "", "headers": {"a": "b"}}', "headers is not a list"),
+        (b'{"value": "", "headers": [{"value": "b"}]}', "name is None"),
     ],
 )
 def test_json_that_is_not_a_record_is_refused(line, words):
     with pytest.raises(ValueError, match=words):
-        parse_json_record(line)
+        JsonReader().read(line)
+
+
+@pytest.mark.parametrize("headers", [["a", "1", "b", None], {"a": "1", "b": None}])
+def test_the_output_of_kcat_is_read(headers):
+    line = {"partition": 1, "tstype": "create", "ts": 5, "key": "k", "payload": "v"}
+    reader = JsonReader()
+    assert reader.read(json.dumps({**line, "headers": headers}).encode()) == {
+        "key": b"k",
+        "value": b"v",
+        "headers": [("a", b"1"), ("b", None)],
+        "partition": 1,
+        "timestamp_ms": 5,
+    }
+    assert not list(reader.notes())
+
+
+def test_a_negative_timestamp_and_unknown_fields_are_dropped_with_a_note():
+    reader = JsonReader()
+    assert reader.read(b'{"value": "v", "timestampMs": -1, "Key": "k"}')["timestamp_ms"] is None
+    untimed, unknown = reader.notes()
+    assert "negative timestamp" in untimed
+    assert "unknown fields: Key" in unknown
 
 
 class Read(NamedTuple):

@@ -35,3 +35,8 @@ def test_a_line_without_a_key_is_named():
 )
 def test_comments_end_with_their_line_and_others_may_go_on(text: str, read: dict[str, str]) -> None:
     assert parse_properties(text) == read
+
+
+@pytest.mark.parametrize("line", ["a.b host:1", "a.b\thost:1", "a.b = host\\:1", "a.b:host:1"])
+def test_every_separator_of_java_is_read(line):
+    assert parse_properties(line) == {"a.b": "host:1"}

@@ -1,0 +1,101 @@
+"""``produce -J`` and ``group reset --from-file`` read their files completely, or say why not."""
+
+import json
+
+import pytest
+
+from millstream.testing import Cluster
+from millstream_server.cli.main import main
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with Cluster() as started:
+        yield started
+
+
+@pytest.fixture
+def run(cluster, capsys, tmp_path):
+    """Runs a command, with a file of this text as its last argument if one is given."""
+
+    def run(*words, text=None):
+        if text is not None:
+            (tmp_path / "input").write_text(text)
+            words += (str(tmp_path / "input"),)
+        code = main([*words, "-b", cluster.bootstrap_servers])
+        return code, *capsys.readouterr()
+
+    return run
+
+
+def lines(*values):
+    return "".join(json.dumps({"value": value}) + "\n" for value in values)
+
+
+def stored(run, topic):
+    return run("consume", topic, "-o", "start", "-e")[1].split()
+
+
+def test_blank_lines_and_negative_timestamps_do_not_stop_an_import(run):
+    text = f'\n{lines("a")}\r\n{{"value": "b", "timestampMs": -1}}\n{lines("c")} \n'
+    code, _, err = run("produce", "blank", "-J", "-f", text=text)
+    assert (code, stored(run, "blank")) == (0, ["a", "b", "c"])
+    assert "negative timestamp" in err
+
+
+def test_an_invalid_line_fails_the_command_and_the_other_lines_are_sent(run):
+    code, _, err = run("produce", "invalid", "-J", "-f", text=f"{lines('a')}{{}}\n{lines('b')}")
+    assert (code, stored(run, "invalid")) == (1, ["a", "b"])
+    assert '1 of 3 records were not sent (line 2): it has no field "value"' in err
+
+
+def test_input_of_another_format_sends_nothing(run):
+    run("topic", "create", "other")
+    code, _, err = run("produce", "other", "-J", "-f", text='{"message": "paid"}\n' + lines("a"))
+    assert (code, stored(run, "other")) == (1, [])
+    assert "nothing was sent" in err
+
+
+def test_a_saved_record_may_be_as_large_as_its_topic_allows(run):
+    run("topic", "create", "large", "-c", "max.message.bytes=3000000")
+    values = ["a", "b" * 2_000_000, "c" * 4_000_000, "d"]
+    code, _, err = run("produce", "large", "-J", "-f", text=lines(*values))
+    assert code != 0
+    assert "1 of 4 records were not sent (line 3)" in err
+    assert [len(value) for value in stored(run, "large")] == [1, 2_000_000, 1]
+
+
+def test_a_line_above_a_small_topic_limit_fails_alone(run):
+    run("topic", "create", "small", "-c", "max.message.bytes=1024")
+    code, _, err = run("produce", "small", "-f", text=f"a\nb\n{'c' * 2_000}\nd\n")
+    assert code != 0
+    assert "1 of 4 records were not sent (line 3)" in err
+    assert stored(run, "small") == ["a", "b", "d"]
+
+
+def test_a_partition_that_the_topic_lacks_is_named(run):
+    text = f'{lines("a")}{{"value": "b", "partition": 3}}\n{lines("c")}'
+    code, _, err = run("produce", "narrow", "--timeout", "2s", "-J", "-f", text=text)
+    assert (code != 0, stored(run, "narrow")) == (True, ["a", "c"])
+    assert "1 of 3 records were not sent (line 2): narrow has partitions 0 to 0, not 3" in err
+
+
+@pytest.mark.parametrize("form", ["table", "wide", "json", "jsonl", "yaml"])
+def test_offsets_are_read_from_every_output_format(run, form):
+    run("topic", "create", form, "-p", "2")
+    run("produce", form, "-p", "1", "-f", text="a\nb\nc\n")
+    plan = run(
+        "group", "reset", form, "-t", form, "--to-offset", "2", "--execute", "--format", form
+    )
+    for saved in (plan[1], run("group", "describe", form, "--format", form)[1]):
+        _, out, _ = run("group", "reset", "copy", "--format", "json", "--from-file", text=saved)
+        assert [(row["partition"], row["offset"]) for row in json.loads(out)] == [(0, 0), (1, 2)]
+
+
+@pytest.mark.parametrize(
+    ("line", "cause"), [("knwon,0,0", "knwon"), ("known,7,0", "known has no partition 7")]
+)
+def test_an_unknown_topic_or_partition_in_an_offsets_file_is_named(run, line, cause):
+    run("topic", "create", "known", "--if-not-exists")
+    code, _, err = run("group", "reset", "g", "--from-file", text=f"known,0,0\n{line}\n")
+    assert (code != 0, cause in err, "try again" in err) == (True, True, False)
