@@ -46,15 +46,16 @@ def logs(service, *records, **attributes):
     }
 
 
-def export(cluster, *resources, broker=0):
+def export(cluster, *resources, broker=0, compression=None):
     address = cluster.bootstrap_servers.split(",")[broker]
     with grpc.insecure_channel(address, [("grpc.enable_http_proxy", 0)]) as channel:
-        return LogsServiceStub(channel).Export(ExportLogsServiceRequest(resource_logs=resources))
+        request = ExportLogsServiceRequest(resource_logs=resources)
+        return LogsServiceStub(channel).Export(request, compression=compression)
 
 
-def failure(cluster, *resources):
+def failure(cluster, *resources, **options):
     with pytest.raises(grpc.RpcError) as failed:
-        export(cluster, *resources)
+        export(cluster, *resources, **options)
     return failed.value.code().name, failed.value.details()
 
 
@@ -131,6 +132,22 @@ def test_any_broker_takes_large_exports_in_order():
         for broker in range(3):
             export(cluster, logs("shop", *lines[broker * 5_000 :][:5_000]), broker=broker)
         assert messages(read(cluster, len(lines))) == lines
+
+
+@pytest.mark.parametrize("compression", [None, grpc.Compression.Gzip])
+def test_an_export_may_have_64_mib(millstream_cluster, compression):
+    lines = [f"{number:0{256 * 1024 - 64}}" for number in range(256)]
+    answer = export(millstream_cluster, logs("shop", *lines), compression=compression)
+    assert not answer.HasField("partial_success")
+    assert messages(read(millstream_cluster, len(lines))) == lines
+    too_large = logs("shop", *lines, lines[0])
+    code, _ = failure(millstream_cluster, too_large, compression=compression)
+    assert code == "RESOURCE_EXHAUSTED"
+
+
+def test_too_few_brokers_for_a_new_topic_is_a_temporary_error():
+    with Cluster(config={"default.replication.factor": 3}) as cluster:
+        assert failure(cluster, logs("shop", "1"))[0] == "UNAVAILABLE"
 
 
 def test_records_that_can_never_be_stored_are_counted_and_the_others_stored():

@@ -4,11 +4,9 @@ Exporters drop a batch unless its status is one of a few, of which UNAVAILABLE i
 all of them retry. So an error is permanent only if it is known to be, and any other is UNAVAILABLE.
 """
 
-import asyncio
-
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_metadata.image import TopicState
-from millstream_server.broker.publishing import Publishing
+from millstream_server.broker.publishing import Publishing, results_of
 from millstream_server.broker.replicas.config import BrokerConfig
 from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.runtime.errors import ServiceError
@@ -71,13 +69,7 @@ class Delivery:
         """Publish the records that were added. Raises ServiceError UNAVAILABLE."""
         portion, self._portion = self._portion, {}
         self._portion_records = self._portion_bytes = 0
-        results = await asyncio.gather(
-            *(self._publish(*place, records) for place, records in portion.items()),
-            return_exceptions=True,
-        )
-        for result in results:
-            if result is not None:
-                raise result
+        await results_of([self._publish(*place, records) for place, records in portion.items()])
 
     def reject(self, count: int, error: ServiceError | Refusal) -> None:
         """Count records that can never be stored."""

@@ -18,6 +18,7 @@ from opentelemetry.proto.common.v1.common_pb2 import InstrumentationScope
 from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord
 from opentelemetry.proto.resource.v1.resource_pb2 import Resource
 
+from millstream.transport.client_tasks import give_way, time_is_up
 from millstream.v1.broker_service_pb2 import PublishRecord
 from millstream.v1.record_pb2 import Header
 from millstream_metadata.topic_config import settings
@@ -43,11 +44,6 @@ _REPEATED_BYTES_MAX = 1_000_000_000
 _FIRST, _SECOND = delimited_tag(1), delimited_tag(2)
 # A larger record, resource or scope is converted on a thread.
 _ON_LOOP_BYTES_MAX = 32 * 1024
-# Work is counted in estimated microseconds. After a slice of it, other tasks run.
-_SLICE_US = 1_000
-_FIELD_US = 2
-_MESSAGE_US = 20
-_BYTES_PER_US = 32
 
 _Message = TypeVar("_Message", bound=Message)
 _Result = TypeVar("_Result")
@@ -109,7 +105,6 @@ class _Export:
         self._config = config
         self._publishing = publishing
         self._delivery = Delivery(config, publishing)
-        self._worked_us = 0
         self._pruned = False
 
     async def run(self, request: memoryview) -> otlp.ExportLogsServiceResponse:
@@ -151,20 +146,23 @@ class _Export:
 
     async def _resources(self, request: memoryview) -> AsyncIterator[_Group]:
         for tag, begin, end in fields(request):
-            await self._worked(_FIELD_US)
+            if time_is_up():
+                await give_way()
             if tag == _FIRST:
                 yield await self._split(request[begin:end])
 
     async def _split(self, data: memoryview) -> _Group:
         shared, begins, ends = bytearray(), array("I"), array("I")
-        await self._worked(_FIELD_US)
+        if time_is_up():
+            await give_way()
         for tag, begin, end in fields(data):
             if tag == _FIRST:  # Protobuf merges a message that is sent in several parts
                 shared += data[begin:end]
             elif tag == _SECOND:
                 begins.append(begin)
                 ends.append(end)
-            await self._worked(_FIELD_US)
+            if time_is_up():
+                await give_way()
         return _Group(data, memoryview(shared), begins, ends)
 
     async def _add_resource(self, resource: _Group) -> None:
@@ -206,9 +204,7 @@ class _Export:
             self._delivery.reject(len(scope.begins), refusal)
             return
         to_line = partial(line_of, scope_fields)
-        shared_us = (target.shared_bytes + len(scope.shared)) // _BYTES_PER_US
         for member in scope.members():
-            await self._worked(shared_us)
             try:
                 value, timestamp_ms = await self._convert(LogRecord, member, to_line)
                 check_record_size(target.shared_bytes + len(value), target.record_bytes_max)
@@ -238,7 +234,8 @@ class _Export:
             return convert(message)
 
         if len(data) <= _ON_LOOP_BYTES_MAX:
-            await self._worked(_MESSAGE_US + len(data) // _BYTES_PER_US)
+            if time_is_up():
+                await give_way()
             return converted()
         if len(data) > MESSAGE_BYTES_MAX:  # the parser would hold the GIL for too long
             raise Refusal(
@@ -247,10 +244,3 @@ class _Export:
                 "are accepted",
             )
         return await asyncio.to_thread(converted)
-
-    async def _worked(self, work_us: int) -> None:
-        """Count work, and let other tasks run after each slice of it."""
-        self._worked_us += work_us
-        if self._worked_us >= _SLICE_US:
-            self._worked_us = 0
-            await asyncio.sleep(0)

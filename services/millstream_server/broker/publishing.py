@@ -1,8 +1,9 @@
 """`Publish`: plain records in, batches built here, forwarded one hop where another broker leads."""
 
 import asyncio
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Coroutine, Sequence
 from random import Random
+from typing import Any, TypeVar
 from zlib import crc32
 
 import grpc
@@ -10,6 +11,7 @@ import grpc
 from millstream.record import build_batch, encode_records
 from millstream.record.batch import SEQUENCE_MODULUS
 from millstream.record.columns import TIMESTAMP_DELTA_MS_MAX
+from millstream.transport.client_tasks import start_subtask
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_metadata.image import TopicState
 from millstream_server.broker.appender import Appender
@@ -23,6 +25,7 @@ from millstream_server.runtime.errors import ServiceError, error_of
 from millstream_server.runtime.ports import Clock
 
 _DELTA_MS_MIN = -(1 << 31)
+_Result = TypeVar("_Result")
 
 
 def key_of(record: pb.PublishRecord) -> bytes | None:
@@ -39,6 +42,16 @@ def value_of(record: pb.PublishRecord) -> bytes | None:
     if kind is None:
         return None
     return record.value if kind == "value" else record.value_text.encode()
+
+
+async def results_of(calls: Sequence[Coroutine[Any, Any, _Result]]) -> list[_Result]:
+    """Run calls concurrently, within the client's share of the time budget. If any fail, the error
+    of the first is raised after all have finished."""
+    if len(calls) == 1:
+        return [await calls[0]]
+    tasks = [start_subtask(call) for call in calls]
+    await asyncio.gather(*tasks, return_exceptions=True)
+    return [task.result() for task in tasks]
 
 
 class Publishing:
@@ -73,12 +86,11 @@ class Publishing:
         groups = self._partition(request, topic)
         self._appender.budget.take(size, self._config.throttle_retry_ms)
         try:
-            answers = await asyncio.gather(
-                *(
+            answers = await results_of(
+                [
                     self._publish_in_time(topic, number, indexes, request)
                     for number, indexes in groups.items()
-                ),
-                return_exceptions=True,
+                ]
             )
         finally:
             self._appender.budget.give_back(size)
@@ -299,17 +311,12 @@ def _build(
 def _merge(
     count: int,
     groups: Collection[list[int]],
-    answers: Sequence[pb.PublishResponse | BaseException],
+    answers: Sequence[pb.PublishResponse],
 ) -> pb.PublishResponse:
-    """Answers in the order of the records; the least durability. Groups are in the order of their
-    first records, so the first failure is that of the first record that failed."""
-    for answer in answers:
-        if isinstance(answer, BaseException):
-            raise answer
+    """Answers in the order of the records; the least durability."""
     placed: list[pb.PublishedRecord | None] = [None] * count
     durability: int = max(pb.Durability.values())
     for indexes, answer in zip(groups, answers, strict=True):
-        assert isinstance(answer, pb.PublishResponse)
         durability = min(durability, answer.durability)
         for index, record in zip(indexes, answer.records, strict=True):
             placed[index] = record
