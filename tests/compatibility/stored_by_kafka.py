@@ -1,6 +1,8 @@
 """What only Kafka's clients store: their batches, and a classic group with a member. That is::
 
 {"member": id, "generation": number, "assignment": hex}
+
+A second group has a negative offset, and a member whose pattern needs RE2.
 """
 
 import asyncio
@@ -15,10 +17,12 @@ from millstream import Admin, NewTopic
 from millstream.record import CODEC_NUMBERS
 from tests.compatibility.stored import COMPACTED, PARTITIONS, TOPICS, as_json, records_for
 from tests.fakes.kafka_client import KafkaClient
+from tests.fakes.kafka_groups import KafkaGroup
 
 _TOPIC = "kafka"
 _COMPACTED = f"kafka-{COMPACTED}"
 _GROUP = "classic"
+_POLLING_GROUP = "polling"
 # In version 0 of the consumers' protocol: that topic, and its partition 0.
 _SUBSCRIPTION = b"\0\0\0\0\0\1\0\5kafka\xff\xff\xff\xff"
 _ASSIGNMENT = b"\0\0\0\0\0\1\0\5kafka\0\0\0\1\0\0\0\0\xff\xff\xff\xff"
@@ -38,6 +42,19 @@ def store_by_kafka(address, bootstrap, stored):
     stored["topics"][_TOPIC] = rows + asyncio.run(_produce_framed_snappy(bootstrap))
     stored["topics"][_COMPACTED] = _produce(bootstrap, _COMPACTED, "none", 1200)
     stored["classic"] = _join(bootstrap)
+    with KafkaGroup(bootstrap, _POLLING_GROUP) as group:
+        assert not group.commit(-2, topic=_TOPIC)
+        joined = group.poll(0, subscribed_topic_names=[], subscribed_topic_regex="(?i)KAFKA")
+        assert not joined.error_code
+    stored["polling"] = {"offset": -2, "pattern": "(?i)KAFKA"}
+
+
+def polling_group(bootstrap):
+    """The offset of the second group and the pattern of its member."""
+    with KafkaGroup(bootstrap, _POLLING_GROUP) as group:
+        (member,) = group.describe_consumers().members
+        offset = group.committed(topic=_TOPIC).committed_offset
+    return {"offset": offset, "pattern": member.subscribed_topic_regex}
 
 
 def _produce(bootstrap, topic, codec, count):

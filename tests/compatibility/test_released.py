@@ -18,7 +18,7 @@ from millstream import (
 from tests.campaigns.embedded import EmbeddedNode
 from tests.compatibility.release import NAMES, stored_by, surface_of, unpack
 from tests.compatibility.stored import COMPACTED, GROUP, read_rest, read_topic
-from tests.compatibility.stored_by_kafka import assignment_of, read_by_kafka
+from tests.compatibility.stored_by_kafka import assignment_of, polling_group, read_by_kafka
 from tests.compatibility.surface import describe, missing
 
 released = pytest.mark.parametrize("name", NAMES)
@@ -102,6 +102,8 @@ def test_what_it_stored_is_read_back_whole(name: str, killed: bool, tmp_path: Pa
     node = EmbeddedNode(tmp_path / "node", log_retention_ms=-1)
     node.start()
     try:
+        if polling := stored.get("polling"):  # first, before the member's session expires
+            assert polling_group(node.kafka_bootstrap) == polling
         for topic, rows in stored["topics"].items():
             found = read_topic(node.address, topic)
             if topic.endswith(COMPACTED):  # older values of a key may be gone, the newest may not

@@ -5,14 +5,17 @@ from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.runtime.errors import ServiceError
 from millstream_server.v1 import controller_service_pb2 as pb
 
-_GROUP_ID_BYTES_MAX = 255
+# The longest string of Kafka's protocol.
+_GROUP_ID_BYTES_MAX = 32_767
 
 
 def check_group_id(group_id: str) -> None:
     """Raises ServiceError INVALID_GROUP_ID."""
     size = len(group_id.encode())
     if not 0 < size <= _GROUP_ID_BYTES_MAX:
-        raise ServiceError("INVALID_GROUP_ID", f"group_id is {size} bytes long, not 1 to 255")
+        raise ServiceError(
+            "INVALID_GROUP_ID", f"group_id is {size} bytes long, not 1 to {_GROUP_ID_BYTES_MAX}"
+        )
 
 
 async def ensure_shards(plane: MetadataPlane, timeout_ms: int) -> Image:

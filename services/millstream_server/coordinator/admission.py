@@ -10,6 +10,11 @@ from millstream_server.coordinator.refusal import Refusal
 from millstream_server.coordinator.topic_pattern import PatternError, TopicPattern
 
 
+def may_name_topic(name: str) -> bool:
+    """False if no topic can have a name of this length."""
+    return 0 < len(name) <= 249
+
+
 class Admission:
     """Checks requests against the limits of one configuration."""
 
@@ -26,7 +31,7 @@ class Admission:
             )
 
     def check_join(self, request: JoinRequest, *, needs_topics: bool = True) -> JoinRequest:
-        """The request with defaults filled in and its timeouts within the limits.
+        """The request with defaults filled in and its session timeout within the limits.
 
         Raises Refusal INVALID_GROUP_ID, UNSUPPORTED_ASSIGNOR or INVALID_REQUEST.
         """
@@ -52,16 +57,14 @@ class Admission:
                 topics=self.check_topics(metadata.topics),
                 topic_pattern=self.check_pattern(metadata.topic_pattern),
                 session_timeout_ms=self._session_timeout_ms(metadata),
-                rebalance_timeout_ms=min(
-                    metadata.rebalance_timeout_ms or self._config.rebalance_timeout_ms,
-                    self._config.rebalance_timeout_ms_max,
-                ),
+                rebalance_timeout_ms=metadata.rebalance_timeout_ms
+                or self._config.rebalance_timeout_ms,
             ),
         )
 
     def check_classic_member(self, protocol_type: str, member: ClassicMember) -> ClassicMember:
-        """The member with its rebalance timeout within the limits. Its session timeout cannot be
-        changed, because it would not be told.
+        """The member with its default rebalance timeout filled in. Its session timeout cannot be
+        adjusted, because the response has no field for it.
 
         Raises Refusal INVALID_SESSION_TIMEOUT, INCONSISTENT_GROUP_PROTOCOL or INVALID_REQUEST.
         """
@@ -85,21 +88,13 @@ class Admission:
         )
         for name, _ in member.protocols:
             self._check_ids(protocol=name)
-        asked_ms = max(0, metadata.rebalance_timeout_ms) or metadata.session_timeout_ms
-        timeout_ms = min(asked_ms, config.rebalance_timeout_ms_max)
+        timeout_ms = max(0, metadata.rebalance_timeout_ms) or metadata.session_timeout_ms
         return replace(member, metadata=replace(metadata, rebalance_timeout_ms=timeout_ms))
 
     def check_topics(self, topics: tuple[str, ...]) -> tuple[str, ...]:
         """The topic names, sorted and without duplicates. Raises Refusal INVALID_REQUEST."""
-        if len(topics) > self._config.topics_per_member_max:
-            raise Refusal(
-                "INVALID_REQUEST",
-                f"topics: {len(topics)} names; at most {self._config.topics_per_member_max} are "
-                "allowed, use topic_pattern",
-            )
-        for name in topics:
-            if not 0 < len(name) <= 249:
-                raise Refusal("INVALID_REQUEST", "topics: a name is empty or too long")
+        if not all(map(may_name_topic, topics)):
+            raise Refusal("INVALID_REQUEST", "topics: a name is empty or too long")
         return tuple(sorted(set(topics)))
 
     def check_pattern(self, pattern: str) -> str:

@@ -18,6 +18,7 @@ from millstream_server.coordinator.end_offsets import EndOffsets
 from millstream_server.coordinator.member_session_stream import MemberSessionStream
 from millstream_server.coordinator.records import Partition
 from millstream_server.coordinator.refusal import Refusal
+from millstream_server.coordinator.sdk_offsets import fetch_offsets, prepare_commits
 from millstream_server.coordinator.shards import Shards
 from millstream_server.runtime.errors import ServiceError
 
@@ -84,10 +85,11 @@ class CoordinatorCalls:
         self._admission.check_group_id(request.group_id)
         topics = self._shards.topics
         wanted = sorted(messages.partitions_of(request.partitions, topics))
-        found = await self._shards.of_group(request.group_id).call(
-            lambda core, _: core.offsets.fetch(
-                request.group_id, wanted if request.partitions else None
-            )
+        found = await fetch_offsets(
+            self._shards.of_group(request.group_id),
+            self._end_offsets,
+            request.group_id,
+            wanted if request.partitions else None,
         )
         return pb.FetchOffsetsResponse(
             offsets=[messages.committed_offset(*entry, topics) for entry in found]
@@ -158,7 +160,10 @@ class CoordinatorCalls:
         shard = self._shards.of_group(group_id)
         commits = [messages.offset_commit(entry, self._shards.topics) for entry in entries]
         valid = [commit for commit in commits if isinstance(commit, OffsetCommit)]
-        bounds = await self._end_offsets.bounds_for(valid)
+        if reset:
+            bounds = await self._end_offsets.bounds_for(valid)
+        else:
+            bounds = await prepare_commits(shard, self._end_offsets, group_id, valid)
         outcomes = await shard.call(
             lambda core, now: (
                 core.offsets.reset(group_id, valid, bounds, now)

@@ -33,6 +33,9 @@ from millstream_server.coordinator.records import (
 from millstream_server.coordinator.refusal import Refusal
 from millstream_server.coordinator.shard_state import ShardState
 
+# A member id must stay shorter than the longest string of Kafka's protocol.
+_NAME_IN_ID_MAX = 255
+
 
 @dataclass(frozen=True, slots=True)
 class ClassicJoin:
@@ -101,7 +104,7 @@ class ClassicMembership:
         if former is None:
             check_room(self._state, group, self._config)
         # Assignors sort members by id, and tools show it: as in Kafka, it begins with a name.
-        name = member.metadata.instance_id or member.metadata.client_id
+        name = (member.metadata.instance_id or member.metadata.client_id)[:_NAME_IN_ID_MAX]
         member_id = request.member_id or f"{name}-{self._new_member_id()}"
         record = ClassicMemberRecord(group_id, member_id, member)
         self._check_bytes(group, [record], member.size - (former.size if former else 0))

@@ -2,7 +2,8 @@
 
 A committed offset stands for a set of processed offsets: [0, offset) and separate ranges after it.
 A commit adds to this set and never removes anything. Only a reset replaces the set, and increments
-its generation. If the log itself lost records, the set begins anew with what exists.
+its generation. If the log lost records, or never had those that the offset covers, the set begins
+anew with what exists.
 
 Kafka's protocol has one request for both, which overwrites the offset.
 """
@@ -46,7 +47,7 @@ class LogBounds:
 class OffsetLimits:
     """See ``CoordinatorConfig``."""
 
-    metadata_bytes_max: int
+    metadata_characters_max: int
     ranges_max: int
 
 
@@ -110,6 +111,21 @@ def _was_cut(known: CommittedOffset, commit: OffsetCommit, bounds: LogBounds | N
     )
 
 
+def after_commit_beyond_end(
+    known: CommittedOffset | None,
+    commit: OffsetCommit,
+    bounds: LogBounds | None,
+    limits: OffsetLimits,
+    wall_ms: int,
+) -> CommittedOffset:
+    """Like ``after_commit``, if ``known`` was found to be beyond the end of its log. It says
+    nothing about the records of this log, so the commit replaces it."""
+    assert known is not None
+    outdated = commit.generation is not None and commit.generation < known.generation
+    start = known if outdated else CommittedOffset(0, generation=known.generation)
+    return after_commit(start, commit, bounds, limits, wall_ms)
+
+
 def after_cut(known: CommittedOffset, bounds: LogBounds, wall_ms: int) -> CommittedOffset:
     """The committed offset once the log's newest leader has told where it ends; ``known`` itself if
     the log still has what was committed."""
@@ -150,12 +166,13 @@ def after_overwrite(
     wall_ms: int,
 ) -> CommittedOffset | None:
     """The committed offset after a commit by Kafka's rules. One that takes anything back counts as
-    a reset, and a negative offset means that there is none.
+    a reset. Negative offsets are stored too, because clients read them back. Only -1 without
+    metadata deletes the offset, since that is what clients read if there is none.
 
     Raises Refusal INVALID_REQUEST for too much metadata.
     """
     _check(commit, bounds, limits)
-    if commit.offset < 0:
+    if commit.offset == -1 and not commit.metadata:
         return None
     known = known or CommittedOffset(0)
     goes_back = commit.offset < (known.ranges[-1][1] if known.ranges else known.offset)
@@ -201,11 +218,11 @@ def _clip(commit: OffsetCommit, known: CommittedOffset, bounds: LogBounds | None
 
 
 def _check(commit: OffsetCommit, bounds: LogBounds | None, limits: OffsetLimits) -> None:
-    size = len(commit.metadata.encode())
-    if size > limits.metadata_bytes_max:
+    size = len(commit.metadata)
+    if size > limits.metadata_characters_max:
         raise Refusal(
             "INVALID_REQUEST",
-            f"metadata: {size} bytes, at most {limits.metadata_bytes_max} are kept",
+            f"metadata: {size} characters, at most {limits.metadata_characters_max} are kept",
         )
     if commit.offset > _OFFSET_MAX:
         raise Refusal("INVALID_COMMIT_OFFSET", f"offset {commit.offset} is out of range")

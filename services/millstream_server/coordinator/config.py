@@ -20,7 +20,9 @@ class CoordinatorConfig:
     # How long a member may take to release a partition, unless it asks for another time. This is
     # the longest time that the application may take between two polls.
     rebalance_timeout_ms: int = 300_000
-    rebalance_timeout_ms_max: int = 3_600_000
+    # How long a group without committed offsets is given to commit, beyond the poll interval of its
+    # members. Until then it keeps its provisional offsets, and the history of a slow member.
+    first_commit_grace_ms: int = 600_000
     # Changes of a group within this time share a group epoch, so that a group whose members start
     # at the same time is assigned once (invariant 40).
     rebalance_delay_ms: int = 50
@@ -39,17 +41,22 @@ class CoordinatorConfig:
 
     # Each of these limits how much memory a client can use in the coordinator (invariant 40).
     groups_per_shard_max: int = 10_000
-    members_per_group_max: int = 1_000
-    topics_per_member_max: int = 1_000
+    members_per_group_max: int = 10_000
     offsets_per_group_max: int = 100_000
-    offsets_per_commit_max: int = 10_000
-    offset_metadata_bytes_max: int = 4_096
+    # More than fit into the one batch in which Kafka stores a commit.
+    offsets_per_commit_max: int = 25_000
+    # Kafka counts characters too, although its setting is called offset.metadata.max.bytes.
+    offset_metadata_characters_max: int = 4_096
     ranges_per_offset_max: int = 1_000
-    id_bytes_max: int = 255
-    # The largest record that the log takes. A classic member's protocols have to fit into one, and
-    # so has its assignment.
+    # The longest string of Kafka's protocol.
+    id_bytes_max: int = 32_767
+    # The record of each member and offset repeats the group id. This limits their number for a
+    # group with a very long id.
+    repeated_id_bytes_max: int = 64 * 1024 * 1024
+    # The largest record that the log takes. A member's subscription has to fit into one, and so has
+    # the assignment of a classic member.
     record_bytes_max: int = 1024 * 1024
-    protocols_per_member_max: int = 32
+    protocols_per_member_max: int = 1_000
     # Protocols and assignments of all classic members.
     classic_bytes_per_group_max: int = 16 * 1024 * 1024
     classic_bytes_per_shard_max: int = 64 * 1024 * 1024
@@ -62,8 +69,10 @@ class CoordinatorConfig:
 
     # Most bytes of a shard's records that wait for the log; further requests are refused.
     pending_bytes_max: int = 16 * 1024 * 1024
-    # A batch is sent once it has this size. Records that must be stored together are never split.
+    # A batch is sent once it has this size, unless that splits the records of one change.
     batch_bytes_max: int = 512 * 1024
+    # A change that is larger than this is split all the same, because the log would reject it.
+    change_bytes_max: int = 4 * 1024 * 1024
     # Most batches of one shard in flight. The log cannot detect repeats of older ones (invariant
     # 21).
     writes_in_flight_max: int = 5
@@ -83,6 +92,10 @@ class CoordinatorConfig:
     # Longest wait for writes in flight when the coordinator stops.
     stop_timeout_ms: int = 10_000
 
+    def entries_max(self, usual: int, group_id: str) -> int:
+        """How many members or offsets this group may have, if the limit for most is ``usual``."""
+        return min(usual, self.repeated_id_bytes_max // len(group_id.encode()))
+
     def validate(self) -> None:
         """Raises ValueError that names the wrong field."""
         for name in self.__slots__:
@@ -96,8 +109,6 @@ class CoordinatorConfig:
                 f"session_timeout_ms {self.session_timeout_ms} is not within "
                 f"{self.session_timeout_ms_min} and {self.session_timeout_ms_max}"
             )
-        if self.rebalance_timeout_ms > self.rebalance_timeout_ms_max:
-            raise ValueError("rebalance_timeout_ms exceeds rebalance_timeout_ms_max")
         if self.writes_in_flight_max > 5:
             raise ValueError(
                 "writes_in_flight_max is above 5, the most that the log can deduplicate"

@@ -18,8 +18,8 @@ from millstream_server.coordinator.topics import TopicIndex
 
 CONSUMER = "consumer"
 _HEAD = struct.Struct(">hI")
-_NO_USER_DATA = struct.pack(">i", -1)
-_TOPICS_MAX = 10_000
+# Empty and not null, which some clients cannot parse.
+_NO_USER_DATA = struct.pack(">i", 0)
 
 
 def topics_of(group: Group, member: ClassicMember) -> tuple[str, ...] | None:
@@ -76,8 +76,8 @@ def _has_consumers(group: Group) -> bool:
 
 def _topic_count(data: bytes) -> int:
     count: int = _HEAD.unpack_from(data)[1]
-    if count > _TOPICS_MAX:
-        raise ValueError("too many topics")
+    if count > len(data):
+        raise ValueError("more topics than bytes")
     return count
 
 

@@ -6,7 +6,6 @@ known.
 """
 
 import asyncio
-from collections import deque
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
@@ -17,6 +16,7 @@ from millstream.v1 import broker_service_pb2_grpc as pb_grpc
 from millstream_metadata.image import Image
 from millstream_server.coordinator.committed_offsets import LogBounds, OffsetCommit
 from millstream_server.coordinator.config import CoordinatorConfig
+from millstream_server.coordinator.end_offset_history import EndOffsetHistory
 from millstream_server.coordinator.log_client import BrokerChannels
 from millstream_server.coordinator.log_ports import LogUnavailable
 from millstream_server.coordinator.records import Partition
@@ -24,8 +24,6 @@ from millstream_server.runtime.errors import ServiceError, error_of, reason_name
 from millstream_server.runtime.ports import Clock
 
 _QUERIES_PER_CALL = 1_000
-# Samples kept per partition to measure lag in time: some minutes with one sample per poll.
-_SAMPLES_MAX = 60
 _PARTITIONS_MAX = 200_000
 
 
@@ -36,8 +34,7 @@ class _Known:
     bounds: LogBounds
     # True if the log may have grown since: a look-up was not answered.
     unsure: bool = False
-    # (monotonic milliseconds, end offset), one for each new end offset when it was first seen.
-    samples: deque[tuple[int, int]] = field(default_factory=lambda: deque(maxlen=_SAMPLES_MAX))
+    history: EndOffsetHistory = field(default_factory=EndOffsetHistory)
 
 
 class EndOffsets:
@@ -88,6 +85,21 @@ class EndOffsets:
             if (known := self._known.get(partition)) is not None
             and not known.unsure
             and (partition in confirmed or known.bounds.end_offset >= last[partition])
+        }
+
+    async def ending_before(self, offsets: Mapping[Partition, int]) -> dict[Partition, LogBounds]:
+        """The bounds of the logs whose current leader confirms that they end before the offset."""
+        doubtful = [
+            partition
+            for partition, offset in offsets.items()
+            if (self.end_offset(partition) or 0) < offset
+        ]
+        return {
+            partition: known.bounds
+            for partition in sorted(await self.refresh(doubtful))
+            if (known := self._known.get(partition)) is not None
+            and known.bounds.end_offset < offsets[partition]
+            and known.bounds.leader_epoch >= self._leader_epoch(partition)
         }
 
     def _leader_epoch(self, partition: Partition) -> int:
@@ -154,10 +166,7 @@ class EndOffsets:
     def lag_ms(self, partition: Partition, offset: int) -> int:
         """How long ago the log was first seen to have records at this offset; 0 if it has none."""
         known = self._known.get(partition)
-        if known is None or known.bounds.end_offset <= offset:
-            return 0
-        now_ms = self._clock.monotonic_ms()
-        return next((now_ms - since for since, end in known.samples if end > offset), 0)
+        return 0 if known is None else known.history.age_ms(offset, self._clock.monotonic_ms())
 
     def forget_others(self, partitions: Collection[Partition]) -> None:
         """Forget all other partitions."""
@@ -240,6 +249,5 @@ class EndOffsets:
         if bounds.leader_epoch < known.bounds.leader_epoch:
             return False
         known.bounds, known.unsure = bounds, False
-        if not known.samples or known.samples[-1][1] != bounds.end_offset:
-            known.samples.append((self._clock.monotonic_ms(), bounds.end_offset))
+        known.history.add(bounds.end_offset, self._clock.monotonic_ms())
         return True

@@ -6,7 +6,7 @@ before it sends replies and pushes. Requests and replay change the state with th
 
 from collections.abc import Callable, Iterator, Mapping
 
-from millstream_server.coordinator.added_partitions import note_created
+from millstream_server.coordinator.added_partitions import assigned_counts, note_created
 from millstream_server.coordinator.changes import Changes, Moment, Reason, Result
 from millstream_server.coordinator.classic_membership import ClassicMembership
 from millstream_server.coordinator.classic_rebalancing import ClassicRebalancer
@@ -26,6 +26,7 @@ from millstream_server.coordinator.sessions import (
     CLASSIC_PHASE,
     CLASSIC_SESSION,
     EXPIRY,
+    GRACE,
     REBALANCE,
     RELEASE,
     SESSION,
@@ -50,7 +51,7 @@ class GroupShard:
         self._config = config
         self.state = ShardState()
         self.sessions = Sessions()
-        self._rebalancer = Rebalancer(self.sessions, observer, config.rebalance_delay_ms)
+        self._rebalancer = Rebalancer(self.sessions, observer, config)
         self.membership = Membership(
             self.state, self.sessions, self._rebalancer, config, new_member_id
         )
@@ -98,6 +99,8 @@ class GroupShard:
                 self._rebalancer.watch_release(group, member_id, now)
             if group.members and group.group_epoch > group.target_epoch:
                 self._rebalancer.expect_target(group, Reason.RECONNECTED, now)
+            if group.members:
+                self._rebalancer.start_grace(group, now)
             self._classic_rebalancer.loaded(group, changes, now)
         self._expect_expiry(now)
         self._rebalance_where_topics_changed(frozenset(), former, changes, now)
@@ -128,11 +131,13 @@ class GroupShard:
                 yield self._classic_rebalancer.on_session_timer(group_id, member_id, due_ms, now)
             elif kind == CLASSIC_PHASE:
                 yield self._classic_rebalancer.on_phase_timer(group_id, due_ms, now)
-            elif kind == REBALANCE:
+            elif kind in (REBALANCE, GRACE):
                 changes = Changes(self.state)
                 group = self.state.group(group_id)
-                if group is not None:
+                if group is not None and kind == REBALANCE:
                     self._rebalancer.make_target(group, changes, now)
+                elif group is not None:
+                    self._rebalancer.end_grace(group, changes, now)
                 yield changes.result(None)
             else:
                 self._expect_expiry(now)
@@ -166,7 +171,7 @@ class GroupShard:
                     changes,
                     now,
                     # Since the last assignment, maybe one that another owner of the shard made.
-                    topics=self._changed_topics(group, former, dict(group.metadata.known_topics)),
+                    topics=self._changed_topics(group, former, assigned_counts(group)),
                 )
 
     def _changed_topics(

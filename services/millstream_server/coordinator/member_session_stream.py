@@ -24,6 +24,7 @@ from millstream_server.coordinator.end_offsets import EndOffsets
 from millstream_server.coordinator.group_shard import GroupShard
 from millstream_server.coordinator.membership import HeartbeatRequest, JoinReply
 from millstream_server.coordinator.refusal import Refusal
+from millstream_server.coordinator.sdk_offsets import prepare_commits
 from millstream_server.coordinator.shard_runtime import ShardRuntime
 from millstream_server.coordinator.shards import Shards
 from millstream_server.runtime.addresses import peer_host
@@ -221,7 +222,7 @@ class MemberSessionStream:
         self._admission.check_offset_count(len(message.offsets))
         commits = [messages.offset_commit(entry, self._shards.topics) for entry in message.offsets]
         valid = [commit for commit in commits if isinstance(commit, OffsetCommit)]
-        bounds = await self._end_offsets.bounds_for(valid)
+        bounds = await prepare_commits(shard, self._end_offsets, self._group_id, valid)
         shard.submit(
             lambda core, now: core.offsets.commit_as_member(
                 self._group_id,

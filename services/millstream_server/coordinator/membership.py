@@ -11,6 +11,7 @@ from millstream_server.coordinator.config import CoordinatorConfig
 from millstream_server.coordinator.group import Group
 from millstream_server.coordinator.rebalancing import Rebalancer
 from millstream_server.coordinator.reconciliation import check_member_epoch
+from millstream_server.coordinator.record_codec import encode_record
 from millstream_server.coordinator.records import (
     NO_PARTITIONS,
     CurrentAssignment,
@@ -26,6 +27,8 @@ from millstream_server.coordinator.refusal import Refusal
 from millstream_server.coordinator.sessions import MemberSession, Sessions
 from millstream_server.coordinator.shard_state import ShardState
 
+# Space in a record for the id that a new member is about to get.
+_NEW_MEMBER_ID_BYTES = 64
 CLASSIC_IN_USE = (
     "the group has members that use Kafka's classic protocol; stop them first, or use another group"
 )
@@ -95,6 +98,7 @@ class Membership:
         """
         group = self._state.group(request.group_id)
         held_by = self._holder_of_instance(group, request)
+        self._check_size(request.group_id, request.member_id, request.metadata)
         changes = Changes(self._state)
         if group is not None and request.member_id in group.members:
             return self._rejoin(group, request, stream, changes, now)
@@ -125,7 +129,7 @@ class Membership:
         """Renew a session and store which partitions the member owns. The reply is the member's
         epoch.
 
-        Raises Refusal UNKNOWN_MEMBER, FENCED_MEMBER_EPOCH or FENCED_INSTANCE.
+        Raises Refusal UNKNOWN_MEMBER, FENCED_MEMBER_EPOCH, FENCED_INSTANCE or INVALID_REQUEST.
         """
         member_id = request.member_id
         group, session = self.member_on(request.group_id, member_id, request.instance_id, stream)
@@ -146,6 +150,7 @@ class Membership:
             ),
         )
         if changed != member:
+            self._check_size(group.group_id, member_id, changed)
             changes.emit(MemberMetadataRecord(group.group_id, member_id, changed))
             self._rebalancer.request(
                 group, Reason.SUBSCRIPTION_CHANGED, changes, now, member=(member_id, changed)
@@ -252,6 +257,17 @@ class Membership:
                 changes.push(session.stream, Refusal("UNKNOWN_MEMBER", why))
                 session.stream = None
         return changes.result(None)
+
+    def _check_size(self, group_id: str, member_id: str, member: MemberMetadata) -> None:
+        """A record that the log rejects would interrupt all groups of the shard."""
+        key, value = encode_record(MemberMetadataRecord(group_id, member_id, member))
+        size = len(key) + len(value or b"") + (0 if member_id else _NEW_MEMBER_ID_BYTES)
+        if size > self._config.record_bytes_max:
+            raise Refusal(
+                "INVALID_REQUEST",
+                f"topics: a subscription to {len(member.topics)} names takes {size} bytes, more "
+                f"than message.max.bytes={self._config.record_bytes_max}; use a pattern",
+            )
 
     def _holder_of_instance(self, group: Group | None, request: JoinRequest) -> str:
         """Id of the static member that left temporarily and can be replaced by this request; empty
@@ -406,7 +422,7 @@ def check_room(state: ShardState, group: Group | None, config: CoordinatorConfig
     if group is None:
         if len(state.groups) >= config.groups_per_shard_max:
             raise Refusal("THROTTLED", f"the shard has {len(state.groups)} groups already")
-    elif group.member_count >= config.members_per_group_max:
+    elif group.member_count >= config.entries_max(config.members_per_group_max, group.group_id):
         raise Refusal("GROUP_FULL", f"the group has {group.member_count} members already")
 
 

@@ -135,7 +135,7 @@ class _GroupCollector(Collector):
         for group in groups:
             for partition, committed in group.committed_offsets.items():
                 topic = topics.get(partition[0])
-                if topic is None:
+                if topic is None or committed.offset < 0:
                     continue
                 values = [group.group_id, topic.name, str(partition[1])]
                 offsets.add_metric(values, committed.offset)

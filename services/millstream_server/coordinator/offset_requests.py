@@ -5,12 +5,14 @@ from dataclasses import replace
 
 import structlog
 
+from millstream_server.coordinator.added_partitions import added_without_offset
 from millstream_server.coordinator.changes import Changes, Moment, Result
 from millstream_server.coordinator.committed_offsets import (
     LogBounds,
     OffsetCommit,
     OffsetLimits,
     after_commit,
+    after_commit_beyond_end,
     after_cut,
     after_overwrite,
     after_reset,
@@ -29,6 +31,7 @@ from millstream_server.coordinator.records import (
 )
 from millstream_server.coordinator.refusal import Refusal
 from millstream_server.coordinator.shard_state import ShardState
+from millstream_server.runtime.shortening import shortened
 
 _log = structlog.get_logger()
 # Deletes a group that cannot exist, so it changes nothing.
@@ -57,7 +60,11 @@ class OffsetRequests:
         self._membership = membership
         self._rebalancer = rebalancer
         self._config = config
-        self._limits = OffsetLimits(config.offset_metadata_bytes_max, config.ranges_per_offset_max)
+        self._limits = OffsetLimits(
+            config.offset_metadata_characters_max, config.ranges_per_offset_max
+        )
+        # Committed offsets that were found to be beyond the end of their log, by group id.
+        self._beyond_end: dict[tuple[str, Partition], CommittedOffset] = {}
 
     def commit_as_member(
         self,
@@ -111,6 +118,32 @@ class OffsetRequests:
         group = self._state.group(group_id) if by_member else self._without_members(group_id)
         result = self._change(group_id, group, after_overwrite, commits, {}, now)
         return replace(result, divisible=True)
+
+    def note_beyond_end(
+        self, group_id: str, partition: Partition, committed: CommittedOffset
+    ) -> None:
+        """Let the next commit replace this offset, which is beyond the end of its log."""
+        key = group_id, partition
+        if self._stored(*key) is committed and self._beyond_end.get(key) is not committed:
+            self._beyond_end[key] = committed
+            _log.warning(
+                "a committed offset is beyond the end of its log; the next commit replaces it",
+                group=shortened(group_id),
+                topic=self._topic_name(partition),
+                partition=partition[1],
+                committed=committed.offset,
+            )
+
+    def fetch_with_added(
+        self, group_id: str, wanted: Collection[Partition] | None, *, provisional: bool
+    ) -> Result[CommittedOffsets]:
+        """Like ``fetch``, with offset 0 for the wanted partitions that were added to the group's
+        topics. ``provisional``: even if the group has not committed (see ``added_partitions``)."""
+        result, group = self.fetch(group_id, wanted), self._state.group(group_id)
+        if group is None or wanted is None or not (provisional or group.committed_offsets):
+            return result
+        added = [(one, CommittedOffset(0)) for one in added_without_offset(group, wanted)]
+        return replace(result, reply=[*result.reply, *added])
 
     def fetch(
         self, group_id: str, wanted: Collection[Partition] | None
@@ -171,7 +204,7 @@ class OffsetRequests:
 
     def expire(self, now: Moment) -> Result[None]:
         """Delete committed offsets that have been unused for longer than the retention, and groups
-        that have nothing else left."""
+        without members and offsets."""
         retention_ms = self._config.offsets_retention_minutes * 60_000
         changes = Changes(self._state)
         for group in list(self._state.groups.values()):
@@ -189,10 +222,13 @@ class OffsetRequests:
                 group.metadata is not None
                 and not group.member_count
                 and not group.committed_offsets
-                and empty_since_ms + retention_ms <= now.wall_ms
+                and not self._rebalancer.expects_member(group.group_id, now)
             ):
                 changes.emit(GroupMetadataRecord(group.group_id, None))
                 self._rebalancer.forget(group.group_id)
+        self._beyond_end = {
+            key: one for key, one in self._beyond_end.items() if self._stored(*key) is one
+        }
         return changes.result(None, divisible=True)
 
     def _without_members(self, group_id: str) -> Group | None:
@@ -218,17 +254,19 @@ class OffsetRequests:
             partition = (commit.topic_id, commit.partition)
             group = self._state.group(group_id)
             known = group.committed_offsets.get(partition) if group is not None else None
+            beyond_end = known is not None and self._beyond_end.get((group_id, partition)) is known
+            rule = after_commit_beyond_end if beyond_end and change is after_commit else change
             try:
                 # It may have been deleted while the request waited for the bounds of its log.
                 if commit.topic_id not in self._rebalancer.topics.by_id:
                     raise Refusal("UNKNOWN_TOPIC", "the topic was deleted")
                 if known is None and group is not None:
                     self._check_room(group)
-                committed = change(known, commit, bounds.get(partition), self._limits, now.wall_ms)
+                committed = rule(known, commit, bounds.get(partition), self._limits, now.wall_ms)
             except Refusal as refusal:
                 outcomes.append(refusal)
                 continue
-            if known and committed and committed.generation == known.generation:
+            if known and committed and committed.generation == known.generation and not beyond_end:
                 self._tell_if_cut(group_id, partition, known, committed)
             changes.emit(CommittedOffsetRecord(group_id, *partition, committed))
             outcomes.append(None)
@@ -242,18 +280,27 @@ class OffsetRequests:
         after: CommittedOffset,
     ) -> None:
         if after.offset < before.offset:
-            topic = self._rebalancer.topics.by_id.get(partition[0])
             _log.warning(
                 "a log lost records that a group had processed; its commits go on from what exists",
                 group=group_id,
-                topic=topic.name if topic is not None else partition[0].hex(),
+                topic=self._topic_name(partition),
                 partition=partition[1],
                 committed_before=before.offset,
                 committed=after.offset,
             )
 
+    def _topic_name(self, partition: Partition) -> str:
+        topic = self._rebalancer.topics.by_id.get(partition[0])
+        return topic.name if topic is not None else partition[0].hex()
+
+    def _stored(self, group_id: str, partition: Partition) -> CommittedOffset | None:
+        group = self._state.group(group_id)
+        return None if group is None else group.committed_offsets.get(partition)
+
     def _check_room(self, group: Group) -> None:
-        if len(group.committed_offsets) >= self._config.offsets_per_group_max:
+        if len(group.committed_offsets) >= self._config.entries_max(
+            self._config.offsets_per_group_max, group.group_id
+        ):
             raise Refusal(
                 "THROTTLED", f"the group has {len(group.committed_offsets)} offsets already"
             )

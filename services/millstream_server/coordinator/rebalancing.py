@@ -13,7 +13,11 @@ from typing import Protocol
 
 import structlog
 
-from millstream_server.coordinator.added_partitions import commit_start_of_added
+from millstream_server.coordinator.added_partitions import (
+    assigned_counts,
+    commit_start_of_added,
+    known_counts,
+)
 from millstream_server.coordinator.assignors import (
     ASSIGNORS,
     Subscriber,
@@ -26,6 +30,7 @@ from millstream_server.coordinator.changes import (
     Moment,
     Reason,
 )
+from millstream_server.coordinator.config import CoordinatorConfig
 from millstream_server.coordinator.group import TRANSITIONS, Group, GroupState
 from millstream_server.coordinator.reconciliation import next_assignment
 from millstream_server.coordinator.records import (
@@ -37,7 +42,13 @@ from millstream_server.coordinator.records import (
     TargetAssignmentRecord,
 )
 from millstream_server.coordinator.refusal import IllegalState
-from millstream_server.coordinator.sessions import REBALANCE, MemberSession, Sessions
+from millstream_server.coordinator.sessions import (
+    GRACE,
+    REBALANCE,
+    MemberSession,
+    Sessions,
+    TimerKey,
+)
 from millstream_server.coordinator.topics import TopicIndex
 from millstream_server.runtime.shortening import shortened
 
@@ -69,12 +80,12 @@ class Rebalancer:
     """Makes target assignments and moves the members to them."""
 
     def __init__(
-        self, sessions: Sessions, observer: RebalanceObserver, rebalance_delay_ms: int
+        self, sessions: Sessions, observer: RebalanceObserver, config: CoordinatorConfig
     ) -> None:
         self.topics = TopicIndex()
         self._sessions = sessions
         self._observer = observer
-        self._delay_ms = rebalance_delay_ms
+        self._config = config
         self._causes: dict[str, _Cause] = {}
         # The newest changes of each group, since this node took over its shard.
         self._history: dict[str, deque[GroupChange]] = {}
@@ -86,6 +97,17 @@ class Rebalancer:
     def forget(self, group_id: str) -> None:
         """The group was deleted."""
         self._history.pop(group_id, None)
+        self._sessions.timers.cancel(_grace_key(group_id))
+
+    def expects_member(self, group_id: str, now: Moment) -> bool:
+        """True for a while after a member exceeded its poll interval. It joins again at its next
+        poll, and the history of the group must still show what happened."""
+        history = self._history.get(group_id)
+        return (
+            history is not None
+            and history[-1].reason is Reason.POLL_INTERVAL_EXCEEDED
+            and now.wall_ms - history[-1].wall_ms < self._config.first_commit_grace_ms
+        )
 
     def request(
         self,
@@ -114,7 +136,12 @@ class Rebalancer:
                 )
             )
             self._sessions.timers.cancel((REBALANCE, group.group_id, ""))
+            if reason is Reason.MEMBER_LEFT:
+                self._sessions.timers.cancel(_grace_key(group.group_id))
         else:
+            if metadata.empty_since_ms and not (group.committed_offsets or self._has_grace(group)):
+                # The group never committed, so it starts like a new one.
+                metadata = replace(metadata, known_topics=())
             if metadata.group_epoch == metadata.target_epoch:
                 changes.emit(
                     GroupMetadataRecord(
@@ -165,7 +192,7 @@ class Rebalancer:
             cause.reason = reason
         key = (REBALANCE, group.group_id, "")
         if self._sessions.timers.due_ms(key) is None:
-            self._sessions.timers.set(key, now.monotonic_ms + self._delay_ms)
+            self._sessions.timers.set(key, now.monotonic_ms + self._config.rebalance_delay_ms)
 
     def make_target(self, group: Group, changes: Changes, now: Moment) -> None:
         """Make the target assignment for the current group epoch, and start to move members to
@@ -186,13 +213,11 @@ class Rebalancer:
             for member_id, member in group.members.items()
         ]
         wanted = {topic_id for subscriber in subscribers for topic_id in subscriber.topic_ids}
+        subscribed = [self.topics.by_id[topic_id] for topic_id in sorted(wanted)]
         known_topics = commit_start_of_added(
-            group,
-            [self.topics.by_id[topic_id] for topic_id in sorted(wanted)],
-            self.topics.by_id,
-            changes,
-            now,
+            group, subscribed, self.topics.by_id, changes, now, grace=True
         )
+        fingerprint = self.topics.fingerprint(group.members.values())
         targets = ASSIGNORS[name](subscribers, self.topics.by_id)
         for member_id, target in targets.items():
             if member_id not in group.targets or group.targets[member_id] != target:
@@ -204,13 +229,39 @@ class Rebalancer:
                     metadata,
                     target_epoch=metadata.group_epoch,
                     assignor=name,
-                    topics_fingerprint=self.topics.fingerprint(group.members.values()),
+                    topics_fingerprint=fingerprint,
                     known_topics=known_topics,
                 ),
             )
         )
+        if fingerprint != metadata.topics_fingerprint or not self._has_grace(group):
+            self.start_grace(group, now)
         self.advance(group, changes, now)
         self.state_changed(group, before, now)
+
+    def start_grace(self, group: Group, now: Moment) -> None:
+        """Start the grace period if the group has provisional offsets. It is long enough for a
+        member to process its first records and to commit them."""
+        known = known_counts(group)
+        if any(known.get(one, count) < count for one, count in assigned_counts(group).items()):
+            poll_ms = max(member.rebalance_timeout_ms for member in group.members.values())
+            due_ms = now.monotonic_ms + poll_ms + self._config.first_commit_grace_ms
+            self._sessions.timers.set(_grace_key(group.group_id), due_ms)
+
+    def end_grace(self, group: Group, changes: Changes, now: Moment) -> None:
+        """Commit the provisional offsets if the group has committed by now, or else drop them."""
+        metadata = group.metadata
+        if metadata is None or not group.members or group.group_epoch > group.target_epoch:
+            return  # the next join or target assignment decides
+        existing = self.topics.by_id
+        subscribed = [existing[one] for one in sorted(assigned_counts(group)) if one in existing]
+        known_topics = commit_start_of_added(group, subscribed, existing, changes, now, grace=False)
+        changes.emit(
+            GroupMetadataRecord(group.group_id, replace(metadata, known_topics=known_topics))
+        )
+
+    def _has_grace(self, group: Group) -> bool:
+        return self._sessions.timers.due_ms(_grace_key(group.group_id)) is not None
 
     def advance(self, group: Group, changes: Changes, now: Moment) -> None:
         """Advance all members as far as possible. Partitions that one member releases can be
@@ -317,6 +368,10 @@ class Rebalancer:
         if taken:
             raise IllegalState(f"group {group.group_id}: {taken[:3]} are held by others")
         changes.emit(CurrentAssignmentRecord(group.group_id, member_id, current))
+
+
+def _grace_key(group_id: str) -> TimerKey:
+    return GRACE, group_id, ""
 
 
 def _reachable(before: GroupState) -> frozenset[GroupState]:

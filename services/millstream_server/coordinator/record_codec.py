@@ -4,6 +4,7 @@ from collections.abc import Iterable
 
 from google.protobuf.message import DecodeError
 
+from millstream_server.coordinator.legacy_pattern import is_legacy_pattern
 from millstream_server.coordinator.records import (
     ClassicAssignmentRecord,
     ClassicGroup,
@@ -180,13 +181,15 @@ def _decode_classic_member(data: bytes) -> ClassicMember:
 
 
 def _encode_member(value: MemberMetadata) -> pb.MemberMetadataValue:
+    legacy = is_legacy_pattern(value.topic_pattern)
     return pb.MemberMetadataValue(
         instance_id=value.instance_id,
         client_id=value.client_id,
         client_host=value.client_host,
         rack=value.rack,
         topics=value.topics,
-        topic_pattern=value.topic_pattern,
+        topic_pattern=value.topic_pattern if legacy else "",
+        re2_topic_pattern="" if legacy else value.topic_pattern,
         assignor=value.assignor,
         session_timeout_ms=value.session_timeout_ms,
         rebalance_timeout_ms=value.rebalance_timeout_ms,
@@ -200,7 +203,7 @@ def _decode_member(value: pb.MemberMetadataValue) -> MemberMetadata:
         value.client_host,
         value.rack,
         tuple(value.topics),
-        value.topic_pattern,
+        value.re2_topic_pattern or value.topic_pattern,
         value.assignor,
         value.session_timeout_ms,
         value.rebalance_timeout_ms,
@@ -234,7 +237,8 @@ def _decode_current(data: bytes) -> CurrentAssignment:
 
 def _encode_committed_offset(value: CommittedOffset) -> bytes:
     return pb.CommittedPositionValue(
-        offset=value.offset,
+        offset=max(0, value.offset),
+        negative_offset=min(0, value.offset),
         leader_epoch=value.leader_epoch,
         metadata=value.metadata,
         commit_timestamp_ms=value.commit_timestamp_ms,
@@ -246,7 +250,7 @@ def _encode_committed_offset(value: CommittedOffset) -> bytes:
 def _decode_committed_offset(data: bytes) -> CommittedOffset:
     value = pb.CommittedPositionValue.FromString(data)
     return CommittedOffset(
-        value.offset,
+        value.negative_offset or value.offset,
         value.leader_epoch if value.HasField("leader_epoch") else None,
         value.metadata,
         value.commit_timestamp_ms,

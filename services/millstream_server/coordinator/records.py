@@ -12,6 +12,8 @@ from enum import Enum
 Partition = tuple[bytes, int]
 Partitions = frozenset[Partition]
 NO_PARTITIONS: Partitions = frozenset()
+# As a committed offset, it stands for the log start offset. Other negative offsets stand for none.
+EARLIEST_OFFSET = -2
 
 
 def by_topic(partitions: Iterable[Partition]) -> dict[bytes, list[int]]:
@@ -118,6 +120,7 @@ class CurrentAssignment:
 class CommittedOffset:
     """A committed offset: everything in [0, offset) and in ``ranges`` is processed."""
 
+    # Negative only if a Kafka client committed it so, see ``EARLIEST_OFFSET``.
     offset: int
     leader_epoch: int | None = None
     metadata: str = ""

@@ -19,6 +19,8 @@ from millstream_server.coordinator.timers import Timers
 TimerKey = tuple[str, str, str]
 SESSION, RELEASE, REBALANCE, EXPIRY = "session", "release", "rebalance", "expiry"
 CLASSIC_SESSION, CLASSIC_PHASE = "classic session", "classic phase"
+# The grace period of provisional offsets, see ``added_partitions``.
+GRACE = "grace"
 
 
 @dataclass(slots=True)

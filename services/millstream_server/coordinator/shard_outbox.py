@@ -71,13 +71,18 @@ class ShardOutbox:
     def put(self, result: Result[Any], finish: Finish) -> None:
         """Store the records of a result. Calls ``finish`` when these and all earlier ones are
         stored."""
+        change_bytes = 0
         for record in result.records:
             key, value = encode_record(record)
             self._open.records.append((key, value))
-            self._open.size += len(key) + len(value or b"")
+            size = len(key) + len(value or b"")
+            self._open.size += size
+            change_bytes += size
             if not isinstance(record, CommittedOffsetRecord):
                 self._open.groups.add(record.group_id)
-            if result.divisible and self._open.size >= self._config.batch_bytes_max:
+            # Records are emitted in an order in which a new owner can continue after any of them.
+            divisible = result.divisible or change_bytes > self._config.change_bytes_max
+            if divisible and self._open.size >= self._config.batch_bytes_max:
                 self._send()
         if result.membership_of and not result.records:
             self._finish_with_group(result.membership_of, finish)

@@ -19,7 +19,7 @@ class TopicInfo:
     topic_id: bytes
     name: str
     partition_count: int
-    # Internal topics can be subscribed to by name, but do not match patterns.
+    # An internal topic matches only a pattern that spells out its name.
     internal: bool = False
     # Racks of each partition's replicas; empty if racks are not known.
     racks: tuple[frozenset[str], ...] = ()
@@ -63,7 +63,7 @@ class TopicIndex:
             matched = self._matched[pattern] = frozenset(
                 topic.topic_id
                 for topic in self.by_name.values()
-                if not topic.internal and compiled.matches(topic.name)
+                if (not topic.internal or topic.name in pattern) and compiled.matches(topic.name)
             )
         return matched
 

@@ -391,6 +391,7 @@ class MemberMetadataValue(_message.Message):
     ASSIGNOR_FIELD_NUMBER: _builtins.int
     SESSION_TIMEOUT_MS_FIELD_NUMBER: _builtins.int
     REBALANCE_TIMEOUT_MS_FIELD_NUMBER: _builtins.int
+    RE2_TOPIC_PATTERN_FIELD_NUMBER: _builtins.int
     instance_id: _builtins.str
     """Id that stays the same across restarts. Empty: dynamic member."""
     client_id: _builtins.str
@@ -407,6 +408,8 @@ class MemberMetadataValue(_message.Message):
     """How long the member may stay silent, milliseconds."""
     rebalance_timeout_ms: _builtins.int
     """How long the member may take to give up a partition, milliseconds."""
+    re2_topic_pattern: _builtins.str
+    """Replaces `topic_pattern` for a pattern that version 0.2.0 may be unable to parse. It could not load a shard with such a pattern."""
     @_builtins.property
     def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Names of the topics subscribed to, sorted."""
@@ -423,10 +426,11 @@ class MemberMetadataValue(_message.Message):
         assignor: _builtins.str = ...,
         session_timeout_ms: _builtins.int = ...,
         rebalance_timeout_ms: _builtins.int = ...,
+        re2_topic_pattern: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["assignor", b"assignor", "client_host", b"client_host", "client_id", b"client_id", "instance_id", b"instance_id", "rack", b"rack", "rebalance_timeout_ms", b"rebalance_timeout_ms", "session_timeout_ms", b"session_timeout_ms", "topic_pattern", b"topic_pattern", "topics", b"topics"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["assignor", b"assignor", "client_host", b"client_host", "client_id", b"client_id", "instance_id", b"instance_id", "rack", b"rack", "re2_topic_pattern", b"re2_topic_pattern", "rebalance_timeout_ms", b"rebalance_timeout_ms", "session_timeout_ms", b"session_timeout_ms", "topic_pattern", b"topic_pattern", "topics", b"topics"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -538,6 +542,7 @@ class CommittedPositionValue(_message.Message):
     COMMIT_TIMESTAMP_MS_FIELD_NUMBER: _builtins.int
     GENERATION_FIELD_NUMBER: _builtins.int
     RANGES_FIELD_NUMBER: _builtins.int
+    NEGATIVE_OFFSET_FIELD_NUMBER: _builtins.int
     offset: _builtins.int
     """Offset of the next record to process: everything before it is done."""
     leader_epoch: _builtins.int
@@ -548,6 +553,10 @@ class CommittedPositionValue(_message.Message):
     """Time of the commit, milliseconds since 1970 UTC."""
     generation: _builtins.int
     """Counts the explicit resets of this position."""
+    negative_offset: _builtins.int
+    """A negative offset that a Kafka client committed, such as -2 for the start of the log. It replaces `offset`, which is then zero:
+    a version that does not know this field skips no records.
+    """
     @_builtins.property
     def ranges(self) -> _containers.RepeatedCompositeFieldContainer[Global___DoneRange]:
         """Offsets beyond `offset` that are done as well: disjoint, not adjacent, ascending."""
@@ -561,10 +570,11 @@ class CommittedPositionValue(_message.Message):
         commit_timestamp_ms: _builtins.int = ...,
         generation: _builtins.int = ...,
         ranges: _abc.Iterable[Global___DoneRange] | None = ...,
+        negative_offset: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_leader_epoch", b"_leader_epoch", "leader_epoch", b"leader_epoch"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_leader_epoch", b"_leader_epoch", "commit_timestamp_ms", b"commit_timestamp_ms", "generation", b"generation", "leader_epoch", b"leader_epoch", "metadata", b"metadata", "offset", b"offset", "ranges", b"ranges"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_leader_epoch", b"_leader_epoch", "commit_timestamp_ms", b"commit_timestamp_ms", "generation", b"generation", "leader_epoch", b"leader_epoch", "metadata", b"metadata", "negative_offset", b"negative_offset", "offset", b"offset", "ranges", b"ranges"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__leader_epoch: _TypeAlias = _typing.Literal["leader_epoch"]  # noqa: Y015
     _WhichOneofArgType__leader_epoch: _TypeAlias = _typing.Literal["_leader_epoch", b"_leader_epoch"]  # noqa: Y015

@@ -122,7 +122,8 @@ def _as_classic_member(
             assignment = group.classic_assignments.get(member_id, b"")
     else:
         metadata = group.members[member_id]
-        subscription = encode_subscription(metadata.topics)
+        matched = (topics.by_id[one].name for one in topics.subscribed(metadata))
+        subscription = encode_subscription(sorted({*metadata.topics, *matched}))
         owned = _assignment(group.current(member_id).assigned, topics).topic_partitions
         assignment = encode_assignment({one.topic_name: one.partitions for one in owned})
     return classic.DescribedGroupMember(

@@ -168,7 +168,7 @@ def _fetch(
     group_id: str, places: Iterable[_Place] | None, core: GroupShard, now: Moment
 ) -> Result[dict[_Place, CommittedOffset]]:
     wanted = None if places is None else _existing(places, core.topics).values()
-    result = core.offsets.fetch(group_id, wanted)
+    result = core.offsets.fetch_with_added(group_id, wanted, provisional=False)
     found = {
         (topic.name, number): committed
         for (topic_id, number), committed in result.reply

@@ -3,6 +3,7 @@
 import asyncio
 from dataclasses import replace
 
+from millstream_server.coordinator.admission import may_name_topic
 from millstream_server.coordinator.membership import JoinRequest
 from millstream_server.coordinator.polling_membership import Poll, PollReply
 from millstream_server.coordinator.records import MemberMetadata, Partitions, by_topic
@@ -68,7 +69,7 @@ async def _join(
         client_id=call.client_id,
         client_host=call.host,
         rack=request.rack_id or "",
-        topics=tuple(request.subscribed_topic_names or ()),
+        topics=_names(request) or (),
         topic_pattern=_pattern(groups, request) or "",
         assignor=request.server_assignor or "",
         rebalance_timeout_ms=max(0, request.rebalance_timeout_ms),
@@ -91,14 +92,14 @@ async def _join(
 
 
 async def _poll(groups: LocalGroups, request: ConsumerGroupHeartbeatRequest) -> PollReply:
-    names = request.subscribed_topic_names
+    names = _names(request)
     poll = Poll(
         request.group_id,
         request.member_id,
         request.member_epoch,
         request.instance_id or "",
         _owned(request),
-        None if names is None else groups.admission.check_topics(tuple(names)),
+        None if names is None else groups.admission.check_topics(names),
         _pattern(groups, request),
     )
     return await groups.call(
@@ -113,6 +114,12 @@ async def _leave(groups: LocalGroups, request: ConsumerGroupHeartbeatRequest) ->
         request.group_id, lambda core, now: core.polling.leave(*who, now, temporary=temporary)
     )
     return PollReply(request.member_id, request.member_epoch, 0, None)
+
+
+def _names(request: ConsumerGroupHeartbeatRequest) -> tuple[str, ...] | None:
+    """As in Kafka, a name that no topic can have does not keep a member from its other topics."""
+    names = request.subscribed_topic_names
+    return None if names is None else tuple(filter(may_name_topic, names))
 
 
 def _pattern(groups: LocalGroups, request: ConsumerGroupHeartbeatRequest) -> str | None:

@@ -4,9 +4,11 @@ from dataclasses import replace
 
 import pytest
 
+from millstream_server.coordinator.committed_offsets import OffsetCommit
 from millstream_server.coordinator.record_codec import decode_record, encode_record
 from millstream_server.coordinator.records import GroupMetadataRecord
-from tests.fakes.group_world import GroupWorld
+from millstream_server.coordinator.sessions import GRACE
+from tests.fakes.group_world import CONFIG, GROUP, GroupWorld
 
 
 @pytest.fixture
@@ -14,17 +16,41 @@ def world() -> GroupWorld:
     return GroupWorld({"a": 2, "old": 3})
 
 
-def begun(world: GroupWorld) -> dict[str, list[int]]:
-    """Partitions by topic in which the group has committed offset 0."""
+@pytest.fixture(params=[True, False], ids=["committing", "not committing"])
+def commits(request, world: GroupWorld) -> bool:
+    if request.param:
+        commit(world)
+    return request.param
+
+
+def commit(world: GroupWorld) -> None:
+    entry = OffsetCommit(world.core.topics.by_name["a"].topic_id, 0, 5)
+    world.settle(1)
+    result = world.core.offsets.overwrite(GROUP, [entry], world.moment(), by_member=True)
+    world.log += map(encode_record, result.records)
+
+
+def pass_grace_period(world: GroupWorld) -> None:
+    world.settle(1)
+    due_ms = world.core.sessions.timers.due_ms((GRACE, GROUP, ""))
+    assert due_ms > world.now_ms + CONFIG.first_commit_grace_ms / 2
+    world.core.sessions.timers.set((GRACE, GROUP, ""), world.now_ms)
+    world.settle(2)
+
+
+def begun(world: GroupWorld, *, provisional: bool = True) -> dict[str, list[int]]:
+    """Partitions by topic in which a member is sent to offset 0."""
     names = {topic.topic_id: topic.name for topic in world.core.topics.by_id.values()}
     found: dict[str, list[int]] = {}
-    for (topic_id, number), committed in sorted(world.group.committed_offsets.items()):
-        assert committed.offset == 0
-        found.setdefault(names[topic_id], []).append(number)
+    wanted = sorted(world.group.owners)
+    result = world.core.offsets.fetch_with_added(GROUP, wanted, provisional=provisional)
+    for (topic_id, number), committed in result.reply:
+        if committed.offset == 0:
+            found.setdefault(names[topic_id], []).append(number)
     return found
 
 
-def test_partitions_added_while_it_runs(world: GroupWorld) -> None:
+def test_partitions_added_while_it_runs(world: GroupWorld, commits: bool) -> None:
     member = world.add(("a",))
     world.settle()
     assert begun(world) == {}
@@ -32,9 +58,11 @@ def test_partitions_added_while_it_runs(world: GroupWorld) -> None:
     world.settle()
     assert len(member.using) == 4
     assert begun(world) == {"a": [2, 3]}
+    assert begun(world, provisional=False) == ({"a": [2, 3]} if commits else {})
+    assert len(world.group.committed_offsets) == (3 if commits else 0)
 
 
-def test_partitions_added_while_the_group_is_empty(world: GroupWorld) -> None:
+def test_partitions_added_while_the_group_is_empty(world: GroupWorld, commits: bool) -> None:
     member = world.add(("a",))
     world.settle()
     world.leave(member, temporary=False)
@@ -43,10 +71,47 @@ def test_partitions_added_while_the_group_is_empty(world: GroupWorld) -> None:
     world.crash()
     world.add(("a",))
     world.settle()
+    assert begun(world) == ({"a": [2]} if commits else {})
+
+
+@pytest.mark.parametrize("commits_in_time", [True, False])
+def test_provisional_offsets_last_only_if_the_group_commits(world, commits_in_time) -> None:
+    world.add(("a",))
+    world.settle()
+    world.change_topics({"a": 3})
+    world.settle()
+    world.crash()
+    world.add(("a",))
+    world.settle()
     assert begun(world) == {"a": [2]}
+    if commits_in_time:
+        commit(world)
+        assert begun(world, provisional=False) == {"a": [2]}
+    pass_grace_period(world)
+    assert begun(world) == ({"a": [2]} if commits_in_time else {})
+    assert len(world.group.committed_offsets) == (2 if commits_in_time else 0)
+    world.check()
 
 
-def test_partitions_added_while_the_shard_has_no_owner(world: GroupWorld) -> None:
+@pytest.mark.parametrize("on_purpose", [True, False])
+def test_provisional_offsets_survive_a_crash_of_the_last_member(world, on_purpose) -> None:
+    member = world.add(("later",))
+    world.settle()
+    world.change_topics({"later": 1})
+    world.settle()
+    if on_purpose:
+        world.leave(member, temporary=False)
+    else:
+        world.break_stream(member)
+        world.clients.clear()
+    world.settle()
+    assert not world.group.members
+    world.add(("later",))
+    world.settle()
+    assert begun(world) == ({} if on_purpose else {"later": [0]})
+
+
+def test_partitions_added_while_the_shard_has_no_owner(world: GroupWorld, commits: bool) -> None:
     world.add(("a",))
     world.settle()
     world.topic_counts = {"a": 3, "old": 3}
@@ -55,7 +120,7 @@ def test_partitions_added_while_the_shard_has_no_owner(world: GroupWorld) -> Non
     assert begun(world) == {"a": [2]}
 
 
-def test_a_topic_that_is_created_after_the_subscription(world: GroupWorld) -> None:
+def test_a_topic_that_is_created_after_the_subscription(world: GroupWorld, commits: bool) -> None:
     world.serve_one(world.add(("a", "later", "soon")))
     world.change_topics({"a": 2, "old": 3, "soon": 1})  # before the first assignment
     world.settle()
@@ -65,7 +130,7 @@ def test_a_topic_that_is_created_after_the_subscription(world: GroupWorld) -> No
 
 
 def test_a_topic_older_than_the_subscription_is_left_to_the_consumer(
-    world: GroupWorld,
+    world: GroupWorld, commits: bool
 ) -> None:
     member = world.add(("a",))
     world.settle()

@@ -15,8 +15,8 @@ from millstream_server.coordinator.committed_offsets import (
 from millstream_server.coordinator.records import CommittedOffset
 from millstream_server.coordinator.refusal import Refusal
 
-LIMITS = OffsetLimits(metadata_bytes_max=16, ranges_max=4)
-WIDE = OffsetLimits(metadata_bytes_max=16, ranges_max=100)
+LIMITS = OffsetLimits(metadata_characters_max=16, ranges_max=4)
+WIDE = OffsetLimits(metadata_characters_max=16, ranges_max=100)
 TOPIC = b"t" * 16
 
 
@@ -123,7 +123,7 @@ def test_ranges_are_clipped_at_the_start_of_the_log_but_a_plain_offset_is_not() 
 
 
 def test_exceeded_limits_are_named() -> None:
-    with pytest.raises(Refusal, match="metadata: 17 bytes"):
+    with pytest.raises(Refusal, match="metadata: 17 characters"):
         after_commit(None, commit_of(1, metadata="x" * 17), None, LIMITS, 1)
     many = [(n, n + 1) for n in range(2, 12, 2)]
     with pytest.raises(Refusal, match="5 ranges would follow"):

@@ -15,7 +15,6 @@ def test_the_defaults_are_valid() -> None:
     ("field", "value"),
     [
         ("session_timeout_ms", 100),
-        ("rebalance_timeout_ms", 10**9),
         ("writes_in_flight_max", 6),
         ("log_retry_ms", 5_000),
         ("members_per_group_max", 0),

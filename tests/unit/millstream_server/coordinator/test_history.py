@@ -1,6 +1,7 @@
 """Why a group shared its partitions anew, as its coordinator tells it."""
 
-from tests.fakes.group_world import GROUP, SESSION_MS, GroupWorld
+from millstream_server.coordinator.changes import Reason
+from tests.fakes.group_world import CONFIG, GROUP, SESSION_MS, GroupWorld
 
 
 def told(world: GroupWorld) -> list[tuple[str, str, tuple[str, ...]]]:
@@ -66,3 +67,32 @@ def test_a_new_owner_knows_which_topics_changed_before_and_a_deleted_group_is_fo
     world.add(("a",))
     world.settle(4)
     assert [reason for reason, *_ in told(world)] == ["MEMBER_JOINED"]
+
+
+def test_a_member_that_does_not_release_its_partitions_has_exceeded_its_poll_interval() -> None:
+    world = GroupWorld({"a": 2})
+    slow = world.add(("a",))
+    world.settle(4)
+    world.drain(world.add(("a",)))
+    for _ in range(50):
+        for member in world.clients:
+            world.heartbeat(member)
+            world.drain(member)
+        world.pass_time(100)
+    assert not slow.member_id
+    assert [reason for reason, *_ in told(world)][2:] == ["POLL_INTERVAL_EXCEEDED"]
+
+
+def test_an_empty_group_keeps_the_history_of_a_slow_member_for_a_while() -> None:
+    world = GroupWorld({"a": 2})
+    slow = world.add(("a",))
+    world.settle(4)
+    world.core.membership.leave(
+        GROUP, slow.member_id, temporary=False, instance_id="", stream=slow.stream,
+        now=world.moment(), reason=Reason.POLL_INTERVAL_EXCEEDED,
+    )  # fmt: skip
+    world.core.offsets.expire(world.moment())
+    assert told(world)[-1] == ("POLL_INTERVAL_EXCEEDED", slow.member_id, ())
+    world.now_ms += CONFIG.first_commit_grace_ms
+    world.core.offsets.expire(world.moment())
+    assert not world.core.state.groups

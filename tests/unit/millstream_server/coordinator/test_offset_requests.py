@@ -97,6 +97,16 @@ def test_offsets_expire_after_the_last_member_left_not_after_the_commit(
     assert GROUP not in world.core.state.groups
 
 
+def test_a_group_without_members_and_offsets_is_deleted_at_the_next_check(world) -> None:
+    one = world.add(("a",))
+    world.settle(3)
+    assert not world.core.offsets.expire(world.moment()).records
+    world.leave(one, temporary=False)
+    world.drain(one)
+    assert world.core.offsets.expire(world.moment()).records
+    assert not world.core.state.groups
+
+
 def test_offsets_of_a_deleted_topic_are_deleted(world: GroupWorld) -> None:
     world.core.offsets.commit(GROUP, [commit_of(world, 0, 5)], {}, world.moment())
     world.core.offsets.topics_removed({world.index().by_name["a"].topic_id})

@@ -72,6 +72,18 @@ async def test_commits_are_checked_against_the_end_and_survive(
         assert await committed(second) == [6]
 
 
+async def test_a_change_that_is_too_large_for_one_batch_is_stored(
+    broker: BrokerNode, cluster: CoordinatorCluster
+) -> None:
+    await produce(broker, 1)
+    request = commit(1)
+    request.group_id = "g" * 32_767
+    request.offsets.extend(list(request.offsets) * 600)
+    async with CoordinatorNode(cluster) as node:
+        response = await node.ask("CommitOffsets", request)
+        assert not any(result.error for result in response.results)
+
+
 async def test_the_log_refuses_writes_of_a_former_owner(
     broker: BrokerNode, cluster: CoordinatorCluster
 ) -> None:

@@ -82,7 +82,7 @@ async def test_a_member_gets_the_reason_why_its_stream_ended(
     for fields, reason in (
         ({"assignor": "best"}, "UNSUPPORTED_ASSIGNOR"),
         ({"topic_pattern": "("}, "INVALID_REQUEST"),
-        ({"group_id": "x" * 256}, "INVALID_GROUP_ID"),
+        ({"group_id": "x" * 32_768}, "INVALID_GROUP_ID"),
     ):
         member = Member(node, "g", [TOPIC])
         await member.join(**fields)

@@ -50,7 +50,6 @@ def test_a_join_waits_for_the_other_members(cluster, group):
     [
         ({"session_timeout": timedelta(0)}, ErrorCode.invalid_session_timeout, "session.timeout"),
         ({"protocols": []}, ErrorCode.inconsistent_group_protocol, "protocols"),
-        ({"group_instance_id": "x" * 256}, ErrorCode.invalid_request, "instance_id"),
         ({"protocols": [{"metadata": bytes(1 << 20)}]}, ErrorCode.message_too_large, "bytes"),
     ],
 )
@@ -102,6 +101,40 @@ def test_a_member_may_begin_without_topics_and_subscribe_by_pattern(group):
     while reply.member_epoch == 1:
         reply = group.poll(1, subscribed_topic_regex="(^lo.*)|(^jo.*)")
     assert len(reply.assignment.topic_partitions) == 2
+    assert b"\0\4jobs\0\4logs" in group.describe().members[0].member_metadata
+
+
+def test_a_member_may_name_as_many_topics_as_fit_into_a_record(group):
+    names = ["logs", "x" * 300, *(f"{number:0200}" for number in range(6_000))]
+    refused = group.poll(0, subscribed_topic_names=names)
+    assert refused.error_code is ErrorCode.invalid_request
+    assert "message.max.bytes" in refused.error_message
+    assert group.poll(0, subscribed_topic_names=names[:3_000]).assignment.topic_partitions
+    assert group.poll(1, subscribed_topic_names=names).error_code is ErrorCode.invalid_request
+    assert not group.poll(1).error_code
+
+
+def test_ids_may_be_as_long_as_the_protocol_allows(cluster, admin):
+    with KafkaGroup(cluster.kafka_bootstrap, "g" * 32_767) as group:
+        assert not group.find().error_code
+        joined = group.join(5, group_instance_id="i" * 32_767)
+        assert not group.sync(joined).error_code
+        assert not group.commit(3, member=(joined.member_id, joined.generation_id))
+    assert admin.list_group_offsets(group.id)[TopicPartition("logs", 0)].offset == 3
+
+
+@pytest.mark.parametrize(
+    ("text", "reason"),
+    [
+        ("consumer poll timeout has expired.", "max.poll.interval.ms exceeded"),
+        ("the consumer is being closed", "member left"),
+        (None, "member left"),
+    ],
+)
+def test_the_history_shows_why_a_classic_member_left(admin, group, text, reason):
+    members = [{"member_id": group.stable().member_id, "reason": text}]
+    assert not group.ask("leave_group", group_id=group.id, members=members).error_code
+    assert admin.describe_groups([group.id])[0].history[-1].reason == reason
 
 
 @pytest.mark.parametrize(
@@ -133,8 +166,9 @@ def test_a_polling_member_shares_a_group_with_one_of_the_sdk(cluster, group):
         (number,) = reply.assignment.topic_partitions[0].partitions
         assert set(ours.assignment()) == {TopicPartition("logs", 1 - number)}
         members = group.describe().members
-        assert [one.member_metadata for one in members] == [SUBSCRIPTION] * 2
-        assert ASSIGNMENT in [one.member_assignment for one in members]
+        assert [one.member_metadata for one in members] == [SUBSCRIPTION[:-4] + bytes(4)] * 2
+        # Their user data is empty, not null.
+        assert ASSIGNMENT[:-4] + bytes(4) in [one.member_assignment for one in members]
 
 
 @pytest.mark.parametrize("kind", ["classic", "consumer"])

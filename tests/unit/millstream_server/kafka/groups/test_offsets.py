@@ -3,7 +3,14 @@
 import pytest
 from kio.schema.errors import ErrorCode
 
-from millstream import OffsetAndMetadata, TopicPartition
+from millstream import (
+    Consumer,
+    InvalidCommitOffsetError,
+    NewTopic,
+    OffsetAndMetadata,
+    Producer,
+    TopicPartition,
+)
 from tests.check.kafka_messages.schemas import versions
 
 PLACE = TopicPartition("logs", 0)
@@ -36,6 +43,54 @@ def test_any_offset_is_taken_and_going_back_counts_as_a_reset(admin, group):
         assert (seen.offset, seen.generation) == (offset, resets)
     assert not group.commit(-1)
     assert group.committed().committed_offset == -1
+
+
+@pytest.fixture
+def produce(cluster, admin, group):
+    """Appends records to a topic of one partition that is named like the group."""
+    admin.create_topics([NewTopic(group.id, 1)])
+    with Producer(bootstrap_servers=cluster.bootstrap_servers) as producer:
+        yield lambda count: [producer.send_and_wait(group.id, b"x") for _ in range(count)]
+
+
+def test_negative_offsets_are_read_back_and_resolved_for_the_sdk(admin, group, produce):
+    produce(3)
+    place = TopicPartition(group.id, 0)
+    admin.delete_records({place: 2})
+    for offset, start in ((-2, [2]), (-1, []), (-1001, [])):
+        assert not group.commit(offset, topic=group.id, committed_metadata="kept")
+        seen = group.committed(topic=group.id)
+        assert (seen.committed_offset, seen.metadata) == (offset, "kept")
+        assert [one.offset for one in admin.list_group_offsets(group.id).values()] == start
+
+
+def test_the_sdk_replaces_an_offset_beyond_the_end_of_the_log(cluster, group, produce):
+    produce(2)
+    assert not group.commit(4, topic=group.id, committed_leader_epoch=7)
+    options = {"auto_offset_reset": "earliest", "enable_auto_commit": False}
+    with Consumer(
+        group.id, bootstrap_servers=cluster.bootstrap_servers, group_id=group.id, **options
+    ) as consumer:
+        assert consumer.poll(60).offset == 0
+        produce(4)  # the log grows past the offset before the first commit
+        consumer.commit()
+    assert group.committed(topic=group.id).committed_offset == 1
+
+
+def test_the_sdk_cannot_take_back_an_offset_within_the_log(cluster, group, produce):
+    place = TopicPartition(group.id, 0)
+    with Consumer(bootstrap_servers=cluster.bootstrap_servers, group_id=group.id) as consumer:
+        produce(2)
+        assert not group.commit(1_000, topic=group.id)
+        consumer.commit({place: 1})
+        produce(2)
+        assert not group.commit(4, topic=group.id)
+        with pytest.raises(InvalidCommitOffsetError, match="before the committed offset"):
+            consumer.commit({place: 2})
+
+
+def test_the_limit_of_metadata_counts_characters(group):
+    assert not group.commit(1, committed_metadata="ö" * 4096)
 
 
 def test_bad_offsets_are_refused(group):

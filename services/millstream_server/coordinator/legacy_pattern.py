@@ -1,0 +1,124 @@
+"""The topic patterns that versions up to 0.2.0 accepted, which had a parser of their own.
+
+Their syntax is nearly a subset of RE2's. These are the exceptions, which keep their meaning:
+
+- A count may have leading zeros, as in ``a{02}``. RE2 would read that as literal text.
+- Any punctuation may be escaped, not only that of ASCII.
+- Nested counts may multiply to more than 1,000.
+- ``[:`` in a class is literal text. RE2 rejects it unless it names a class such as ``[:alpha:]``.
+"""
+
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass
+from functools import lru_cache
+
+# The limits of those versions.
+_CHARACTERS_MAX = 256
+_COUNT_MAX = 100
+_STATES_MAX = 2_000
+_DEPTH_MAX = 20
+# Repeated empty groups take no states, but space when they are written out.
+_EXPANDED_MAX = 200_000
+
+_ESCAPE = r"\\[dDwWsStnrfv\W_]"
+_TOKEN = re.compile(
+    rf"""(?P<open>\((?:\?:)?) | (?P<close>\)) | (?P<bar>\|) | (?P<anchor>[$^])
+    | (?P<repeat>[*+?] | \{{(?P<low>[0-9]+)(?P<comma>,(?P<high>\d*))?\}}) \??
+    | (?P<atom>{_ESCAPE} | \[\^?+(?:{_ESCAPE}|[^\\])(?:{_ESCAPE}|[^\]\\])*\] | [^\[\\{{])""",
+    re.VERBOSE,
+)
+_SIGNS = {"*": (0, None), "+": (1, None), "?": (0, 1)}
+
+
+@dataclass(slots=True)
+class _Part:
+    """A part of a pattern, in RE2's syntax."""
+
+    text: str = ""
+    # The same without counts and without named classes.
+    expanded: str = ""
+    # How many states it had in the automaton of those versions.
+    states: int = 0
+
+
+def in_re2_syntax(pattern: str) -> Iterator[str]:
+    """Spellings of a pattern for RE2. The first one that it accepts has the right meaning."""
+    parsed = _parse(pattern)
+    yield from (pattern,) if parsed is None else (parsed.text, parsed.expanded)
+
+
+def is_legacy_pattern(pattern: str) -> bool:
+    """True if version 0.2.0 is certain to accept this valid pattern."""
+    return pattern.isascii() and _parse(pattern) is not None
+
+
+def _parse(pattern: str) -> _Part | None:
+    """None if those versions rejected the pattern. Ranges in classes are left for RE2 to check."""
+    return _parse_short(pattern) if len(pattern) <= _CHARACTERS_MAX else None
+
+
+@lru_cache(maxsize=128)
+def _parse_short(pattern: str) -> _Part | None:
+    # The parts so far of each group that is open.
+    groups: list[list[_Part]] = [[]]
+    at, repeatable = 0, False
+    while at < len(pattern):
+        token = _TOKEN.match(pattern, at)
+        if token is None or len(groups) > _DEPTH_MAX:
+            return None
+        at, parts = token.end(), groups[-1]
+        if token["open"]:
+            groups.append([])
+        elif token["close"]:
+            if len(groups) == 1:
+                return None
+            inner = _joined(groups.pop())
+            groups[-1].append(_Part(f"({inner.text})", f"({inner.expanded})", inner.states))
+        elif token["repeat"]:
+            repeated = _repeated(parts.pop(), token) if repeatable else None
+            if repeated is None:
+                return None
+            parts.append(repeated)
+        else:
+            parts.append(_Part("|", "|") if token["bar"] else _single(token[0]))
+        repeatable = bool(token["close"] or token["atom"])
+    whole = _joined(groups[0])
+    return whole if len(groups) == 1 and whole.states < _STATES_MAX else None
+
+
+def _single(text: str) -> _Part:
+    text = re.sub(r"(?s)\\(.)", lambda escape: escape[0 if escape[1].isascii() else 1], text)
+    rest = re.sub(r"(?s)\\.|\[", lambda one: r"\[" if one[0] == "[" else one[0], text[1:])
+    return _Part(text, text[0] + rest if text[0] == "[" else text, 1)
+
+
+def _joined(parts: list[_Part]) -> _Part:
+    return _Part(
+        "".join(part.text for part in parts),
+        "".join(part.expanded for part in parts),
+        sum(part.states for part in parts) + any(part.text == "|" for part in parts),
+    )
+
+
+def _repeated(part: _Part, token: re.Match[str]) -> _Part | None:
+    low, high = _SIGNS.get(token["repeat"]) or _counts(token)
+    if not low <= (low if high is None else high) <= _COUNT_MAX:
+        return None
+    optional = 1 if high is None else high - low
+    if len(part.expanded) * (low + optional) > _EXPANDED_MAX:
+        return None
+    sign = token["repeat"] if token["low"] is None else f"{{{low},{'' if high is None else high}}}"
+    return _Part(
+        part.text + sign,
+        part.expanded * low + (part.expanded + ("*" if high is None else "?")) * optional,
+        part.states * low + (part.states + 1) * optional,
+    )
+
+
+def _counts(token: re.Match[str]) -> tuple[int, int | None]:
+    """Those versions read four digits of a count."""
+    low = int(token["low"][:4])
+    if not token["comma"]:
+        return low, low
+    return low, int(token["high"][:4]) if token["high"] else None

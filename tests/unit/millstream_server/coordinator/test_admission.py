@@ -1,0 +1,17 @@
+"""The limits that requests are checked against."""
+
+from millstream_server.coordinator.admission import Admission
+from millstream_server.coordinator.config import CoordinatorConfig
+from millstream_server.coordinator.membership import JoinRequest
+from millstream_server.coordinator.records import ClassicMember, MemberMetadata
+
+
+def test_the_poll_interval_of_a_member_is_not_capped():
+    admission, longest_ms = Admission(CoordinatorConfig()), 2**31 - 1
+    member = MemberMetadata(
+        topics=("a",), session_timeout_ms=9_000, rebalance_timeout_ms=longest_ms
+    )
+    joining = admission.check_join(JoinRequest("g", "", 0, member))
+    classic = admission.check_classic_member("consumer", ClassicMember(member, (("range", b""),)))
+    assert joining.metadata.rebalance_timeout_ms == longest_ms
+    assert classic.metadata.rebalance_timeout_ms == longest_ms
