@@ -14,6 +14,7 @@ from typing import Any
 
 import grpc
 
+from millstream.transport.client_tasks import start_subtask
 from millstream.v1 import group_coordinator_service_pb2 as pb
 from millstream_server.coordinator import messages
 from millstream_server.coordinator.admission import Admission
@@ -66,7 +67,7 @@ class MemberSessionStream:
     async def run(self, first: pb.SessionRequest, context: _Context) -> None:
         """Serve until either side ends the stream. ``first`` is its first message, which was
         already read. Raises ServiceError if the stream must end with an error."""
-        reading = asyncio.ensure_future(self._read(first, context))
+        reading = start_subtask(self._read(first, context))
         try:
             await self._write(context)
         finally:

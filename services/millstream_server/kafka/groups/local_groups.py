@@ -4,12 +4,13 @@ Kafka's clients pause for up to seconds after an error, while a take-over needs 
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from functools import partial
 from typing import Any, TypeVar
 
 from google.protobuf.message import Message
 
+from millstream.transport.client_tasks import start_subtask
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.coordinator.admission import Admission
 from millstream_server.coordinator.app import CoordinatorApp
@@ -92,12 +93,13 @@ class LocalGroups:
         return self._own_coordinator().shards.of_group(group_id)
 
 
-async def each(answer: Callable[[Item], Awaitable[T]], items: Iterable[Item]) -> list[T]:
+async def each(answer: Callable[[Item], Coroutine[Any, Any, T]], items: Iterable[Item]) -> list[T]:
     """Answer the entries of a request, in portions that share writes and let other requests run."""
     entries = list(items)
     answers: list[T] = []
     for start in range(0, len(entries), _AT_ONCE):
-        answers += await asyncio.gather(*map(answer, entries[start : start + _AT_ONCE]))
+        portion = entries[start : start + _AT_ONCE]
+        answers += await asyncio.gather(*(start_subtask(answer(one)) for one in portion))
     return answers
 
 
