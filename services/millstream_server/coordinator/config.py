@@ -36,6 +36,8 @@ class CoordinatorConfig:
     stall_ms: int = 500
     # How long the offsets of a group without members are kept, minutes.
     offsets_retention_minutes: int = 10_080
+    # How long a group without members and offsets is kept at least.
+    empty_group_retention_ms: int = 0
     # How often expired offsets are searched for. A search visits every committed offset.
     expiry_interval_ms: int = 600_000
 
@@ -98,8 +100,9 @@ class CoordinatorConfig:
 
     def validate(self) -> None:
         """Raises ValueError that names the wrong field."""
+        may_be_zero = ("lag_interval_ms", "rebalance_delay_ms", "empty_group_retention_ms")
         for name in self.__slots__:
-            lowest = 0 if name in ("lag_interval_ms", "rebalance_delay_ms") else 1
+            lowest = 0 if name in may_be_zero else 1
             if getattr(self, name) < lowest:
                 raise ValueError(f"{name} is {getattr(self, name)}, at least {lowest} is needed")
         if not (

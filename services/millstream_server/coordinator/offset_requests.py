@@ -222,6 +222,7 @@ class OffsetRequests:
                 group.metadata is not None
                 and not group.member_count
                 and not group.committed_offsets
+                and empty_since_ms + self._config.empty_group_retention_ms <= now.wall_ms
                 and not self._rebalancer.expects_member(group.group_id, now)
             ):
                 changes.emit(GroupMetadataRecord(group.group_id, None))
