@@ -60,6 +60,7 @@ class AsyncAdmin:
         self._config = AdminConfig.resolve(config, **options)
         self._client = AsyncClient(self._config, clock=clock, random=chance)
         self._session = RequestSession()
+        self._client.cluster.subscribe(self._session.on_cluster_change)
 
     @classmethod
     def from_config(cls, config: Mapping[str, Any], **options: Unpack[AdminOptions]) -> Self:

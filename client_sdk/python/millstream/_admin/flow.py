@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
 from millstream._client import methods
+from millstream._client.cluster import ClusterChange
 from millstream._client.methods import Method
 from millstream._errors import MillstreamError, UnknownSessionError
 from millstream.v1 import metadata_service_pb2 as metadata
@@ -45,6 +46,12 @@ class RequestSession:
     session_id: int = 0
     _numbers: Any = field(default_factory=lambda: itertools.count(1))
 
+    def on_cluster_change(self, change: ClusterChange) -> None:
+        """Drop the session after a restore, which may issue its id to another client. The cluster
+        would then answer this client's writes with the other client's stored responses."""
+        if change.restored:
+            self.session_id = 0
+
     def write(
         self, method: Method[Any, Any], make: Callable[[metadata.RequestId], Any]
     ) -> Flow[Any]:
@@ -62,7 +69,7 @@ class RequestSession:
             try:
                 return (yield Ask(method, make(request_id)))
             except UnknownSessionError:
-                # The session has expired, and the request was not executed.
+                # The session has expired or was lost in a restore; the request was not executed.
                 self.session_id = 0
         raise UnknownSessionError("the request session expired twice in a row")
 

@@ -1,7 +1,6 @@
-"""The base of the asyncio clients: channels, unary calls with retries, the metadata watch."""
+"""The base of the asyncio clients: channels, unary calls with retries, metadata."""
 
 import asyncio
-import contextlib
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, TypeVar
 
@@ -10,27 +9,30 @@ import grpc.aio
 
 from millstream._client import methods
 from millstream._client.clock import Clock, SystemClock, system_random
-from millstream._client.cluster import ClusterCache, NodeInfo, TopicInfo, node_from_proto
-from millstream._client.config import ClientConfig
-from millstream._client.connection import (
-    FAILING_MS_MAX,
-    AddressBook,
-    TopicFilter,
-    channel_options,
+from millstream._client.cluster import (
+    ClusterCache,
+    ClusterChange,
+    NodeInfo,
+    TopicInfo,
+    node_from_proto,
 )
+from millstream._client.config import ClientConfig
+from millstream._client.connection import FAILING_MS_MAX, AddressBook, channel_options
 from millstream._client.credentials import Credentials
 from millstream._client.fork import fork_error, watch_forks
 from millstream._client.methods import DESCRIBE_TOPICS, Method, Q, R
-from millstream._client.outage import Outage
 from millstream._client.reachability import Reachability
 from millstream._client.retry import Attempts, Backoff, Random
 from millstream._client.topic_lookup import TopicLookup, unknown_topic
+from millstream._client.watch import OVERDUE_MS, MetadataWatch
 from millstream._errors import (
     ClientClosedError,
     ForkedError,
     InvalidRequestError,
     MillstreamError,
     TimedOutError,
+    UnavailableError,
+    UnknownSessionError,
     UnknownTopicError,
 )
 from millstream.transport import Channel
@@ -57,14 +59,15 @@ class AsyncClient:
         clock: Clock | None = None,
         random: Random | None = None,
         open_channel: OpenChannel | None = None,
+        standby_watch: bool = False,
     ) -> None:
-        """``open_channel`` replaces the channels of ``millstream.transport``."""
+        """``open_channel`` replaces the channels of ``millstream.transport``. ``standby_watch``
+        keeps a second metadata watch open at all times."""
         self.config = config
         self._open_channel = open_channel or self._open_own_channel
         self.clock = clock or SystemClock()
         self.random = random or system_random()
         self.cluster = ClusterCache()
-        self.filter = TopicFilter()
         self._credentials = Credentials(config)
         self.reachability = Reachability(config.bootstrap_servers, self.cluster)
         self.addresses = AddressBook(
@@ -76,11 +79,21 @@ class AsyncClient:
         self._channels: dict[str, tuple[grpc.aio.Channel, int]] = {}
         self._closing: set[asyncio.Future[None]] = set()
         self._coordinators: dict[str, NodeInfo] = {}
-        self._watch: asyncio.Task[None] | None = None
-        self._watch_error: MillstreamError | None = None
-        self._outage = Outage()
+        # The address of each unary call in progress that may be abandoned and retried.
+        self._calls: dict[asyncio.Timeout, str] = {}
+        self.cluster.subscribe(self._on_cluster_change)
+        self.watch = MetadataWatch(
+            config,
+            self.cluster,
+            self.addresses,
+            self.reachability,
+            clock=self.clock,
+            random=self.random,
+            channel=self.channel,
+            on_message=self._wake,
+        )
+        self._standby_watch = standby_watch
         self._loop: asyncio.AbstractEventLoop | None = None
-        self._filter_grown = asyncio.Event()
         # A dictionary, to wake the waiters in the order in which they came.
         self._waiting: dict[asyncio.Future[None], None] = {}
         self._refusal: MillstreamError | None = ClientClosedError("the client is not started")
@@ -103,12 +116,12 @@ class AsyncClient:
 
     async def connect(self, timeout_ms: int) -> None:
         """The same with another time-out, after which the client goes on connecting."""
-        if self._watch is None:
+        if self._loop is None:
             self._credentials.context()
             self._refusal = None
             self._loop = asyncio.get_running_loop()
             watch_forks(self)
-            self._watch = asyncio.create_task(self._keep_watching(), name="millstream-watch")
+            self.watch.start(standby=self._standby_watch)
         try:
             await self.wait_until(lambda: self.cluster.known or None, timeout_ms)
         except TimedOutError:
@@ -116,7 +129,7 @@ class AsyncClient:
 
     def _why_unreached(self) -> MillstreamError:
         """Why no broker answered. A new one: an error refers to all who raise it."""
-        error = self._watch_error
+        error = self.watch.error
         if error is None:
             return TimedOutError(f"no broker answered: {', '.join(self.config.bootstrap_servers)}")
         return type(error)(error.message, details=error.details)
@@ -128,10 +141,7 @@ class AsyncClient:
         if forked or self.left_behind:
             return
         self._wake()
-        if self._watch is not None:
-            self._watch.cancel()
-            with contextlib.suppress(asyncio.CancelledError):
-                await self._watch
+        await self.watch.stop()
         channels, self._channels = list(self._channels.values()), {}
         for channel, _ in channels:
             await channel.close()
@@ -145,6 +155,7 @@ class AsyncClient:
     def on_fork(self) -> None:
         """The process forked; see ``fork``."""
         self._refusal = fork_error()
+        self.watch.abandon()
         for channel, _ in self._channels.values():
             if isinstance(channel, Channel):
                 channel.leave_to_parent()
@@ -218,16 +229,17 @@ class AsyncClient:
         The call goes to ``address``, or to the result of ``address_of()`` before each attempt, or
         to any broker. ``timeout_ms`` (default.api.timeout.ms by default) includes all retries.
         """
-        attempts = self._attempts(timeout_ms)
+        attempts, restores = self._attempts(timeout_ms), self.cluster.restores
         while True:
             self.check_usable()
             target = address or (address_of or self.addresses.current)()
             limit_ms = attempts.timeout_ms(self.now_ms(), self.config.request_timeout_ms)
             try:
+                self._check_history(method, restores)
                 return await self._call_once(method, request, target, limit_ms)
             except MillstreamError as error:
                 self.check_usable()
-                if error.retriable:
+                if error.retriable and not (method.needs_history and self.cluster.interrupted):
                     self.addresses.failed(target)
                 delay_ms = attempts.delay_ms(error, self.now_ms(), idempotent=method.idempotent)
             await asyncio.sleep(delay_ms / 1000)
@@ -240,12 +252,45 @@ class AsyncClient:
             request_serializer=method.request.SerializeToString,
             response_deserializer=method.response.FromString,  # type: ignore[attr-defined]
         )
+        loop = asyncio.get_running_loop()
+        overdue = loop.call_later(OVERDUE_MS / 1000, self.watch.response_overdue)
+        until_fenced = asyncio.timeout(None)
         try:
-            answer: R = await multicallable(request, timeout=timeout_ms / 1000)
+            async with until_fenced:
+                if method.idempotent:
+                    self._calls[until_fenced] = address
+                answer: R = await multicallable(request, timeout=timeout_ms / 1000)
         except grpc.RpcError as error:
             raise self.reachability.error(address, error) from None
+        except TimeoutError:
+            if not until_fenced.expired():
+                raise
+            raise UnavailableError(f"{address} was fenced before it responded") from None
+        finally:
+            overdue.cancel()
+            self._calls.pop(until_fenced, None)
         self.reachability.answered(address)
         return answer
+
+    def _check_history(self, method: Method[Q, R], restores: int) -> None:
+        """Keep a request that was prepared before a restore away from the restored cluster."""
+        if not method.needs_history:
+            return
+        if self.cluster.restores != restores:
+            raise UnknownSessionError("the cluster was restored from a backup or emptied")
+        if self.cluster.interrupted:
+            error = self._why_unreached()
+            error.indeterminate = False
+            raise error
+
+    def _on_cluster_change(self, change: ClusterChange) -> None:
+        """Stop waiting for fenced nodes, which may be frozen and never respond."""
+        if change.restored or change.fenced_nodes:
+            self._coordinators.clear()
+        fenced = [node.address for node in change.fenced_nodes]
+        for limit in [limit for limit, address in self._calls.items() if address in fenced]:
+            del self._calls[limit]
+            limit.reschedule(asyncio.get_running_loop().time())
 
     def _attempts(self, timeout_ms: int | None) -> Attempts:
         limit_ms = self.config.default_api_timeout_ms if timeout_ms is None else timeout_ms
@@ -280,12 +325,13 @@ class AsyncClient:
         self, group_id: str, method: Method[Q, R], request: Q, *, timeout_ms: int | None = None
     ) -> R:
         """Make a unary call to the group's coordinator; looks it up again when it has moved."""
-        attempts = self._attempts(timeout_ms)
+        attempts, restores = self._attempts(timeout_ms), self.cluster.restores
         while True:
             self.check_usable()
             left_ms = attempts.timeout_ms(self.now_ms(), self.config.request_timeout_ms)
             try:
                 node = await self.coordinator(group_id, timeout_ms=left_ms)
+                self._check_history(method, restores)
                 return await self._call_once(method, request, node.address, left_ms)
             except MillstreamError as error:
                 self.check_usable()
@@ -310,8 +356,8 @@ class AsyncClient:
             left_ms = deadline_ms - self.now_ms()
             if left_ms <= 0:
                 text = self.reachability.explain("metadata did not arrive in time")
-                if self._watch_error is not None:
-                    text = f"{text}: {self._watch_error.message}"
+                if self.watch.error is not None:
+                    text = f"{text}: {self.watch.error.message}"
                 raise TimedOutError(text, indeterminate=False)
             future = asyncio.get_running_loop().create_future()
             self._waiting[future] = None
@@ -322,13 +368,12 @@ class AsyncClient:
 
     def use_topic(self, name: str) -> TopicInfo | None:
         """Watch a topic from now on; returns it if it is already known, else None."""
-        if self.filter.use(name):
-            self._filter_grown.set()
+        self.watch.use(name)
         return self.cluster.topics.get(name)
 
     def forget_topics(self, names: Iterable[str]) -> None:
         """Stop watching topics and forget them; ``use_topic`` starts again."""
-        self.filter.forget(names)
+        self.watch.filter.forget(names)
         self.cluster.forget_topics(names)
 
     async def topic(
@@ -359,65 +404,3 @@ class AsyncClient:
         for future in self._waiting:
             if not future.done():
                 future.set_result(None)
-
-    async def _keep_watching(self) -> None:
-        """Keep a watch open: reopen it after every failure, and when the filter has grown."""
-        backoff = self.backoff()
-        while self._refusal is None:
-            address = self.addresses.current()
-            self._filter_grown.clear()
-            try:
-                await self._watch_once(address, backoff)
-                continue
-            except grpc.RpcError as error:
-                self._watch_error = self.reachability.error(address, error)
-            except MillstreamError as error:
-                self._watch_error = error
-            self.addresses.failed(address)
-            if self.addresses.all_failed:
-                self._outage.goes_on(f"{address}: {self._watch_error.message}", self.now_ms())
-            await asyncio.sleep(backoff.next_ms() / 1000)
-
-    async def _watch_once(self, address: str, backoff: Backoff) -> None:
-        """Read one watch until the filter has grown; raises when the watch breaks."""
-        request = metadata.WatchClusterRequest(
-            topics=self.filter.names,
-            all_topics=self.filter.all_topics,
-            accept_out_of_touch=self.addresses.all_failed,
-        )
-        multicallable: Any = self.channel(address).unary_stream(
-            methods.WATCH_CLUSTER.path,
-            request_serializer=metadata.WatchClusterRequest.SerializeToString,
-            response_deserializer=metadata.WatchClusterResponse.FromString,
-        )
-        call: Any = multicallable(request)
-        grown = asyncio.ensure_future(self._filter_grown.wait())
-        first = True
-        try:
-            while True:
-                reading = asyncio.ensure_future(call.read())
-                # Retrieve the error even if nobody awaits this read, or asyncio logs it.
-                reading.add_done_callback(lambda task: task.cancelled() or task.exception())
-                limit_s = self.config.request_timeout_ms / 1000 if first else None
-                done, _ = await asyncio.wait(
-                    (reading, grown), timeout=limit_s, return_when=asyncio.FIRST_COMPLETED
-                )
-                if reading not in done:
-                    reading.cancel()
-                    if grown in done:
-                        return
-                    raise TimedOutError(f"{address} did not answer a watch")
-                message = reading.result()
-                if message is grpc.aio.EOF:
-                    raise TimedOutError(f"{address} ended the watch")
-                first = False
-                backoff.reset()
-                self.addresses.answered()
-                self._outage.over(self.now_ms())
-                self.reachability.answered(address)
-                self._watch_error = None
-                self.cluster.apply(message)
-                self._wake()
-        finally:
-            grown.cancel()
-            call.cancel()

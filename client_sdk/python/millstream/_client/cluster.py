@@ -2,7 +2,8 @@
 
 Pure: the owner passes messages in and gets back what changed. Each entry keeps the metadata version
 it came with, and an older version never replaces a newer one: a client that reconnects to a broker
-that lags behind does not go back to previous leaders (invariant 3).
+that lags behind does not go back to previous leaders (invariant 3). The exception is a cluster that
+was restored from a backup or emptied: its metadata replaces everything.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -92,6 +93,11 @@ class ClusterChange:
     removed_topics: tuple[TopicInfo, ...] = ()
     missing_topics: frozenset[str] = frozenset()
     nodes_changed: bool = False
+    # Nodes that were alive before this message, and are now fenced or unregistered.
+    fenced_nodes: tuple[NodeInfo, ...] = ()
+    # True if the cluster was restored from a backup or emptied. Everything known before is void,
+    # and topics that no longer exist are not listed in ``removed_topics``.
+    restored: bool = False
 
 
 Listener = Callable[[ClusterChange], None]
@@ -151,6 +157,13 @@ class ClusterCache:
     def __init__(self) -> None:
         self.cluster_id = ""
         self.version = 0
+        # The server's token for the history up to ``version``, with which it detects a restore.
+        self.history = b""
+        # Number of restores seen so far.
+        self.restores = 0
+        # True from the failure of the last watch until the next message. A restore stops all nodes,
+        # so one may have happened unnoticed only while this is set.
+        self.interrupted = False
         # True after the first message.
         self.known = False
         self.nodes: dict[int, NodeInfo] = {}
@@ -174,12 +187,17 @@ class ClusterCache:
 
     def apply(self, message: pb.WatchClusterResponse) -> ClusterChange:
         """Apply one message of a watch, then notify the listeners."""
-        if message.complete and self.cluster_id and message.cluster_id != self.cluster_id:
+        replaced = bool(self.cluster_id) and message.cluster_id != self.cluster_id
+        restored = message.complete and (replaced or message.diverged)
+        if restored:
             self._forget()
         if message.cluster_id:
             self.cluster_id = message.cluster_id
         version = message.version
-        nodes_changed = self._apply_nodes(message, version)
+        if message.history and version >= self.version:
+            self.history = message.history
+        nodes_before = dict(self.nodes)
+        self._apply_nodes(message, version)
         removed = self._apply_removed_topics(message, version)
         changed = self._apply_topics(message, version, removed)
         missing = frozenset(
@@ -191,22 +209,36 @@ class ClusterCache:
             self.missing[name] = version
         self.version = max(self.version, version)
         self.known = True
-        change = ClusterChange(version, tuple(changed), tuple(removed), missing, nodes_changed)
+        self.interrupted = False
+        change = ClusterChange(
+            version,
+            tuple(changed),
+            tuple(removed),
+            missing,
+            nodes_changed=nodes_before != self.nodes,
+            fenced_nodes=tuple(
+                node
+                for node in nodes_before.values()
+                if not node.fenced and not self.is_alive(node.node_id)
+            ),
+            restored=restored,
+        )
         for listener in tuple(self._listeners):
             listener(change)
         return change
 
     def _forget(self) -> None:
-        """Another cluster answers now: drop everything known about the old one."""
+        """Drop everything known about a cluster that was restored or replaced."""
+        self.restores += 1
         self.version = 0
+        self.history = b""
         for known in (
             self.nodes, self.topics, self.topics_by_id, self.missing,
             self._topic_versions, self._node_versions,
         ):  # fmt: skip
             known.clear()
 
-    def _apply_nodes(self, message: pb.WatchClusterResponse, version: int) -> bool:
-        before = dict(self.nodes)
+    def _apply_nodes(self, message: pb.WatchClusterResponse, version: int) -> None:
         named = {node.node_id for node in message.nodes}
         gone = set(message.removed_node_ids)
         if message.complete:
@@ -219,7 +251,6 @@ class ClusterCache:
             if self._node_versions.get(node.node_id, 0) <= version:
                 self.nodes[node.node_id] = node_from_proto(node)
                 self._node_versions[node.node_id] = version
-        return before != self.nodes
 
     def _apply_removed_topics(
         self, message: pb.WatchClusterResponse, version: int
@@ -289,6 +320,11 @@ class ClusterCache:
         if node is None:
             raise LeaderNotAvailableError(f"{topic.name}-{partition} has no leader")
         return node, info.leader_epoch
+
+    def is_alive(self, node_id: int) -> bool:
+        """True if the node is registered and not fenced."""
+        node = self.nodes.get(node_id)
+        return node is not None and not node.fenced
 
     def brokers(self) -> list[NodeInfo]:
         """The brokers that are alive (not fenced)."""

@@ -48,8 +48,13 @@ class AddressBook:
         return [*known, *(address for address in self._bootstrap if address not in known)]
 
     def current(self) -> str:
-        """The address to use now."""
+        """The address to use now. A fenced node may be frozen, so it is tried only after all the
+        others have failed."""
         candidates = self.addresses()
+        fenced = {node.address for node in self._cluster.nodes.values() if node.fenced}
+        unfenced = [address for address in candidates if address not in fenced]
+        if self._failed_in_a_row < len(unfenced):
+            candidates = unfenced
         return candidates[self._turn % len(candidates)]
 
     def failed(self, address: str) -> None:
@@ -57,6 +62,11 @@ class AddressBook:
         if self.current() == address:
             self._turn += 1
             self._failed_in_a_row += 1
+
+    def prefer_known(self) -> None:
+        """Continue with a known broker: a bootstrap address may be an alias of a fenced node."""
+        self._turn %= len(self._cluster.brokers())
+        self._failed_in_a_row = 0
 
     def answered(self) -> None:
         """The current address works."""

@@ -29,6 +29,12 @@ class Method(Generic[Q, R]):
     response: type[R]
     idempotent: bool = True
 
+    @property
+    def needs_history(self) -> bool:
+        """True if its requests hold a session id or offsets, which a restore invalidates."""
+        fields = self.request.DESCRIPTOR.fields_by_name  # type: ignore[attr-defined]
+        return "request_id" in fields or self.request is group.CommitOffsetsRequest
+
 
 def _broker(name: str) -> str:
     return f"/millstream.v1.BrokerService/{name}"

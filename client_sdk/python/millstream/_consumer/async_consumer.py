@@ -57,7 +57,9 @@ class AsyncConsumer(AsyncOffsetCalls):
     ) -> None:
         topics, config = topics_and_config(topics, config)
         settings = ConsumerConfig.resolve(config, **options)
-        client = AsyncClient(settings, clock=clock, random=chance, open_channel=open_channel)
+        client = AsyncClient(
+            settings, clock=clock, random=chance, open_channel=open_channel, standby_watch=True
+        )
         super().__init__(settings, client)
         self._started = False
         self._closed = False
@@ -97,6 +99,7 @@ class AsyncConsumer(AsyncOffsetCalls):
 
     def _on_cluster(self, change: ClusterChange) -> None:
         self._core.cluster_changed(change, self._now_ms())
+        self._driver.cluster_changed(change)
         self._pump()
 
     async def stop(self) -> None:

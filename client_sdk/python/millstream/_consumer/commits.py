@@ -83,6 +83,10 @@ class Commits:
         else:
             ticket.listeners.append(done)
 
+    def fail_all(self, error: MillstreamError) -> None:
+        """Fail the pending commits that are made without membership."""
+        self._queue.fail_all(error)
+
     def next_tick_ms(self) -> int | None:
         """When to call ``take`` next even if nothing happens; None: not needed."""
         times = (self._queue.next_expiry_ms(), self._queue.retry_at_ms)

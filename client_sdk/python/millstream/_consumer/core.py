@@ -32,6 +32,7 @@ from millstream._consumer.rebalance_events import RebalanceEvents
 from millstream._consumer.starting_offsets import StartingOffsets
 from millstream._consumer.subscription import Change, Mode, RebalanceEvent, Subscription
 from millstream._errors import (
+    InvalidCommitOffsetError,
     InvalidRequestError,
     MillstreamError,
     OffsetOutOfRangeError,
@@ -62,6 +63,7 @@ from millstream._group.types import (
 from millstream.v1.broker_service_pb2 import Position
 
 _log = logging.getLogger("millstream")
+_RESTORED = "the cluster was restored from a backup or emptied"
 
 
 class ConsumerCore:
@@ -182,6 +184,8 @@ class ConsumerCore:
 
     def cluster_changed(self, change: ClusterChange, now_ms: int) -> None:
         """Newer metadata arrived."""
+        if change.restored:
+            self._restart_after_restore(now_ms)
         self._tell_missing(change)
         self.fetcher.leaders_changed(now_ms, self._find_source)
         if self.subscription.mode is Mode.ASSIGNED:
@@ -195,6 +199,25 @@ class ConsumerCore:
                 self.subscription.seen_topics.discard(topic.name)
             self._read_all(now_ms)
         self._changed = True
+
+    def _restart_after_restore(self, now_ms: int) -> None:
+        """Drop all positions, buffered records and pending commits. The restored logs may hold
+        other records at the same offsets, even under the same leader epochs."""
+        before = dict(self.fetcher.partitions)
+        self.commits.fail_all(InvalidCommitOffsetError(_RESTORED))
+        self.group.cluster_restored(UnknownMemberError(_RESTORED), now_ms)
+        self._drain_group(now_ms)
+        if self.subscription.mode is Mode.ALL:
+            self._lost(list(before))
+            self.subscription.seen_topics.clear()
+        elif self.subscription.mode is Mode.ASSIGNED:
+            self._end_partitions(before)
+            for name, old in before.items():
+                self.fetcher.assign(name, b"").paused = old.paused
+        self.lookups.fail_all(OffsetOutOfRangeError(_RESTORED))
+        self.starting_offsets.cluster_restored(
+            {name: old.topic_id for name, old in before.items() if old.topic_id}
+        )
 
     def _tell_missing(self, change: ClusterChange) -> None:
         """Say once of each topic that is read that it does not exist."""
@@ -255,6 +278,8 @@ class ConsumerCore:
         topic = self._cluster.topics_by_id.get(topic_id)
         if topic is None or partition >= len(topic.partitions):
             return None
+        if self._cluster.interrupted:
+            return None  # the position is void if the next watch reports a restore
         info = topic.partitions[partition]
         return choose_source(info, self._cluster.nodes, self.config.client_rack, avoided)
 
@@ -511,7 +536,13 @@ class ConsumerCore:
                         self._assigned(partitions, now_ms)
                     case Revoking(partitions):
                         self._revoking(list(partitions))
-                    case Lost(partitions):
+                    case Lost(partitions, error):
+                        _log.warning(
+                            "lost %s in group %r, so uncommitted records will be read again: %s",
+                            _describe(partitions),
+                            self.config.group_id,
+                            error.message,
+                        )
                         self._lost(list(partitions))
                     case Failed(error):
                         self.fatal = error
@@ -541,6 +572,13 @@ class ConsumerCore:
     def left(self) -> bool:
         """True if the member has left its group, or cannot reach it."""
         return self.group.state in (GroupState.IDLE, GroupState.FAILED, GroupState.POLL_TIMED_OUT)
+
+
+def _describe(partitions: Owned) -> str:
+    """A short description for the log."""
+    first = min(partitions)
+    more = f" and {len(partitions) - 1} more partitions" if len(partitions) > 1 else ""
+    return f"{first.topic}-{first.partition}{more}"
 
 
 def group_config(config: ConsumerConfig) -> GroupConfig:

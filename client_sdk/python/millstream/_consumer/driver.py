@@ -6,7 +6,7 @@ from typing import Any
 
 from millstream._client import methods
 from millstream._client.async_client import AsyncClient
-from millstream._client.cluster import NodeInfo
+from millstream._client.cluster import ClusterChange, NodeInfo
 from millstream._consumer.core import ConsumerCore
 from millstream._consumer.effects import (
     Call,
@@ -21,7 +21,7 @@ from millstream._consumer.effects import (
     UseTopic,
 )
 from millstream._consumer.stream import Stream
-from millstream._errors import MillstreamError
+from millstream._errors import MillstreamError, UnavailableError
 from millstream.record.wire import RawFetchResponse
 from millstream.v1 import broker_service_pb2, group_coordinator_service_pb2
 
@@ -75,6 +75,15 @@ class Driver:
         if changed:
             self._set_timer()
         self._on_update()
+
+    def cluster_changed(self, change: ClusterChange) -> None:
+        """Leave a fenced coordinator now: if it is frozen, its stream will not break."""
+        coordinator = self._coordinator
+        if coordinator and any(one.node_id == coordinator.node_id for one in change.fenced_nodes):
+            for stream_id in list(self._groups):
+                self._end(self._groups.pop(stream_id), flush=False)
+                error = UnavailableError(f"the coordinator at {coordinator.address} was fenced")
+                self._core.group.broken(stream_id, error, self._client.now_ms())
 
     def _set_timer(self) -> None:
         if self._timer is not None:
@@ -145,12 +154,23 @@ class Driver:
         client.forget_coordinator(group_id)
         try:
             self._coordinator = await client.coordinator(group_id, timeout_ms=timeout_ms)
+            self._check_coordinator(self._coordinator)
         except MillstreamError as error:
             group.not_found(error, client.now_ms())
         else:
             group.found(client.now_ms())
         self._core.mark_changed()
         self.pump()
+
+    def _check_coordinator(self, found: NodeInfo) -> None:
+        """Raise UnavailableError if the member should not join at this coordinator yet."""
+        cluster = self._client.cluster
+        if cluster.interrupted:
+            # The member would commit its positions, which are void if the cluster was restored.
+            raise UnavailableError("the metadata watch is not open")
+        known = cluster.nodes.get(found.node_id)
+        if known is not None and known.fenced and known.epoch >= found.epoch:
+            raise UnavailableError(f"the coordinator at {found.address} is fenced")
 
     def _open_fetch(self, stream_id: int, address: str) -> None:
         core, client = self._core, self._client

@@ -58,6 +58,11 @@ class OffsetLookups:
         """Look up an offset; by topic name if the topic id is empty."""
         self._lookups.append(_Lookup(partition, topic_id, position, deadline_ms, found, now_ms))
 
+    def fail_all(self, error: MillstreamError) -> None:
+        """Fail all pending look-ups."""
+        for lookup in list(self._lookups):
+            self._end(lookup, None, error)
+
     def next_tick_ms(self) -> int | None:
         """When to call ``take`` next even if nothing happens; None: not needed."""
         times = [lookup.retry_at_ms for lookup in self._lookups if not lookup.under_way]

@@ -3,7 +3,8 @@
 Pure: time is an argument, ``now_ms`` (monotonic milliseconds).
 """
 
-from collections.abc import Iterable
+import logging
+from collections.abc import Iterable, Mapping
 
 from millstream._client import methods
 from millstream._client.offsets import TopicPartition
@@ -15,6 +16,7 @@ from millstream._fetch.partition import OffsetAndEpoch, Partition, Phase
 from millstream._group.ownership import by_topic
 from millstream.v1 import broker_service_pb2, group_coordinator_service_pb2
 
+_log = logging.getLogger("millstream")
 _POLICIES = {"earliest": EARLIEST, "latest": LATEST}
 
 
@@ -41,11 +43,42 @@ class StartingOffsets:
         self._wanted: dict[TopicPartition, Partition] = {}
         self._under_way = False
         self._retry_at_ms = 0
+        # The id under which each topic was last started.
+        self._topic_ids: dict[str, bytes] = {}
+        # The topic ids from before the last restore, and the partitions whose position it voided.
+        self._ids_before_restore: dict[str, bytes] = {}
+        self._voided: set[TopicPartition] = set()
+
+    def cluster_restored(self, topic_ids: Mapping[TopicPartition, bytes]) -> None:
+        """These partitions were being read when the cluster was restored or emptied."""
+        self._voided.update(topic_ids)
+        self._ids_before_restore = dict(self._topic_ids)
+        self._ids_before_restore.update((name.topic, id_) for name, id_ in topic_ids.items())
 
     def begin(self, partition: Partition, now_ms: int) -> None:
         """Start a partition at its committed offset, or where the reset policy says."""
+        self._topic_ids[partition.name.topic] = partition.topic_id
         if self._group_id:
             self._wanted[partition.name] = partition
+        else:
+            self._begin_uncommitted(partition, now_ms)
+
+    def _begin_uncommitted(self, partition: Partition, now_ms: int) -> None:
+        """Start a partition that has no committed offset. After a restore, ``latest`` would skip
+        the records that were written before the consumer noticed it."""
+        name = partition.name
+        is_new = self._ids_before_restore.get(name.topic, partition.topic_id) != partition.topic_id
+        if is_new and self._reset_policy in _POLICIES:
+            self.look_up(partition, EARLIEST, now_ms)
+        elif name in self._voided and self._reset_policy != "earliest":
+            place = f"{name.topic}-{name.partition}"
+            partition.fail(
+                OffsetOutOfRangeError(
+                    f"the position in {place} is lost because the cluster was restored from a"
+                    " backup or emptied; seek to continue",
+                    details={"partition": place},
+                )
+            )
         else:
             self.reset(partition, now_ms)
 
@@ -54,10 +87,18 @@ class StartingOffsets:
     ) -> None:
         """Apply auto.offset.reset; ``none`` makes the partition fail."""
         position = _POLICIES.get(self._reset_policy)
+        place = f"{partition.name.topic}-{partition.name.partition}"
         if position is not None:
+            if cause is not None:
+                _log.warning(
+                    "%s: %s; continuing at the %s offset (auto.offset.reset), so records may be"
+                    " skipped or read again",
+                    place,
+                    cause.message,
+                    self._reset_policy,
+                )
             self.look_up(partition, position, now_ms)
         else:
-            place = f"{partition.name.topic}-{partition.name.partition}"
             partition.fail(
                 cause
                 or NoCommittedOffsetError(f"{place} has no committed offset (auto.offset.reset)")
@@ -68,7 +109,7 @@ class StartingOffsets:
     ) -> None:
         """Seek to the start, the end, or a time (the end if there is no record that new)."""
         self._fetcher.seek(partition, None)
-        self._wanted.pop(partition.name, None)
+        self.forget(partition.name)
         partition.seeks += 1
         seek = partition.seeks
 
@@ -89,6 +130,7 @@ class StartingOffsets:
     def forget(self, name: TopicPartition) -> None:
         """The partition is no longer read, or got its position in another way."""
         self._wanted.pop(name, None)
+        self._voided.discard(name)
 
     def next_tick_ms(self) -> int | None:
         """When to call ``take`` next even if nothing happens; None: not needed."""
@@ -139,8 +181,9 @@ class StartingOffsets:
             committed = known.get(partition.key) or known.get(partition.name)
             partition.generation = 0 if committed is None else committed.generation
             if committed is None:
-                self.reset(partition, now_ms)
+                self._begin_uncommitted(partition, now_ms)
                 continue
+            self.forget(partition.name)
             epoch = committed.leader_epoch if committed.HasField("leader_epoch") else None
             self._fetcher.seek(partition, OffsetAndEpoch(committed.offset, epoch))
             partition.committed = committed.offset

@@ -206,6 +206,13 @@ class GroupSession:
             return
         self._retry_later(error, now_ms)
 
+    def cluster_restored(self, error: MillstreamError, now_ms: int) -> None:
+        """The cluster was restored: lose all partitions without a commit, and join again. The
+        member keeps its id, so that it replaces itself if the backup contains it."""
+        self._lose(error)
+        if self.state in (GroupState.JOINED, GroupState.JOINING):
+            self._reconnect(now_ms)
+
     # --- time -------------------------------------------------------------------------------------
 
     def tick(self, now_ms: int) -> None:
@@ -318,7 +325,7 @@ class GroupSession:
             "the member left its group; poll more often or raise the limit"
         )
         if self.state is GroupState.JOINED and self.member_id:
-            self._outbox.send(leave=pb.Leave(member_id=self.member_id, temporary=False))
+            self._outbox.send(leave=pb.Leave(member_id=self.member_id, poll_interval_exceeded=True))
         self._close_stream()
         self._lose(error)
         self.commits.fail_all(error)

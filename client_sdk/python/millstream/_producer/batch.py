@@ -152,6 +152,7 @@ class Batch:
         "attributes",
         "base_offset",
         "base_sequence",
+        "before_restore",
         "bytes",
         "callback_starts",
         "callbacks",
@@ -215,6 +216,8 @@ class Batch:
         self.last_failure: MillstreamError | None = None
         # It was certainly not appended, and can only be sent under a new producer epoch.
         self.needs_new_epoch = False
+        # It was first sent before the cluster was restored from a backup or emptied.
+        self.before_restore = False
         # The application already got an error; the batch is kept until the broker answers.
         self.abandoned = False
         # The result of the delivery.
@@ -324,6 +327,7 @@ class Batch:
             half.bytes = self.bytes * (end - begin) // self.count
             half.attempts = self.attempts
             half.indeterminate = self.indeterminate
+            half.before_restore = self.before_restore
             halves.append(half)
         left, right = halves
         right.bytes = self.bytes - left.bytes

@@ -11,14 +11,24 @@ from millstream._client import methods
 from millstream._client.async_client import AsyncClient
 from millstream._client.cluster import ClusterChange
 from millstream._client.fork import fork_error, watch_forks
-from millstream._errors import ClientClosedError, MillstreamError, TimedOutError
+from millstream._client.watch import OVERDUE_MS
+from millstream._errors import (
+    ClientClosedError,
+    MillstreamError,
+    TimedOutError,
+    UnavailableError,
+    UnknownTopicError,
+)
 from millstream._producer.batch import Batch
 from millstream._producer.call import ProduceCall
 from millstream._producer.core import ProducerCore
+from millstream._producer.partition_queue import TopicQueues
 from millstream._producer.receipt import settled, unsettled
 from millstream._producer.stream import ProduceStream
 from millstream.v1 import metadata_service_pb2 as metadata
 from millstream.v1.broker_service_pb2 import ProduceResponse
+
+_RESTORED = "the cluster was restored from a backup or emptied"
 
 
 class Dispatcher:
@@ -35,6 +45,8 @@ class Dispatcher:
         self._sender.on_done = on_done
         self._streams: dict[int, ProduceStream] = {}
         self._allocating: asyncio.Task[None] | None = None
+        # Look-ups of topics whose records wait after a restore, by name.
+        self._confirming: dict[str, asyncio.Task[None]] = {}
         # True while ``send_due`` is about to run.
         self.scheduled = False
         self._wake_timer: asyncio.TimerHandle | None = None
@@ -69,6 +81,8 @@ class Dispatcher:
                     timer.cancel()
             if self._allocating is not None:
                 self._allocating.cancel()
+            for task in self._confirming.values():
+                task.cancel()
             for stream in list(self._streams.values()):
                 await stream.close()
             self._sender.fail_unanswered()
@@ -170,6 +184,8 @@ class Dispatcher:
             self._stream(call.node_id).put(call)
         if needs_producer_id and self._allocating is None:
             self._allocating = asyncio.create_task(self._allocate())
+        if self._client.cluster.restores:
+            self._confirm_topics()
         if self._wake_timer is not None:
             self._wake_timer.cancel()
             self._wake_timer = None
@@ -186,12 +202,23 @@ class Dispatcher:
         late = self._sender.expire(now_ms)
         active = bool(self._accumulator.active)
         self._client.forget_topics(unused)
-        for node_id in late:
-            stream = self._streams.get(node_id)
-            if stream is not None:
-                stream.end(TimedOutError("no answer within request.timeout.ms"))
+        self._end_streams(late, TimedOutError, "no answer within request.timeout.ms")
+        if self._sender.waits_since(now_ms - OVERDUE_MS):
+            self._client.watch.response_overdue()
+            self._leave_deposed_leaders()
         if active:
             self.schedule()
+
+    def _leave_deposed_leaders(self) -> None:
+        """Stop waiting for former leaders, so that their batches are sent to the new ones."""
+        deposed = self._sender.deposed_leaders(self._client.now_ms() - OVERDUE_MS)
+        self._end_streams(deposed, UnavailableError, "the leader was replaced before it responded")
+
+    def _end_streams(self, node_ids: list[int], kind: type[MillstreamError], reason: str) -> None:
+        for node_id in node_ids:
+            stream = self._streams.get(node_id)
+            if stream is not None:
+                stream.end(kind(reason))
 
     def _stream(self, node_id: int) -> ProduceStream:
         stream = self._streams.get(node_id)
@@ -224,7 +251,30 @@ class Dispatcher:
 
     def _on_cluster_change(self, change: ClusterChange) -> None:
         self._sender.on_cluster_change(change)
+        if change.restored:
+            self._end_streams(list(self._streams), UnavailableError, _RESTORED)
+        self._leave_deposed_leaders()
         self.schedule()
+
+    def _confirm_topics(self) -> None:
+        """Look up the topics whose records wait since a restore, which may have removed them."""
+        for queue in tuple(self._accumulator.active):
+            queues = queue.topic
+            if queues.unconfirmed and queues.name not in self._confirming:
+                self._confirming[queues.name] = asyncio.create_task(self._confirm(queues))
+
+    async def _confirm(self, queues: TopicQueues) -> None:
+        """Create the topic if necessary, as a first send does. The sender learns the result from
+        the watch; ``send_due`` calls this again after a timeout."""
+        try:
+            await self._client.topic(queues.name, create=True)
+        except MillstreamError as error:
+            final = isinstance(error, UnknownTopicError) or not error.retriable
+            if final and queues.unconfirmed and self._accumulator.topics.get(queues.name) is queues:
+                self._sender.drop_topic(queues, type(error)(f"{_RESTORED}: {error.message}"))
+                self.memory_freed()
+        finally:
+            del self._confirming[queues.name]
 
     async def _allocate(self) -> None:
         """Allocate a producer id; ``send_due`` calls this again if it failed."""

@@ -11,6 +11,8 @@ from millstream._errors import (
 )
 from millstream._producer.batch import Batch
 
+SEQUENCE_ERRORS = (OutOfOrderSequenceError, UnknownProducerError)
+
 
 class Outcome(enum.Enum):
     """What to do with a batch after a failed attempt."""
@@ -34,21 +36,26 @@ def outcome_of(
     earlier: list[Batch],
     idempotent: bool,
     retries_max: int,
+    restore_possible: bool,
 ) -> Outcome:
     """Decide. ``batch.indeterminate`` must already include this attempt.
 
     ``earlier``: the unacknowledged batches of the partition before this one.
+    ``restore_possible``: the metadata watch is down, so a restore would not have been noticed yet.
     """
     if batch.abandoned:
         return Outcome.FAIL
     if isinstance(error, InvalidProducerEpochError):
         return Outcome.FATAL
-    if idempotent and isinstance(error, OutOfOrderSequenceError | UnknownProducerError):
+    if idempotent and isinstance(error, SEQUENCE_ERRORS):
         if any(not before.needs_new_epoch for before in earlier):
             # An earlier batch has to be appended first; then this one is in order.
             return Outcome.RETRY
-        # If an attempt may have been appended, sending it under a new epoch could write it twice.
-        return Outcome.FAIL if batch.indeterminate else Outcome.AWAIT_NEW_EPOCH
+        if not batch.indeterminate:
+            return Outcome.AWAIT_NEW_EPOCH
+        # An attempt may have been appended, so sending it under a new epoch could write it twice,
+        # unless a restore has removed that attempt.
+        return Outcome.RETRY if restore_possible else Outcome.FAIL
     if batch.attempts > retries_max:
         return Outcome.FAIL
     if isinstance(error, RecordTooLargeError):

@@ -73,6 +73,11 @@ class PartitionQueue:
         return [*self.in_flight, *self.sealed, *self.drafts]
 
     @property
+    def leader_id(self) -> int | None:
+        """The partition's leader; None while it has none."""
+        return self.topic.info.partitions[self.number].leader_id
+
+    @property
     def idle(self) -> bool:
         """True if there are no unacknowledged records."""
         return not (self.drafts or self.sealed or self.in_flight)
@@ -81,7 +86,7 @@ class PartitionQueue:
 class TopicQueues:
     """The partitions of one topic."""
 
-    __slots__ = ("deleted", "info", "name", "partitions", "used_ms")
+    __slots__ = ("deleted", "info", "name", "partitions", "unconfirmed", "used_ms")
 
     def __init__(self, info: TopicInfo) -> None:
         self.name = info.name
@@ -91,11 +96,14 @@ class TopicQueues:
         self.used_ms = 0
         # Why its records fail; None while it exists.
         self.deleted: MillstreamError | None = None
+        # True from a restore until the restored cluster describes a topic of this name.
+        self.unconfirmed = False
 
     def update(self, info: TopicInfo) -> bool:
-        """Apply newer metadata. True if there are new partitions, which changes where keys go, as
-        in Kafka."""
+        """Apply newer metadata. True if the number of partitions has changed, which changes
+        where keys go, as in Kafka. Only a restore reduces it."""
         self.info = info
         start, count = len(self.partitions), len(info.partitions)
-        self.partitions += [PartitionQueue(self, n) for n in range(start, count)]
-        return count > start
+        added = [PartitionQueue(self, n) for n in range(start, count)]
+        self.partitions = self.partitions[:count] + added
+        return count != start

@@ -12,6 +12,9 @@ to ``on_broken``. Per partition:
 - a batch that may have been appended is never sent under another epoch, which could write it twice:
   it fails as indeterminate.
 
+After a restore of the cluster, batches follow their topic by name, and the next epoch begins with a
+new producer id. A sequence error then proves that the restored log does not contain the batch.
+
 Pure: time is an argument, in milliseconds. Not locked.
 """
 
@@ -20,12 +23,18 @@ from collections.abc import Callable
 from millstream._client.cluster import ClusterCache, ClusterChange
 from millstream._client.config import ProducerConfig
 from millstream._client.retry import Backoff, Random
-from millstream._errors import MillstreamError, PurgedError, TimedOutError, UnknownTopicError
+from millstream._errors import (
+    MillstreamError,
+    PurgedError,
+    TimedOutError,
+    UnknownPartitionError,
+    UnknownTopicError,
+)
 from millstream._errors.status import from_reason
 from millstream._producer.accumulator import Accumulator
 from millstream._producer.batch import Batch, Durability
 from millstream._producer.call import PRODUCER_EPOCH_MAX, ProduceCall, ProducerIdentity
-from millstream._producer.outcome import Outcome, outcome_of
+from millstream._producer.outcome import SEQUENCE_ERRORS, Outcome, outcome_of
 from millstream._producer.partition_queue import PartitionQueue, TopicQueues
 from millstream.record.batch import SEQUENCE_MODULUS
 from millstream.v1 import broker_service_pb2, errors_pb2
@@ -59,6 +68,7 @@ class Sender:
         self.identity = ProducerIdentity()
         # A new producer epoch is needed; see the module.
         self.new_epoch_due = False
+        self._new_id_due = False
         # Set when the producer cannot continue.
         self.fatal: MillstreamError | None = None
         # Called with every batch that was delivered or has failed.
@@ -98,7 +108,12 @@ class Sender:
         if queue.topic.deleted is not None:
             self.fail_queue(queue, queue.topic.deleted)  # appended just then
             return
-        leader_id = queue.topic.info.partitions[queue.number].leader_id
+        if queue.topic.unconfirmed:
+            return
+        if queue.number >= len(queue.topic.info.partitions):
+            self.fail_queue(queue, _lost_partition(queue))  # appended just then
+            return
+        leader_id = queue.leader_id
         if leader_id is None or leader_id not in self._cluster.nodes:
             return
         of_node = calls.setdefault(leader_id, [])
@@ -262,6 +277,8 @@ class Sender:
         self, queue: PartitionQueue, batch: Batch, error: MillstreamError, now_ms: int
     ) -> None:
         batch.indeterminate = batch.indeterminate or error.indeterminate
+        if batch.before_restore and isinstance(error, SEQUENCE_ERRORS):
+            batch.indeterminate = False
         batch.last_failure = error
         earlier = queue.in_flight[: queue.in_flight.index(batch)]
         outcome = outcome_of(
@@ -270,6 +287,7 @@ class Sender:
             earlier=earlier,
             idempotent=self._config.idempotent,
             retries_max=self._config.retries,
+            restore_possible=self._cluster.interrupted,
         )
         if outcome is Outcome.RETRY:
             self._retry(queue, batch, error, now_ms)
@@ -332,6 +350,28 @@ class Sender:
                 self.abandon(queue, batch, _expired(batch))
         late_ms = now_ms - self._config.request_timeout_ms
         return list({call.node_id for call in self._calls.values() if call.sent_ms <= late_ms})
+
+    def waits_since(self, moment_ms: int) -> bool:
+        """True if a batch that was due at this moment is still unacknowledged."""
+        created_ms = moment_ms - self._config.linger_ms
+        oldest = (queue.batches()[:1] for queue in tuple(self._accumulator.active))
+        return any(batch.created_ms <= created_ms for first in oldest for batch in first)
+
+    def deposed_leaders(self, overdue_ms: int) -> list[int]:
+        """The nodes whose responses are not worth waiting for, because they no longer lead.
+
+        A healthy former leader responds by itself, and its response prevents a duplicate. So a node
+        counts only if it is fenced, or if the request was sent before ``overdue_ms``.
+        """
+        deposed = {
+            call.node_id
+            for call in self._calls.values()
+            if call.sent_ms <= overdue_ms or not self._cluster.is_alive(call.node_id)
+            if any(
+                queue.leader_id not in (None, call.node_id) for queue, _ in call.waiting.values()
+            )
+        }
+        return sorted(deposed)
 
     def abandon(self, queue: PartitionQueue, batch: Batch, error: MillstreamError) -> None:
         """Report a batch as failed to the application. A batch with an unanswered request stays in
@@ -412,39 +452,63 @@ class Sender:
         for queue in active:
             for batch in reversed(queue.in_flight):
                 batch.base_sequence = -1
-                batch.needs_new_epoch = False
+                batch.needs_new_epoch = batch.before_restore = False
                 queue.sealed.appendleft(batch)
             queue.in_flight.clear()
             queue.retrying = False
         identity = self.identity
-        if identity.epoch >= PRODUCER_EPOCH_MAX:
+        if self._new_id_due or identity.epoch >= PRODUCER_EPOCH_MAX:
             self.identity = ProducerIdentity()
         else:
             self.identity = ProducerIdentity(identity.producer_id, identity.epoch + 1)
-        self.new_epoch_due = False
+        self.new_epoch_due = self._new_id_due = False
 
     # ---- metadata
 
     def on_cluster_change(self, change: ClusterChange) -> None:
-        """Apply new metadata: leaders, partitions, deleted topics."""
+        """Apply new metadata: leaders, partitions, deleted topics, a restore."""
+        if change.restored:
+            self._on_restore()
         for info in change.removed_topics:
             queues = self._accumulator.topics.get(info.name)
             if queues is not None and queues.info.topic_id == info.topic_id:
-                self._accumulator.forget(info.name)
-                queues.deleted = UnknownTopicError(f"the topic {info.name!r} was deleted")
-                for queue in queues.partitions:
-                    self.fail_queue(queue, queues.deleted)
+                self.drop_topic(queues, UnknownTopicError(f"the topic {info.name!r} was deleted"))
         for info in change.topics:
             queues = self._accumulator.topics.get(info.name)
-            if queues is not None and queues.info.topic_id == info.topic_id:
+            if queues is not None and (queues.unconfirmed or queues.info.topic_id == info.topic_id):
+                queues.unconfirmed = False
+                for queue in queues.partitions[len(info.partitions) :]:
+                    self.fail_queue(queue, _lost_partition(queue))
                 self._accumulator.update(queues, info)
                 self._retry_under_new_leaders(queues)
+
+    def _on_restore(self) -> None:
+        self.new_epoch_due = self._new_id_due = self._config.idempotent
+        for queues in self._accumulator.topics.values():
+            queues.unconfirmed = True
+        for queue in tuple(self._accumulator.active):
+            for batch in queue.in_flight:
+                batch.before_restore = True
+
+    def drop_topic(self, queues: TopicQueues, error: MillstreamError) -> None:
+        """Fail the batches of a topic that no longer exists. A later send looks it up again."""
+        self._accumulator.forget(queues.name)
+        queues.deleted = error
+        for queue in queues.partitions:
+            self.fail_queue(queue, error)
 
     def _retry_under_new_leaders(self, queues: TopicQueues) -> None:
         """Retry immediately where a leader was elected since the last attempt."""
         for queue, partition in zip(queues.partitions, queues.info.partitions, strict=False):
             if queue.retrying and partition.leader_epoch > queue.leader_epoch:
                 queue.retry_at_ms = 0
+
+
+def _lost_partition(queue: PartitionQueue) -> MillstreamError:
+    return UnknownPartitionError(
+        f"{queue.topic.name} has no partition {queue.number} since the cluster was restored from a"
+        " backup or emptied"
+    )
 
 
 def _expired(batch: Batch) -> MillstreamError:
