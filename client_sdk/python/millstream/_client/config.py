@@ -6,15 +6,15 @@ known one; for Kafka keys that are not supported the error says what to do inste
 """
 
 import difflib
-import logging
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, fields
 from typing import Any, Self
 
 from millstream._client.config_values import callable_key, convert, foreign_key, key
 from millstream._errors import InvalidConfigError
+from millstream._loggers import get_logger
 
-_log = logging.getLogger("millstream")
+_log = get_logger("millstream")
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -5,13 +5,13 @@ Existing connections are not affected. If the new files are unusable, for exampl
 last usable ones stay in use.
 """
 
-import logging
 import ssl
 
 from millstream._client.config import ClientConfig
 from millstream._errors import InvalidConfigError
+from millstream._loggers import get_logger
 
-_log = logging.getLogger("millstream")
+_log = get_logger("millstream")
 
 
 class Credentials:

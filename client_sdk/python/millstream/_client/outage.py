@@ -3,9 +3,9 @@
 Clients go on trying until their time-outs expire. Without this, their programs seem to hang. Pure.
 """
 
-import logging
+from millstream._loggers import get_logger
 
-_log = logging.getLogger("millstream.reach")
+_log = get_logger("millstream.reach")
 # How often it is said again.
 _AGAIN_MS = 60_000
 

@@ -5,14 +5,14 @@ network, the bootstrap address may answer and the advertised one not. Without an
 client would seem to hang until its timeouts expire.
 """
 
-import logging
 from collections.abc import Collection
 
 from millstream._client.cluster import ClusterCache, NodeInfo
 from millstream._errors import MillstreamError
 from millstream._errors.status import from_status, is_silence
+from millstream._loggers import get_logger
 
-_log = logging.getLogger("millstream.reach")
+_log = get_logger("millstream.reach")
 
 
 class Reachability:

@@ -8,7 +8,6 @@ may be silent too. Other clients open one while a response is overdue.
 
 import asyncio
 import contextlib
-import logging
 from collections.abc import Callable
 from typing import Any
 
@@ -24,9 +23,10 @@ from millstream._client.outage import Outage
 from millstream._client.reachability import Reachability
 from millstream._client.retry import Backoff, Random
 from millstream._errors import MillstreamError, ThrottledError, TimedOutError
+from millstream._loggers import get_logger
 from millstream.v1 import metadata_service_pb2 as metadata
 
-_log = logging.getLogger("millstream")
+_log = get_logger("millstream")
 #: A response is overdue after this time, which is less than a node's default session timeout.
 OVERDUE_MS = 2_000
 # How long the standby watch stays open after a response was last overdue.

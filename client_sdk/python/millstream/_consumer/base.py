@@ -1,14 +1,14 @@
 """What the blocking and the asyncio consumer have in common."""
 
-import logging
 from abc import ABC, abstractmethod
 from collections.abc import Mapping
 from typing import Any, Self, Unpack
 
 from millstream._client.foreign_names import ForeignConsumerNames
 from millstream._client.options import ConsumerOptions
+from millstream._loggers import get_logger
 
-_log = logging.getLogger("millstream")
+_log = get_logger("millstream")
 
 
 class ConsumerBase(ForeignConsumerNames, ABC):

@@ -3,7 +3,6 @@
 Pure: time is an argument, ``now_ms`` (monotonic milliseconds).
 """
 
-import logging
 from collections.abc import Iterable
 
 from millstream._client import methods
@@ -21,9 +20,10 @@ from millstream._group.commits import (
     offset_messages,
 )
 from millstream._group.session import GroupSession
+from millstream._loggers import get_logger
 from millstream.v1 import group_coordinator_service_pb2
 
-_log = logging.getLogger("millstream")
+_log = get_logger("millstream")
 
 
 class Commits:

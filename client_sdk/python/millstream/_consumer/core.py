@@ -8,7 +8,6 @@ records is a *poll*: ``begin_poll``, rebalance events from ``next_event``, recor
 Pure: time is an argument, ``now_ms`` (monotonic milliseconds). Not locked.
 """
 
-import logging
 from collections.abc import Iterable, Mapping
 
 from millstream._client.cluster import ClusterCache, ClusterChange
@@ -60,9 +59,10 @@ from millstream._group.types import (
     Revoking,
     SendToGroup,
 )
+from millstream._loggers import get_logger
 from millstream.v1.broker_service_pb2 import Position
 
-_log = logging.getLogger("millstream")
+_log = get_logger("millstream")
 _RESTORED = "the cluster was restored from a backup or emptied"
 
 

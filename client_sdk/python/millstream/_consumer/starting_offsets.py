@@ -3,7 +3,6 @@
 Pure: time is an argument, ``now_ms`` (monotonic milliseconds).
 """
 
-import logging
 from collections.abc import Iterable, Mapping
 
 from millstream._client import methods
@@ -14,9 +13,10 @@ from millstream._errors import MillstreamError, NoCommittedOffsetError, OffsetOu
 from millstream._fetch.fetcher import Fetcher
 from millstream._fetch.partition import OffsetAndEpoch, Partition, Phase
 from millstream._group.ownership import by_topic
+from millstream._loggers import get_logger
 from millstream.v1 import broker_service_pb2, group_coordinator_service_pb2
 
-_log = logging.getLogger("millstream")
+_log = get_logger("millstream")
 _POLICIES = {"earliest": EARLIEST, "latest": LATEST}
 
 

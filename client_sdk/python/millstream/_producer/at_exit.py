@@ -5,14 +5,14 @@ run.
 """
 
 import atexit
-import logging
 import weakref
 from collections.abc import Callable
 from typing import Protocol
 
 import millstream._client.loop_thread  # noqa: F401
+from millstream._loggers import get_logger
 
-_log = logging.getLogger("millstream")
+_log = get_logger("millstream")
 # How long the end of a program may wait without a record being delivered.
 _STANDSTILL_S = 5.0
 

@@ -1,6 +1,5 @@
 """Calls the delivery callbacks of a batch, without running Python code of ours per record."""
 
-import logging
 from collections import deque
 from collections.abc import Iterable, Iterator
 from itertools import chain, repeat
@@ -8,9 +7,10 @@ from operator import length_hint
 from typing import Any
 
 from millstream._errors import MillstreamError
+from millstream._loggers import get_logger
 from millstream._producer.batch import Batch, RecordMetadata
 
-_log = logging.getLogger("millstream")
+_log = get_logger("millstream")
 
 
 def _timestamps(batch: Batch, begin: int, end: int) -> Iterable[int]:

@@ -5,7 +5,6 @@ needed for waiting is created when somebody waits.
 """
 
 import asyncio
-import logging
 from collections.abc import Callable, Generator, Iterator, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
@@ -18,9 +17,10 @@ from typing import Any, Generic, NamedTuple, TypeVar
 from millstream._client.clock import Real
 from millstream._client.foreign_names import Foreign
 from millstream._errors import MillstreamError, TimedOutError
+from millstream._loggers import get_logger
 from millstream._producer.batch import Batch, RecordMetadata
 
-_log = logging.getLogger("millstream")
+_log = get_logger("millstream")
 R = TypeVar("R")
 
 

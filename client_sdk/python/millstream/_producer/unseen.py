@@ -1,12 +1,12 @@
 """Says in the log which records failed without anybody looking at their receipts."""
 
 import atexit
-import logging
 from threading import Lock
 
 from millstream._client.clock import Real
+from millstream._loggers import get_logger
 
-_log = logging.getLogger("millstream")
+_log = get_logger("millstream")
 # How often it is said for the same topic and reason.
 _AGAIN_S = 30.0
 
