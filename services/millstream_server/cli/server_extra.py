@@ -19,6 +19,8 @@ _LIBRARIES = (
     "prometheus_client",
     "grpc_health",
     "h11",
+    "re2",
+    "opentelemetry",
 )
 
 

@@ -1,0 +1,169 @@
+"""Each extra works when it is installed alone.
+
+Nothing is downloaded. Python runs without its site-packages, and gets a folder of links to the
+packages of the wheel and to the distributions that pyproject.toml requires for the extra.
+"""
+
+import os
+import subprocess
+import sys
+import tomllib
+from importlib import metadata
+from pathlib import Path
+
+import pytest
+from packaging.requirements import Requirement
+
+from millstream import Producer
+from millstream.testing import Cluster
+
+ROOT = Path(__file__).resolve().parents[2]
+PYPROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())
+EXTRAS = PYPROJECT["project"]["optional-dependencies"]
+CODECS = ("gzip", "snappy", "lz4", "zstd")
+
+IMPORT_ALL = """
+import importlib, pathlib, sys
+for package in sys.argv[1:]:
+    folder = pathlib.Path(importlib.import_module(package).__path__[0])
+    for path in folder.rglob("[!_]*.py"):
+        name = ".".join((package, *path.relative_to(folder).with_suffix("").parts))
+        if not name.startswith(("millstream.testing.plugin", "millstream_server.cli.")):
+            importlib.import_module(name)
+"""
+ROUND_TRIP = """
+import sys
+from millstream import Consumer, Producer
+def round_trip(servers, topic, codec):
+    with Producer(bootstrap_servers=servers, compression_type=codec) as producer:
+        producer.send_and_wait(topic, b"a" * 1_000)
+    return Consumer(topic, bootstrap_servers=servers, auto_offset_reset="earliest")
+"""
+READ = f"""{ROUND_TRIP}
+for codec in sys.argv[3:]:
+    with round_trip(sys.argv[1], f"{{sys.argv[2]}}-{{codec}}", codec) as consumer:
+        assert consumer.getone().value == b"a" * 1_000
+"""
+ARROW = f"""{ROUND_TRIP}
+with round_trip(sys.argv[1], "arrow", "none") as consumer:
+    assert consumer.consume_arrow(60).num_rows == 1
+"""
+SERVE = f"""{ROUND_TRIP}
+from millstream.testing import Cluster
+with Cluster() as cluster, round_trip(cluster.bootstrap_servers, "served", "zstd") as consumer:
+    assert consumer.getone().value == b"a" * 1_000
+"""
+COMMAND = "import sys; from millstream_server.cli.start import main; sys.exit(main())"
+
+
+def required(name, extra, found):
+    """Add a distribution with an extra, and everything that it requires, to ``found``."""
+    if (name, extra) in found:
+        return
+    found.add((name, extra))
+    if name == "millstream":
+        lines = PYPROJECT["project"]["dependencies"] + EXTRAS.get(extra, [])
+    else:
+        lines = metadata.requires(name) or []
+    for one in map(Requirement, lines):
+        if one.marker is None or one.marker.evaluate({"extra": extra}):
+            for wanted in one.extras or [""]:
+                required(one.name, wanted, found)
+
+
+def own_paths(distribution):
+    """Its files and folders, without the folders of namespace packages, which others share."""
+    paths = set()
+    for file in distribution.files:
+        if file.parts[0] != "..":
+            folders = reversed(file.parents[:-1])
+            packages = (
+                one for one in folders if distribution.locate_file(one / "__init__.py").exists()
+            )
+            paths.add(next(packages, file))
+    return paths
+
+
+@pytest.fixture
+def install(tmp_path):
+    """Installs an extra; returns a function that runs code there and returns its output."""
+
+    def install(extra):
+        site = tmp_path / "site"
+        found = set()
+        required("millstream", extra, found)
+        packages = PYPROJECT["tool"]["hatch"]["build"]["targets"]["wheel"]["packages"]
+        links = {Path(one).name: ROOT / one for one in packages}
+        for name in {name for name, _ in found}:
+            distribution = metadata.distribution(name)
+            for path in own_paths(distribution):
+                links[str(path)] = distribution.locate_file(path)
+        for name, target in links.items():
+            (site / name).parent.mkdir(parents=True, exist_ok=True)
+            (site / name).symlink_to(target)
+
+        def run(code, *arguments, status=0):
+            done = subprocess.run(
+                [sys.executable, "-S", "-c", code, *arguments],
+                cwd=tmp_path,
+                env={**os.environ, "PYTHONPATH": str(site)},
+                capture_output=True,
+                text=True,
+                check=False,
+            )
+            assert done.returncode == status, done.stderr
+            return done.stdout + done.stderr
+
+        return run
+
+    return install
+
+
+@pytest.fixture(scope="module")
+def servers():
+    with Cluster() as cluster:
+        yield cluster.bootstrap_servers
+
+
+def test_every_extra_for_users_is_tested_here():
+    assert EXTRAS.keys() - {"test", "dev", "fuzz"} == {
+        "compression",
+        "arrow",
+        "cli",
+        "server",
+        "all",
+    }
+    assert EXTRAS["all"] == ["millstream[server,cli,arrow]"]
+
+
+def test_the_sdk_needs_no_extra(install, servers):
+    run = install("")
+    run(IMPORT_ALL, "millstream")
+    run(READ, servers, "plain", "none", "gzip")
+    assert "millstream[compression]" in run(READ, servers, "plain", "lz4", status=1)
+    assert "millstream[server,cli]" in run(COMMAND, "--help", status=1)
+
+
+def test_compression(install, servers):
+    install("compression")(READ, servers, "compressed", *CODECS)
+
+
+def test_arrow(install, servers):
+    pytest.importorskip("pyarrow")
+    install("arrow")(ARROW, servers)
+
+
+def test_cli(install, servers):
+    with Producer(bootstrap_servers=servers, compression_type="zstd") as producer:
+        producer.send("cli", "a" * 1_000)
+    run = install("cli")
+    assert run(COMMAND, "consume", "cli", "-o", "start", "-e", "-b", servers).strip() == "a" * 1_000
+    assert "name: cli" in run(COMMAND, "topic", "list", "--format", "yaml", "-b", servers)
+    assert "not exist" in run(COMMAND, "topic", "describe", "none", "-b", servers, status=69)
+    assert "millstream[server]" in run(COMMAND, "up", status=1)
+
+
+def test_server(install):
+    run = install("server")
+    run(IMPORT_ALL, "millstream_server", "millstream_metadata", "millstream_raft")
+    run(SERVE)
