@@ -1,10 +1,10 @@
 # A cluster of eight processes, Prometheus beside it: docker compose -f deploy/compose.yaml up
 # Clients in the same network use broker-1:9092, Kafka clients broker-1:9093. Plaintext, for trying out.
 x-node: &node
-  build:
-    context: ..
-    dockerfile: deploy/Dockerfile
-  image: millstream
+  # The service metadata-1 builds this image. The others depend on it, so that each can be started by name.
+  image: millstream:0.2.0.dev0
+  pull_policy: never
+  depends_on: [metadata-1]
   restart: unless-stopped
   # `format` leaves a formatted folder as it is, and refuses the empty one of a metadata node that lost its disk.
   entrypoint: ["/bin/sh", "-c", "millstream format --ignore-formatted && exec millstream serve"]
@@ -27,6 +27,10 @@ x-environment: &environment
 services:
   metadata-1:
     <<: *node
+    build:
+      context: ..
+      dockerfile: deploy/Dockerfile
+    depends_on: []
     environment:
       <<: *environment
       MILLSTREAM_NODE__ID: "1"

@@ -1,8 +1,10 @@
 """Checks everything in deploy/ that can be checked without a cluster or a network."""
 
+import re
 import shutil
 import subprocess
 import sys
+import tomllib
 from pathlib import Path
 from typing import Any
 
@@ -33,6 +35,14 @@ ADMIN_PROBES = {
 KUBERNETES_VERSIONS = ("1.30", "1.33", "1.37")
 # Beyond shutdown.timeout.ms, for the hook before the stop and the end of the process.
 STOP_MARGIN_MS = 15_000
+# With Parallel, a rolling update stops a pod while another is not ready. Only metadata nodes need
+# it, because none of them is ready without a majority.
+POD_MANAGEMENT = {
+    "millstream-metadata": "Parallel",
+    "millstream-broker": "OrderedReady",
+    "millstream-coordinator": "OrderedReady",
+}
+IMAGE = "millstream:" + tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
 
 
 class CheckError(Exception):
@@ -93,12 +103,9 @@ def check_objects(objects: list[dict[str, Any]], probes: dict[str, Any]) -> None
                 name = f"{item['kind']} {item['metadata']['name']}"
                 raise CheckError(f"{name} under Kubernetes {version}: {error}") from None
     workloads = [item for item in objects if item["kind"] == "StatefulSet"]
-    if {item["metadata"]["name"] for item in workloads} != {
-        "millstream-metadata",
-        "millstream-broker",
-        "millstream-coordinator",
-    }:
-        raise CheckError("the base must hold metadata, broker and coordinator workloads")
+    policies = {one["metadata"]["name"]: one["spec"]["podManagementPolicy"] for one in workloads}
+    if policies != POD_MANAGEMENT:
+        raise CheckError(f"the workloads must be {POD_MANAGEMENT}, not {policies}")
     for workload in workloads:
         check_probes(workload, probes)
     check_pods(objects)
@@ -152,7 +159,13 @@ def check_probes(workload: dict[str, Any], wanted: dict[str, Any]) -> None:
 def check_compose() -> None:
     compose = yaml.safe_load((DEPLOY / "compose.yaml").read_text())
     nodes = {name: item for name, item in compose["services"].items() if "environment" in item}
-    for item in nodes.values():
+    builders = [name for name, item in nodes.items() if "build" in item]
+    if len(builders) != 1:
+        raise CheckError(f"compose.yaml: one service must build the image, not {builders}")
+    for name, item in nodes.items():
+        check_image(f"compose.yaml: {name}", item["image"])
+        if name not in builders and item["depends_on"] != builders:
+            raise CheckError(f"compose.yaml: {name} must depend on the service that builds")
         load_config(None, item["environment"], {})
         for volume in item["volumes"]:
             if volume.split(":")[0] not in compose["volumes"]:
@@ -166,6 +179,20 @@ def check_compose() -> None:
     }
     if targets != set(nodes):
         raise CheckError(f"prometheus.yml scrapes {targets}, compose.yaml starts {set(nodes)}")
+
+
+def check_image(where: str, image: str) -> None:
+    if image != IMAGE:
+        raise CheckError(f"{where} names the image {image}, but this version's is {IMAGE}")
+
+
+def check_image_names() -> None:
+    """The manifests must run the image that the documented commands build."""
+    (image,) = yaml.safe_load((BASE / "kustomization.yaml").read_text())["images"]
+    check_image("kustomization.yaml", f"{image['newName']}:{image['newTag']}")
+    for path in (DEPLOY / "Dockerfile", ROOT / "README.md", *(ROOT / "docs").glob("*.md")):
+        for name in re.findall(r"docker (?:build|run) .*?(?<= )(millstream\S*)", path.read_text()):
+            check_image(path.name, name)
 
 
 def check_dockerfile() -> None:
@@ -182,6 +209,7 @@ def main() -> int:
         check_kubernetes()
         check_compose()
         check_dockerfile()
+        check_image_names()
     except (CheckError, ValueError) as error:
         print(f"deploy: {error}", file=sys.stderr)
         return 1

@@ -53,11 +53,10 @@ def test_after_all_were_killed_those_that_start_become_ready_without_the_others(
         names = [node.name for node in cluster.plan.nodes]
         for name in names:
             cluster.kill(name)
+        # Kubernetes starts a broker only when the one before it is ready.
         for name in names:
             if name != "broker-3":
                 cluster.restart(name)
-        for name in names:
-            if name != "broker-3":
                 port = cluster.node(name).admin_port
                 wait_until(lambda port=port: is_ready("127.0.0.1", port), f"{name} is ready")
         writer.wait_for_more(100)

@@ -36,8 +36,9 @@ metadata:
 spec:
   serviceName: millstream-coordinator
   replicas: 2
-  # A full restart needs a quorum before any pod is ready, so pods must not wait for one another.
-  podManagementPolicy: Parallel
+  # With Parallel, a rolling update would stop a coordinator while another one is not ready. A coordinator
+  # becomes ready without the other coordinators, so they can also start one after another.
+  podManagementPolicy: OrderedReady
   updateStrategy:
     type: RollingUpdate
   selector:

@@ -36,7 +36,7 @@ metadata:
 spec:
   serviceName: millstream-metadata
   replicas: 3
-  # A full restart needs a quorum before any pod is ready, so pods must not wait for one another.
+  # A metadata node is ready only once a majority runs, so the pods must start together.
   podManagementPolicy: Parallel
   updateStrategy:
     type: RollingUpdate

@@ -98,6 +98,8 @@ class StatefulSet:
     template: Mapping[str, Any]
     service_name: str
     claims: tuple[str, ...] = ()
+    # False: a pod is created only when those with lower numbers are ready.
+    parallel: bool = False
 
     def pod(self, ordinal: int) -> Pod:
         """One of its pods."""
@@ -161,6 +163,7 @@ def read_manifests(documents: Iterable[Mapping[str, Any]]) -> Manifests:
                     template=spec["template"],
                     service_name=spec["serviceName"],
                     claims=tuple(claims),
+                    parallel=spec.get("podManagementPolicy") == "Parallel",
                 )
             )
         elif item["kind"] == "Service":

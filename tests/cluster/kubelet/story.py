@@ -4,7 +4,7 @@ import asyncio
 import dataclasses
 import time
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from itertools import pairwise
 from pathlib import Path
 from typing import Any
@@ -15,7 +15,7 @@ from tests.cluster.faults.notes import read_notes
 from tests.cluster.kubelet.applications import application, python
 from tests.cluster.kubelet.certificates import Certificates
 from tests.cluster.kubelet.kubelet import Kubelet
-from tests.cluster.kubelet.manifests import StatefulSet
+from tests.cluster.kubelet.manifests import Pod, StatefulSet
 from tests.cluster.kubelet.volumes import Volumes
 
 TOPIC, PARTITIONS = "orders", 6
@@ -73,13 +73,17 @@ class Story:
         await hasty.takes_signals("millstream")
         if not await hasty.delete():
             raise StoryError(f"{hasty.pod.name} was deleted while it started, and did not end")
-        late = [each.pods()[-1] for each in self._sets]
-        early = [pod for each in self._sets for pod in each.pods()[:-1]]
-        for pods in (early, late):
-            for pod in pods:
-                self._kubelet.create(pod)
-            await self._kubelet.wait_ready([pod.name for pod in pods], _PATIENCE_S)
-            self._say(f"{len(pods)} pods are ready")
+        for part in (slice(-1), slice(-1, None)):
+            await asyncio.gather(*(self._start(each, each.pods()[part]) for each in self._sets))
+            self._say(f"{len(self._kubelet.pods)} pods are ready")
+
+    async def _start(self, workload: StatefulSet, pods: Sequence[Pod]) -> None:
+        """Create pods in the order that the workload's policy demands, until all are ready."""
+        for pod in pods:
+            self._kubelet.create(pod)
+            if not workload.parallel:
+                await self._kubelet.wait_ready([pod.name], _PATIENCE_S)
+        await self._kubelet.wait_ready([pod.name for pod in pods], _PATIENCE_S)
 
     async def run_job(self, *words: str) -> None:
         """A command of ``millstream``, run in the same namespace."""
