@@ -21,11 +21,10 @@ async def fetch_offsets(
 ) -> CommittedOffsets:
     """The offsets at which to start reading these partitions. None: all committed offsets of the
     group. Raises ServiceError."""
-    found = dict(
-        await shard.call(
-            lambda core, _: core.offsets.fetch_with_added(group_id, wanted, provisional=True)
-        )
+    stored = await shard.call(
+        lambda core, _: core.offsets.fetch_with_added(group_id, wanted, provisional=True)
     )
+    found = dict(stored)
     if wanted is not None:
         # The log may have grown past such an offset by the time of the reader's first commit.
         too_short = await _note_beyond_end(shard, end_offsets, group_id, found)
