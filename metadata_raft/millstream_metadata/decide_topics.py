@@ -22,6 +22,7 @@ from millstream_metadata.placement import (
     place_partitions,
 )
 from millstream_metadata.refusal import Refused
+from millstream_metadata.stored_configs import as_set
 from millstream_metadata.topic_name import check_topic_name
 from millstream_server.v1 import controller_service_pb2 as pb
 from millstream_server.v1 import metadata_command_pb2 as command_pb
@@ -58,7 +59,7 @@ def create_topic(
     topic.name, topic.topic_id = body.name, topic_id
     if body.validate_only:
         topic.topic_id = b""
-        topic.configs.update(command.configs)
+        topic.configs.update(as_set(command.configs))
         _plan(image, topic, 0, command.assignments)
         return Decision(reply)
     return Decision(reply, _creation(image, command))
@@ -120,13 +121,7 @@ def alter_configs(image: Image, body: Any, topic_id: bytes, defaults: ClusterDef
     if topic is None:
         raise Refused("UNKNOWN_TOPIC", f"topic {body.topic!r} does not exist")
     _refuse_internal(topic, "configured")
-    changes = topic_config.validate(body.set)
-    for key in body.unset:
-        topic_config.config_key(key)
-        if key in changes:
-            raise Refused("INVALID_CONFIG", f"{key} is both set and unset")
-    configs = {key: value for key, value in topic.configs.items() if key not in body.unset}
-    configs.update(changes)
+    configs = topic_config.altered(topic.configs, body.set, body.unset, defaults.topic_configs)
     factor = len(topic.partitions[0].counted)
     min_isr, flush_mode = _partition_settings(configs, factor, defaults)
     reply = pb.ExecuteResponse()
@@ -135,8 +130,8 @@ def alter_configs(image: Image, body: Any, topic_id: bytes, defaults: ClusterDef
         return Decision(reply)
     command = command_pb.ChangeTopicConfigs(
         topic_id=topic.topic_id,
-        set=changes,
-        unset=body.unset,
+        set={key: value for key, value in configs.items() if topic.configs.get(key) != value},
+        unset=sorted(topic.configs.keys() - configs.keys()),
         min_isr=min_isr,
         flush_mode=flush_mode,
         exceptions=_min_isr_exceptions(topic, configs, min_isr, defaults),
@@ -239,7 +234,7 @@ def _addition(
     chosen: _Chosen = None,
 ) -> command_pb.AddTopic:
     _check_partition_count(image, partition_count, 0, defaults)
-    checked = topic_config.validate(configs)
+    checked = topic_config.created(configs)
     min_isr, flush_mode = _partition_settings(checked, factor, defaults)
     return command_pb.AddTopic(
         name=name,

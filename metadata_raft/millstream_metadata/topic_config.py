@@ -4,73 +4,32 @@ Values are sent and stored as text. A value set on the topic wins over one in th
 configuration, and that one over the default in this table.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from difflib import get_close_matches
 from types import MappingProxyType
+from typing import NamedTuple
 
+from millstream_metadata.config_key import INT32_MAX, INT64_MAX, ConfigKey
 from millstream_metadata.image import FLUSH_FSYNC, FLUSH_PAGE_CACHE
+from millstream_metadata.inert_configs import INERT_KEYS
 from millstream_metadata.refusal import Refused
+from millstream_metadata.stored_configs import (
+    ORIGINAL_TIMESTAMP_TYPE,
+    as_set,
+    is_internal,
+    to_stored,
+)
 
-_INT64_MAX = 2**63 - 1
 VALUE_CHARACTERS_MAX = 1024
+# Kafka's tools list every throttled replica of a topic in one value.
+_LIST_CHARACTERS_MAX = 32_767
+_TIMESTAMP_TYPE = "message.timestamp.type"
+# A record must fit into one gRPC message of 16 MiB, also in a batch that compaction has joined.
+_RECORD_BYTES_MAX = 15 * 1024 * 1024
+# Brokers check once a second which logs are due for a background sync.
+_BACKGROUND_FLUSH_MS_MIN = 1000
 MIN_INSYNC_REPLICAS = "min.insync.replicas"
-
-
-@dataclass(frozen=True, slots=True)
-class ConfigKey:
-    """One key. Its value is an integer within limits, a part of 1, or one or several of the allowed
-    words."""
-
-    name: str
-    default: str
-    documentation: str
-    # Limits of an integer, both inclusive; ``minimum`` is None for words.
-    minimum: int | None = None
-    maximum: int = _INT64_MAX
-    # Allowed words; empty for integers.
-    words: tuple[str, ...] = ()
-    # True if the value may have several words, separated by commas.
-    several: bool = False
-    # True for a number from 0 to 1.
-    is_part: bool = False
-
-    def parse(self, text: str) -> int | float | str:
-        """Check and convert a value. Raises Refused INVALID_CONFIG."""
-        if self.words:
-            return self._parse_words(text)
-        if self.is_part:
-            return self._parse_part(text)
-        try:
-            number = int(text.strip())
-        except ValueError:
-            raise self._refusal(text, "is not an integer") from None
-        assert self.minimum is not None
-        if not self.minimum <= number <= self.maximum:
-            raise self._refusal(text, f"is not from {self.minimum} to {self.maximum}")
-        return number
-
-    def _parse_words(self, text: str) -> str:
-        chosen = [word.strip() for word in text.split(",")] if self.several else [text.strip()]
-        for word in chosen:
-            if word not in self.words:
-                near = get_close_matches(word, self.words, 1)
-                hint = f"; did you mean {near[0]}?" if near else ""
-                raise self._refusal(text, f"is not one of {', '.join(self.words)}{hint}")
-        return ",".join(sorted(set(chosen)))
-
-    def _parse_part(self, text: str) -> float:
-        try:
-            part = float(text.strip())
-        except ValueError:
-            raise self._refusal(text, "is not a number") from None
-        if not 0 <= part <= 1:  # also for NaN
-            raise self._refusal(text, "is not from 0 to 1")
-        return part
-
-    def _refusal(self, text: str, problem: str) -> Refused:
-        shown = text if len(text) <= 80 else text[:77] + "..."
-        return Refused("INVALID_CONFIG", f"{self.name}={shown!r} {problem}")
 
 
 def _number(name: str, default: int, minimum: int, maximum: int, documentation: str) -> ConfigKey:
@@ -99,9 +58,17 @@ _KEYS = (
         "delete.retention.ms",
         _DAY_MS,
         0,
-        _INT64_MAX,
+        INT64_MAX,
         "How long a record without a value, which deletes its key, is left once its segment was "
         "compacted. Whoever reads the topic from the start within that time misses no deletion.",
+    ),
+    _number(
+        "flush.messages",
+        INT64_MAX,
+        1,
+        INT64_MAX,
+        "With flush.mode=page_cache, a log is synced when this many records are unsynced; 1 is the "
+        "same as flush.mode=fsync.",
     ),
     ConfigKey(
         "flush.mode",
@@ -111,17 +78,58 @@ _KEYS = (
         words=(FLUSH_FSYNC, FLUSH_PAGE_CACHE),
     ),
     _number(
+        "flush.ms",
+        INT64_MAX,
+        0,
+        INT64_MAX,
+        "With flush.mode=page_cache, a record is synced within this time; less than 1000 is the "
+        "same as flush.mode=fsync.",
+    ),
+    _number(
+        "max.compaction.lag.ms",
+        INT64_MAX,
+        1,
+        INT64_MAX,
+        "A partition is compacted when a record has been uncompacted for this long, whatever "
+        "min.cleanable.dirty.ratio and segment.ms say.",
+    ),
+    _number(
         "max.message.bytes",
         1024 * 1024,
-        1024,
-        8 * 1024 * 1024,
-        "Largest record, with its key and headers, before compression.",
+        0,
+        INT32_MAX,
+        "Largest record, with its key and headers, before compression. Records above 15 MiB are "
+        "rejected whatever the value.",
+    ),
+    _number(
+        "message.timestamp.after.max.ms",
+        INT64_MAX,
+        0,
+        INT64_MAX,
+        "With CreateTime, a batch is rejected if a timestamp is further ahead of the broker's "
+        "clock than this.",
+    ),
+    _number(
+        "message.timestamp.before.max.ms",
+        INT64_MAX,
+        0,
+        INT64_MAX,
+        "With CreateTime, a batch is rejected if a timestamp is further behind the broker's clock "
+        "than this.",
+    ),
+    _number(
+        "message.timestamp.difference.max.ms",
+        INT64_MAX,
+        0,
+        INT64_MAX,
+        "The default for message.timestamp.after.max.ms and message.timestamp.before.max.ms, as "
+        "in Kafka 3.",
     ),
     ConfigKey(
-        "message.timestamp.type",
+        _TIMESTAMP_TYPE,
         "CreateTime",
         "Which timestamp a record gets: CreateTime, from the producer; LogAppendTime, from the "
-        "broker when it appends the record.",
+        "broker when it appends the record. A change applies to new records only.",
         words=("CreateTime", "LogAppendTime"),
     ),
     ConfigKey(
@@ -135,7 +143,7 @@ _KEYS = (
         "min.compaction.lag.ms",
         0,
         0,
-        _INT64_MAX,
+        INT64_MAX,
         "How long after its append a record is left by compaction in any case.",
     ),
     _number(
@@ -150,34 +158,36 @@ _KEYS = (
         "retention.bytes",
         -1,
         -1,
-        _INT64_MAX,
+        INT64_MAX,
         "Size of a partition above which its oldest segments are dropped; -1: no limit.",
     ),
     _number(
         "retention.ms",
         7 * _DAY_MS,
         -1,
-        _INT64_MAX,
+        INT64_MAX,
         "How long after its last append a segment is kept; -1: without limit.",
     ),
     _number(
         "segment.bytes",
         256 * 1024 * 1024,
-        64 * 1024,
-        2**31 - 1,
-        "Size at which a segment is closed and the next one begun; with retention.bytes at most a "
+        14,
+        INT32_MAX,
+        "Size at which a segment is rolled, but at least 64 KiB; with retention.bytes at most a "
         "quarter of that, or 1 MiB.",
     ),
     _number(
         "segment.ms",
         7 * _DAY_MS,
-        1000,
-        _INT64_MAX,
-        "Age at which a segment is closed; at most retention.ms.",
+        1,
+        INT64_MAX,
+        "Age at which a segment is rolled; at most retention.ms.",
     ),
 )
 
-TOPIC_CONFIG_KEYS: Mapping[str, ConfigKey] = MappingProxyType({key.name: key for key in _KEYS})
+TOPIC_CONFIG_KEYS: Mapping[str, ConfigKey] = MappingProxyType(
+    {key.name: key for key in (*_KEYS, *INERT_KEYS)}
+)
 
 
 def config_key(name: str) -> ConfigKey:
@@ -194,15 +204,78 @@ def config_key(name: str) -> ConfigKey:
 
 
 def validate(configs: Mapping[str, str]) -> dict[str, str]:
-    """The configuration with values in canonical form. Raises Refused INVALID_CONFIG for the first
-    key (by name) that is unknown or has an invalid value."""
+    """The configuration with values in canonical form; those of settings without effect stay as
+    they are. Raises Refused INVALID_CONFIG for the first key (by name) that is unknown or has an
+    invalid value."""
     checked = {}
     for name in sorted(configs):
-        key = config_key(name)
-        if len(configs[name]) > VALUE_CHARACTERS_MAX:
+        key, text = config_key(name), configs[name]
+        if len(text) > (_LIST_CHARACTERS_MAX if key.several else VALUE_CHARACTERS_MAX):
             raise Refused("INVALID_CONFIG", f"the value of {name} is too long")
-        checked[name] = str(key.parse(configs[name]))
+        value = key.parse(text)
+        checked[name] = text if key.is_inert else str(value)
     return checked
+
+
+def created(configs: Mapping[str, str]) -> dict[str, str]:
+    """What to store for a new topic with these settings. Raises Refused INVALID_CONFIG."""
+    return _checked_together(validate(configs))
+
+
+def altered(
+    stored: Mapping[str, str],
+    to_set: Mapping[str, str],
+    to_unset: Iterable[str],
+    defaults: Mapping[str, str],
+) -> dict[str, str]:
+    """What to store for a topic after a change. Raises Refused INVALID_CONFIG."""
+    changes = validate(to_set)
+    configs = as_set(stored)
+    for name in to_unset:
+        if is_internal(name):  # a broker of 0.2.0 names these when it replaces all settings
+            continue
+        config_key(name)
+        if name in changes:
+            raise Refused("INVALID_CONFIG", f"{name} is both set and unset")
+        configs.pop(name, None)
+    after = _checked_together(configs | changes)
+    before_type = effective(stored, defaults)[_TIMESTAMP_TYPE]
+    is_retyped = effective(after, defaults)[_TIMESTAMP_TYPE] != before_type
+    if is_retyped or ORIGINAL_TIMESTAMP_TYPE in stored:
+        after[ORIGINAL_TIMESTAMP_TYPE] = stored.get(ORIGINAL_TIMESTAMP_TYPE, before_type)
+    return after
+
+
+def _checked_together(configs: Mapping[str, str]) -> dict[str, str]:
+    """The stored form of settings whose single values are valid."""
+    lag_ms_min = int(configs.get("min.compaction.lag.ms", 0))
+    lag_ms_max = int(configs.get("max.compaction.lag.ms", INT64_MAX))
+    if lag_ms_min > lag_ms_max:
+        raise Refused(
+            "INVALID_CONFIG",
+            f"min.compaction.lag.ms={lag_ms_min} exceeds max.compaction.lag.ms={lag_ms_max}",
+        )
+    return to_stored(configs)
+
+
+class TimestampBounds(NamedTuple):
+    """How far the timestamp of a new record may be from the broker's clock (KIP-937)."""
+
+    before_ms: int
+    after_ms: int
+
+    def violation(self, timestamp_ms: int, now_ms: int) -> str:
+        """Why a record with this timestamp is rejected; empty if it is accepted."""
+        if now_ms - timestamp_ms > self.before_ms:
+            side, relation, limit_ms = "before", "behind", self.before_ms
+        elif timestamp_ms - now_ms > self.after_ms:
+            side, relation, limit_ms = "after", "ahead of", self.after_ms
+        else:
+            return ""
+        return (
+            f"timestamp {timestamp_ms} is {abs(now_ms - timestamp_ms)} ms {relation} the broker's "
+            f"clock, which exceeds message.timestamp.{side}.max.ms={limit_ms}"
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -216,9 +289,18 @@ class TopicSettings:
     delete_retention_ms: int
     dirty_ratio_min: float
     compaction_lag_ms: int
+    # None, here and below: no limit.
+    compaction_lag_ms_max: int | None
     flush_mode: str
+    flush_messages: int | None
+    flush_ms: int | None
     max_message_bytes: int
+    timestamp_bounds: TimestampBounds | None
+    # True if new records get the time of their append.
     log_append_time: bool
+    # True if message.timestamp.type was ever changed, and what ``log_append_time`` was before that.
+    was_retyped: bool
+    original_log_append_time: bool
     retention_bytes: int
     retention_ms: int
     segment_bytes: int
@@ -228,10 +310,13 @@ class TopicSettings:
 def effective(
     configs: Mapping[str, str], defaults: Mapping[str, str], *, replication_factor: int = 1
 ) -> dict[str, str]:
-    """All keys with their effective values: of the topic, of the cluster, or built in."""
+    """The effective values for a topic's stored ``configs``: those of the topic, of the cluster,
+    or built in. Settings without effect are included only if they are set."""
+    chosen = {**defaults, **as_set(configs)}
     values = {
-        name: configs.get(name, defaults.get(name, key.default))
+        name: chosen.get(name, key.default)
         for name, key in TOPIC_CONFIG_KEYS.items()
+        if name in chosen or not key.is_inert
     }
     values[MIN_INSYNC_REPLICAS] = str(min_insync_replicas(configs, defaults, replication_factor))
     return values
@@ -255,6 +340,10 @@ def settings(configs: Mapping[str, str], defaults: Mapping[str, str]) -> TopicSe
         name: config_key(name).parse(text) for name, text in effective(configs, defaults).items()
     }
     policy = str(values["cleanup.policy"]).split(",")
+    flush_messages, flush_ms = int(values["flush.messages"]), int(values["flush.ms"])
+    syncs_always = flush_messages == 1 or flush_ms < _BACKGROUND_FLUSH_MS_MIN
+    log_append_time = values[_TIMESTAMP_TYPE] == "LogAppendTime"
+    original_type = configs.get(ORIGINAL_TIMESTAMP_TYPE, values[_TIMESTAMP_TYPE])
     return TopicSettings(
         cleanup_delete="delete" in policy,
         cleanup_compact="compact" in policy,
@@ -262,11 +351,32 @@ def settings(configs: Mapping[str, str], defaults: Mapping[str, str]) -> TopicSe
         delete_retention_ms=int(values["delete.retention.ms"]),
         dirty_ratio_min=float(values["min.cleanable.dirty.ratio"]),
         compaction_lag_ms=int(values["min.compaction.lag.ms"]),
-        flush_mode=str(values["flush.mode"]),
-        max_message_bytes=int(values["max.message.bytes"]),
-        log_append_time=values["message.timestamp.type"] == "LogAppendTime",
+        compaction_lag_ms_max=_limit(int(values["max.compaction.lag.ms"])),
+        flush_mode=FLUSH_FSYNC if syncs_always else str(values["flush.mode"]),
+        flush_messages=_limit(flush_messages),
+        flush_ms=_limit(flush_ms),
+        max_message_bytes=min(int(values["max.message.bytes"]), _RECORD_BYTES_MAX),
+        timestamp_bounds=None if log_append_time else _timestamp_bounds(values),
+        log_append_time=log_append_time,
+        was_retyped=ORIGINAL_TIMESTAMP_TYPE in configs,
+        original_log_append_time=original_type == "LogAppendTime",
         retention_bytes=int(values["retention.bytes"]),
         retention_ms=int(values["retention.ms"]),
         segment_bytes=int(values["segment.bytes"]),
         segment_ms=int(values["segment.ms"]),
     )
+
+
+def _limit(value: int) -> int | None:
+    return None if value == INT64_MAX else value
+
+
+def _timestamp_bounds(values: Mapping[str, int | float | str]) -> TimestampBounds | None:
+    before_ms, after_ms, either_ms = (
+        int(values[f"message.timestamp.{side}.max.ms"])
+        for side in ("before", "after", "difference")
+    )
+    bounds = TimestampBounds(
+        *(either_ms if ms == INT64_MAX else ms for ms in (before_ms, after_ms))
+    )
+    return None if min(bounds) == INT64_MAX else bounds

@@ -89,9 +89,11 @@ def node_keys() -> Iterator[tuple[str, str, str, str]]:
 def topic_keys() -> Iterator[tuple[str, str, str, str]]:
     for one in TOPIC_CONFIG_KEYS.values():
         high = one.maximum if one.maximum < 2**63 - 1 else None
-        value = one.default if one.words or one.is_part else int(one.default)
-        limits = "from 0 to 1" if one.is_part else allowed(one.name, one.words, one.minimum, high)
-        yield f"`{one.name}`", default(one.name, value), limits, one.documentation
+        value = one.default if one.minimum is None else int(one.default)
+        shown = "no limit" if value == 2**63 - 1 else default(one.name, value)
+        words = ("true", "false") if one.is_flag else one.words
+        limits = "from 0 to 1" if one.is_part else allowed(one.name, words, one.minimum, high)
+        yield f"`{one.name}`", shown, limits, one.documentation
 
 
 def client_keys(table: type[ClientConfig]) -> Iterator[tuple[str, str, str, str]]:

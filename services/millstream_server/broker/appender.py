@@ -15,6 +15,7 @@ from millstream_server.broker import kafka_intake
 from millstream_server.broker.limits import ByteBudget
 from millstream_server.broker.recoding import with_codec
 from millstream_server.broker.replicas.appends import Append
+from millstream_server.broker.replicas.record_times import check_times
 from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
@@ -74,20 +75,26 @@ class Appender:
             wanted = replica.settings.compression_type
             codec = None if wanted == "producer" or replica.internal else _CODECS[wanted]
             record_bytes_max = replica.settings.max_message_bytes
-            if replica.checking == 0 and _passes_quickly(append, record_bytes_max, codec):
+            bounds = replica.settings.timestamp_bounds
+            is_next = replica.checking == 0
+            if is_next and bounds is None and _passes_quickly(append, record_bytes_max, codec):
                 self._append(replica, append)
                 return
         except Refusal as refusal:
             append.done(append, refusal)
             return
         replica.checking += 1
-        batches = append.batches
+        batches, now_ms = append.batches, self._context.clock.wall_ms()
 
         def job() -> list[IncomingBatch]:
             if append.from_kafka:
-                return kafka_intake.checked(batches, record_bytes_max, codec)
-            check_payloads(batches, record_bytes_max)
-            return batches if codec is None else with_codec(batches, codec)
+                checked = kafka_intake.checked(batches, record_bytes_max, codec)
+            else:
+                check_payloads(batches, record_bytes_max)
+                checked = batches if codec is None else with_codec(batches, codec)
+            if bounds is not None:
+                check_times(checked, bounds, now_ms)
+            return checked
 
         self._context.checks.submit(job, partial(self._checked, replica, append))
 

@@ -110,13 +110,15 @@ class Cursor(PushedPartition):
         counters.records_out += run.next_offset - max(self.offset, run.first_offset)
         counters.bytes_out += size
         self.offset = run.next_offset
-        return encode_entry(self._header(cost_bytes=size), run.data)
+        return encode_entry(
+            self._header(run.has_append_time(self.replica.settings), size), run.data
+        )
 
     def progress(self) -> tuple[bytes, ...]:
         """An entry with high watermark and log start alone."""
-        return encode_entry(self._header())
+        return encode_entry(self._header(self.replica.settings.log_append_time))
 
-    def _header(self, cost_bytes: int = 0) -> bytes:
+    def _header(self, log_append_time: bool, cost_bytes: int = 0) -> bytes:
         """``cost_bytes``: the credit that the batches after it cost."""
         state = self.replica.state
         nearest = None if self.pushed else self.nearest_replica_id
@@ -127,7 +129,7 @@ class Cursor(PushedPartition):
             high_watermark=high_watermark,
             log_start_offset=log_start_offset,
             leader_epoch=state.leader_epoch,
-            log_append_time=self.replica.settings.log_append_time,
+            log_append_time=log_append_time,
             nearest_replica_id=nearest,
             cost_bytes=cost_bytes,
         )

@@ -93,7 +93,7 @@ class Upkeep:
         def done(removed: int | None, error: StorageError | None) -> None:
             if error is not None:
                 replica.note_failure(error)
-            elif removed:
+            elif removed or log.is_trimming:
                 replica.deliver([])
                 self._retain(replica)
 

@@ -11,6 +11,7 @@ from typing import Annotated, Any
 import typer
 
 from millstream.record import CODEC_NAMES
+from millstream.record.batch import SEQUENCE_MODULUS
 from millstream_server.cli.failures import EXIT_FAILED, CommandError, Finished, UsageError
 from millstream_server.cli.invocation import Invocation, command
 from millstream_server.cli.log_inspection import InspectedBatch, inspect_segment
@@ -200,7 +201,7 @@ def batch_object(batch: InspectedBatch) -> dict[str, Any]:
         "maxTimestampMs": header.max_timestamp_ms,
         "producerId": header.producer_id,
         "producerEpoch": header.producer_epoch,
-        "baseSequence": header.base_sequence,
+        "baseSequence": header.base_sequence % SEQUENCE_MODULUS,
         "syncedEndOffset": header.synced_end_offset,
         "attributes": header.attributes,
         "problem": batch.problem,

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Mapping
 
 from millstream.v1 import metadata_service_pb2 as public
 from millstream_metadata.image import Image, NodeState, PartitionState, TopicState
+from millstream_metadata.stored_configs import as_set
 from millstream_server.runtime.addresses import split_address
 from millstream_server.v1 import controller_service_pb2 as pb
 
@@ -89,7 +90,7 @@ def topic_message(topic: TopicState, *, with_isr: bool = True) -> public.Topic:
         topic_id=topic.topic_id,
         partitions=[partition_message(one, with_isr=with_isr) for one in topic.partitions],
         internal=topic.internal,
-        configs=topic.configs,
+        configs=as_set(topic.configs),
         key_partitioner=public.KEY_PARTITIONER_CRC32,
     )
 

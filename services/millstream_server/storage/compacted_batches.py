@@ -12,7 +12,6 @@ from itertools import repeat
 from typing import NamedTuple
 
 from millstream.record import (
-    UNCOMPRESSED_BYTES_MAX,
     BatchHeader,
     build_batch,
     compress,
@@ -21,13 +20,17 @@ from millstream.record import (
 )
 from millstream.record.batch import BROKER_BYTES, broker_head
 from millstream.record.columns import RecordHeaders
+from millstream_server.storage.config import BATCH_BYTES_MAX
 from millstream_server.storage.kafka_records import NAMES_KEPT
 from millstream_server.storage.payloads import columns_of, uncompressed
+from millstream_server.storage.timestamp_types import RETYPED, has_append_time, is_retyped
 
 # The producer epoch of a joined batch, which has no producer: nobody else sets it without one.
 _JOINED = 1
 # Batches are joined up to this size: many small ones take much more room, and time to read.
 _JOINED_BYTES = 256 * 1024
+# The header of a batch, and what compression adds to a payload that it cannot shrink.
+_FRAMING_BYTES = 64 * 1024
 _ROW_BYTES = 16
 _HEADER_BYTES = 12
 _TIME_DELTA_MAX = (1 << 31) - 1
@@ -63,8 +66,9 @@ class BatchCompactor:
         self, keeps: Keeps, keeps_header: Callable[[int], bool], *, log_append_time: bool
     ) -> None:
         """``keeps_header``: whether the header of the batch at a base offset stays, because it
-        shows what a producer sent last (invariant 22). ``log_append_time``: the time of a record is
-        that of its batch, so records of several batches are not joined."""
+        shows what a producer sent last (invariant 22). ``log_append_time``: the topic's original
+        timestamp type. Records whose timestamp is the append time of their batch are not joined
+        with those of other batches."""
         self._keeps = keeps
         self._keeps_header = keeps_header
         self._log_append_time = log_append_time
@@ -116,7 +120,7 @@ class BatchCompactor:
         done += self._join(header._replace(last_offset_delta=header.last_offset_delta - 1), before)
         like = header._replace(
             base_offset=header.last_offset,
-            base_sequence=header.last_sequence,
+            base_sequence=header.last_sequence | header.base_sequence & RETYPED,
             base_timestamp_ms=rows[-1].timestamp_ms,
         )
         payload = _payload(last, like, header.next_offset)
@@ -128,7 +132,9 @@ class BatchCompactor:
             return True
         like = joined.like
         if joined.rows and (
-            self._log_append_time or (has_rows and header.codec != like.attributes)
+            has_append_time(like, self._log_append_time)
+            or is_retyped(header) != is_retyped(like)
+            or (has_rows and header.codec != like.attributes)
         ):
             return False
         span = header.next_offset - like.base_offset
@@ -139,7 +145,9 @@ class BatchCompactor:
         joined = self._joined or self._begin(header, header.base_offset)
         if rows and not joined.rows:  # so far it only covers offsets
             joined.like = joined.like._replace(
-                attributes=header.codec, append_timestamp_ms=header.append_timestamp_ms
+                attributes=header.codec,
+                append_timestamp_ms=header.append_timestamp_ms,
+                base_sequence=header.base_sequence & RETYPED,
             )
         for row in rows:
             if joined.rows and (
@@ -176,7 +184,7 @@ def _thinned(header: BatchHeader, rows: Sequence[_Row]) -> bytes | None:
         payload = _payload(rows, header, header.next_offset)
     except OverflowError:
         return None
-    if len(payload) > UNCOMPRESSED_BYTES_MAX:
+    if len(payload) > BATCH_BYTES_MAX - _FRAMING_BYTES:
         return None
     return _build(payload, rows, header, header.next_offset)
 
@@ -201,7 +209,7 @@ def _without_producer(header: BatchHeader, base_offset: int) -> BatchHeader:
         attributes=header.codec,
         producer_id=0,
         producer_epoch=_JOINED,
-        base_sequence=0,
+        base_sequence=header.base_sequence & RETYPED,
     )
 
 

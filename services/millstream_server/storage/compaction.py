@@ -13,8 +13,8 @@ from collections.abc import Callable, Iterator, Sequence, Set
 from contextlib import suppress
 from dataclasses import dataclass
 
-from millstream.record import BatchHeader, parse_header
-from millstream.record.batch import HEADER_BYTES, frame_prefix
+from millstream.record import BatchHeader
+from millstream.record.batch import HEADER_BYTES
 from millstream_server.runtime.checkpoint import TEMPORARY_SUFFIX
 from millstream_server.runtime.ports import File
 from millstream_server.storage.compacted_batches import BatchCompactor
@@ -24,13 +24,13 @@ from millstream_server.storage.newest_keys import NewestKeys
 from millstream_server.storage.open_files import OpenFiles
 from millstream_server.storage.payloads import keys_of, uncompressed
 from millstream_server.storage.producers import ProducerTable
-from millstream_server.storage.scan import PlacedBatch, read_batches, walk_headers
+from millstream_server.storage.scan import read_batches, walk_headers
 from millstream_server.storage.segment import Segment
 from millstream_server.storage.segment_names import SegmentName
+from millstream_server.storage.segment_writer import SegmentWriter
 
 # Bytes of batches in a step: a millisecond or two of work.
 _STEP_BYTES = 32 * 1024
-_WRITE_BYTES = 1024 * 1024
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,9 +66,11 @@ def plan_compaction(
     now_ms: int,
     all_in_sync: bool,
     generation: int,
+    is_overdue: bool = False,
 ) -> CompactionPlan | None:
     """What is due for these segments; None if nothing is. ``now_ms`` is wall time. Unless
-    ``all_in_sync``, tombstones stay: a replica that lacks them may still have what they delete."""
+    ``all_in_sync``, tombstones stay: a replica that lacks them may still have what they delete.
+    ``is_overdue``: an uncompacted record is older than max.compaction.lag.ms."""
     bytes_all = sum(segment.size for segment in segments)
     bytes_dirty = sum(
         segment.size for segment in segments if segment.tail.next_offset > mark.end_offset
@@ -78,7 +80,10 @@ def plan_compaction(
     ratio = bytes_dirty / bytes_all if bytes_all else 0.0
     # Not for each tombstone that comes of age: that would write the whole log again and again.
     aged = mark.has_tombstones and tombstones_end and mark.rounds[-1][1] <= now_ms - retention_ms
-    if not segments or not (aged or (bytes_dirty and ratio >= config.dirty_ratio_min)):
+    # A compaction replaces the times of rounds that ran while the clock was ahead.
+    misdated = mark.has_tombstones and mark.rounds and mark.rounds[-1][1] > now_ms
+    is_dirty = bytes_dirty and (is_overdue or ratio >= config.dirty_ratio_min)
+    if not segments or not (aged or misdated or is_dirty):
         return None
     return CompactionPlan(tuple(segments), mark, tombstones_end, ratio, generation)
 
@@ -245,7 +250,7 @@ class Compaction:
         file = self._files.open(temporary_path, create=True)
         try:
             file.truncate(0)
-            writer = _SegmentWriter(file, segment, self._config.index_interval_bytes)
+            writer = SegmentWriter(file, segment, self._config.index_interval_bytes)
             batches_before = 0
             compactor = BatchCompactor(
                 self._keeps, self._keeps_header, log_append_time=self._config.log_append_time
@@ -307,35 +312,3 @@ class Compaction:
             return False
         self._has_tombstones |= value is None
         return True
-
-
-class _SegmentWriter:
-    """Writes batches to the file of a new segment, and fills its indexes."""
-
-    def __init__(self, file: File, segment: Segment, index_interval: int) -> None:
-        self._file = file
-        self._segment = segment
-        self._index_interval = index_interval
-        self._waiting: list[bytes] = []
-        self._waiting_bytes = 0
-        self.batches = 0
-
-    def write(self, batches: Sequence[bytes]) -> None:
-        """Add batches. Raises OSError."""
-        for batch in batches:
-            prefix = frame_prefix(len(batch))
-            position = self._segment.size
-            end = position + len(prefix) + len(batch)
-            placed = PlacedBatch(parse_header(batch), position, end)
-            self._segment.note_placed(placed, self._index_interval)
-            self._waiting += (prefix, batch)
-            self._waiting_bytes += end - position
-            self.batches += 1
-        if self._waiting_bytes >= _WRITE_BYTES:
-            self.flush()
-
-    def flush(self) -> None:
-        """Write what waits. Raises OSError."""
-        if self._waiting:
-            self._file.write(self._segment.size - self._waiting_bytes, self._waiting)
-            self._waiting, self._waiting_bytes = [], 0

@@ -4,6 +4,8 @@ from dataclasses import dataclass, field
 from enum import Enum
 
 _MIB = 1024 * 1024
+# A batch must fit into one gRPC message of 16 MiB, or followers and consumers could not get it.
+BATCH_BYTES_MAX = 16 * _MIB - 64 * 1024
 
 
 class FlushMode(Enum):
@@ -32,6 +34,10 @@ class LogConfig:
     timestamp_ahead_ms_max: int = 3600 * 1000
     # See FlushMode. Fsync by default: acknowledged means on the disk.
     flush_mode: FlushMode = FlushMode.FSYNC
+    # In page-cache mode, the append that leaves this many records unsynced is synced. None: never.
+    flush_messages: int | None = None
+    # In page-cache mode, replaces the directory's ``background_flush_interval_ms`` if it is less.
+    background_flush_interval_ms: int | None = None
     # Bytes of the segment per index entry: smaller makes lookups faster, larger makes indexes
     # smaller.
     index_interval_bytes: int = 4096
@@ -47,11 +53,14 @@ class LogConfig:
     dirty_ratio_min: float = 0.5
     # Records stay for this long before they are compacted.
     compaction_lag_ms: int = 0
+    # A log is compacted when a record has been uncompacted for this long. None: no limit.
+    compaction_lag_ms_max: int | None = None
     # How long a tombstone, the record that deletes a key, is left after that.
     tombstone_retention_ms: int = 24 * 3600 * 1000
-    # True if a record's timestamp is the leader's append time
-    # (message.timestamp.type=LogAppendTime).
+    # True if the topic's original message.timestamp.type is LogAppendTime, and true if the setting
+    # was ever changed, so that batches may have the other type. See ``timestamp_types.py``.
     log_append_time: bool = False
+    was_retyped: bool = False
     # A leader treats a producer that appended nothing for this long as unknown. Must be longer than
     # twice the longest delivery timeout (invariant 22).
     producer_expiry_ms: int = 24 * 3600 * 1000

@@ -227,8 +227,16 @@ class Log:
     @property
     def can_write_now(self) -> bool:
         """Check this after staging: true if this append can be passed to ``write_now``, because the
-        log is in page-cache mode and no other append is in flight."""
-        return self.config.flush_mode is FlushMode.PAGE_CACHE and self.in_flight == 1
+        log is in page-cache mode, no sync is due and no other append is in flight."""
+        return self.in_flight == 1 and not self.must_sync(self.end_offset)
+
+    def must_sync(self, end_offset: int) -> bool:
+        """True if an append that ends at this offset is complete only after a sync (any thread)."""
+        config = self.files.config
+        return config.flush_mode is FlushMode.FSYNC or (
+            config.flush_messages is not None
+            and end_offset - self.synced_end_offset >= config.flush_messages
+        )
 
     def write_now(self, staged: StagedAppend) -> None:
         """Write an append to the page cache on the event loop. Raises the error that ``AppendDone``
@@ -286,11 +294,7 @@ class Log:
         """First record below ``end_offset`` with the largest timestamp; None if no record has a
         time from 1970 on. Otherwise as ``find_offset``."""
         self.find_offset(_AFTER_ALL_MS, end_offset)  # closed segments load their largest times
-        by_append = self.config.log_append_time
-        high_ms = max(
-            segment.append_timestamp_ms if by_append else segment.max_timestamp_ms
-            for segment in self.files.segments.all
-        )
+        high_ms = max(map(self.files.newest_timestamp_ms, self.files.segments.all))
         # That record may be deleted, or not committed yet: then search, in growing steps first.
         newest, low_ms, step_ms = None, 0, 0
         while low_ms <= high_ms:
@@ -309,10 +313,16 @@ class Log:
         self.files.flush()
 
     def retain(self, now_ms: int, end_offset: int) -> int:
-        """Remove closed segments by age and size, but none that ends beyond ``end_offset``; close
-        the open segment by age. ``now_ms`` is wall time. Returns the number of bytes removed; if it
-        is not 0, there may be more to remove. Raises DiskFullError and the log's failure."""
+        """Remove records by age and size, but none at or beyond ``end_offset``; roll the active
+        segment if it holds records that are due. ``now_ms`` is wall time. Returns the number of
+        bytes removed; if it is not 0, or while ``is_trimming``, there may be more to remove. Raises
+        DiskFullError and the log's failure."""
         return self.files.retain(now_ms, end_offset)
+
+    @property
+    def is_trimming(self) -> bool:
+        """True while ``retain`` shortens the oldest segment, which takes several calls."""
+        return self.files.trim is not None
 
     def delete_before(self, offset: int) -> int:
         """Advance the start offset to ``offset``, durably, and remove the segments below it.

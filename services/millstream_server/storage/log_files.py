@@ -8,8 +8,11 @@ import errno
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
+from functools import partial
 from threading import Lock
 from typing import NamedTuple, NoReturn, TypeVar
+
+import structlog
 
 from millstream.record import (
     CorruptRecordsError,
@@ -55,15 +58,20 @@ from millstream_server.storage.points import LogPoints, Points
 from millstream_server.storage.producer_snapshot import ProducerSnapshots
 from millstream_server.storage.producers import ProducerTable
 from millstream_server.storage.retention import (
+    FutureAppends,
     SegmentFacts,
+    excess_bytes_max,
     last_append_ms,
     start_after_retention,
 )
 from millstream_server.storage.scan import DamageError, PlacedBatch, walk_headers
 from millstream_server.storage.segment import Segment
+from millstream_server.storage.segment_trim import SegmentTrim, batch_at
 from millstream_server.storage.segments import SegmentList
+from millstream_server.storage.timestamp_types import has_append_time
 from millstream_server.storage.trash import Trash
 
+_log = structlog.get_logger()
 # Segments that one call of ``retain`` checks: appends wait while their files are renamed.
 _RETAINED_AT_ONCE = 64
 
@@ -141,6 +149,10 @@ class LogFiles:
         self.is_moving = False
         # Bytes written since the recovery point.
         self.unflushed_bytes = 0
+        # The shortening of the oldest segment that is in progress.
+        self.trim: SegmentTrim | None = None
+        self._future_appends = FutureAppends()
+        self._warned_of_clock = False
         self._parts = parts
         # True once the directory is known to have the format for Kafka's batches.
         self._takes_kafka = False
@@ -473,23 +485,35 @@ class LogFiles:
                 return found
         return None
 
+    def _timestamp_types(self) -> tuple[bool, ...]:
+        """The values of ``by_append_time`` that batches of this log can have."""
+        return (False, True) if self.config.was_retyped else (self.config.log_append_time,)
+
+    def newest_timestamp_ms(self, segment: Segment) -> int:
+        """An upper bound for the timestamps of a segment whose times are loaded."""
+        return max(segment.newest_ms(by_append_time=one) for one in self._timestamp_types())
+
     def _find_in(
         self, segment: Segment, is_open: bool, timestamp_ms: int, end_offset: int
     ) -> FoundOffset | None:
-        by_append = self.config.log_append_time
         if not is_open:
             segment.load_times(segment.tail.next_offset)
-        newest = segment.append_timestamp_ms if by_append else segment.max_timestamp_ms
-        if newest < timestamp_ms:
+        positions = [
+            segment.position_before_time(timestamp_ms, by_append_time=one)
+            for one in self._timestamp_types()
+            if segment.newest_ms(by_append_time=one) >= timestamp_ms
+        ]
+        if not positions:
             return None
         start = self.start_offset
         with segment.store.reading() as file:
-            for placed in segment.walk_from_time(file, timestamp_ms, by_append_time=by_append):
+            for placed in walk_headers(file, min(positions), segment.size):
                 header = placed.header
                 if header.next_offset > end_offset:
                     return None
                 if header.next_offset <= start:
                     continue
+                by_append = has_append_time(header, self.config.log_append_time)
                 time = header.append_timestamp_ms if by_append else header.max_timestamp_ms
                 if time < timestamp_ms or header.is_control or not header.record_count:
                     continue
@@ -504,31 +528,29 @@ class LogFiles:
     def retain(self, now_ms: int, end_offset: int) -> int:
         """See ``Log.retain``."""
         self.check()
-        self._roll_by_age(now_ms)
+        self._roll_if_due(now_ms)
         before = self.segments.size_bytes
+        closed = self.segments.all[:-1]
         start = start_after_retention(
-            (self._facts(segment) for segment in self.segments.all[:-1][:_RETAINED_AT_ONCE]),
+            (
+                self._facts(closed, number, now_ms)
+                for number in range(len(closed))[:_RETAINED_AT_ONCE]
+            ),
             before,
             self.config,
             start_offset=self.start_offset,
             end_offset=end_offset,
             now_ms=now_ms,
         )
-        if start > self.start_offset:
+        if start > self.start_offset or (closed and closed[0].tail.next_offset <= start):
             self._move_start(start)
+        else:
+            self._trim_oldest(end_offset)
         return before - self.segments.size_bytes
 
-    def _roll_by_age(self, now_ms: int) -> None:
+    def _roll_if_due(self, now_ms: int) -> None:
         with self._lock:
-            active = self.segments.active
-            if active.size == 0 or active.first_append_ms is None:
-                return
-            config = self.config
-            appended_ms = last_append_ms(
-                active.append_timestamp_ms, active.max_timestamp_ms, config, now_ms
-            )
-            expired = config.retention_ms is not None and appended_ms < now_ms - config.retention_ms
-            if not expired and now_ms - active.first_append_ms < config.segment_ms:
+            if not self._is_roll_due(now_ms):
                 return
             try:
                 self.segments.roll()
@@ -537,20 +559,137 @@ class LogFiles:
         self._sync(move_recovery_point=True)
         self._save_points()
 
-    def _facts(self, segment: Segment) -> SegmentFacts:
+    def _is_roll_due(self, now_ms: int) -> bool:
+        """True if the active segment is too old or too large, or if all its records are deleted.
+        Appends roll it too, but a log that is idle, or whose disk is full, gets none."""
+        active, config = self.segments.active, self.config
+        if active.size == 0 or active.first_append_ms is None:
+            return False
+        if active.tail.next_offset <= self.start_offset:
+            return True
+        if config.retention_bytes is not None and active.size > max(
+            config.segment_bytes, config.retention_bytes
+        ):
+            return True
+        appended_ms = last_append_ms(
+            active.append_timestamp_ms, active.max_timestamp_ms, config, now_ms
+        )
+        expired = config.retention_ms is not None and appended_ms < now_ms - config.retention_ms
+        return expired or now_ms - self._first_append_ms(active, now_ms) >= config.segment_ms
+
+    def _facts(self, closed: Sequence[Segment], number: int, now_ms: int) -> SegmentFacts:
+        segment = closed[number]
+        appended_ms = self._read_for_retention(
+            segment, partial(self._last_append_ms, closed, number, now_ms)
+        )
+        return SegmentFacts(
+            segment.tail.next_offset, segment.size, segment.max_timestamp_ms, appended_ms
+        )
+
+    def _read_for_retention(self, segment: Segment, action: Callable[[], T]) -> T:
         try:
-            segment.load_times(segment.tail.next_offset)
+            return action()
         except (DamageError, FileNotFoundError) as error:
             self._check_gone()
             raise self._damaged(segment, segment.base_offset, str(error)) from error
         except OSError as error:
-            raise self._refused("reading the times of a segment", error) from error
-        return SegmentFacts(
-            segment.tail.next_offset,
-            segment.size,
-            segment.max_timestamp_ms,
-            segment.append_timestamp_ms,
+            raise self._refused("applying retention to a segment", error) from error
+
+    def _last_append_ms(self, closed: Sequence[Segment], number: int, now_ms: int) -> int:
+        """The time of the last append to a closed segment. If the stored time is in the future, the
+        segment is at least as old as the segments after it. Raises DamageError, OSError."""
+        segment = closed[number]
+        segment.load_times(segment.tail.next_offset)
+        if segment.append_timestamp_ms <= now_ms:
+            return segment.append_timestamp_ms
+        seen_ms = self._first_seen_ms(
+            segment.tail.next_offset - 1, segment.append_timestamp_ms, now_ms
         )
+        for later in closed[number + 1 : number + _RETAINED_AT_ONCE]:
+            later.load_times(later.tail.next_offset)
+            if later.size and later.append_timestamp_ms <= now_ms:
+                times = (later.append_timestamp_ms, later.max_timestamp_ms)
+                return min(seen_ms, last_append_ms(*times, self.config, now_ms))
+        return seen_ms
+
+    def _first_append_ms(self, segment: Segment, now_ms: int) -> int:
+        """The time of the first append to a segment, never in the future. Raises DamageError,
+        OSError."""
+        first_ms = segment.load_first_append_ms()
+        if first_ms <= now_ms:
+            return first_ms
+        return self._first_seen_ms(segment.base_offset, first_ms, now_ms)
+
+    def _first_seen_ms(self, offset: int, append_ms: int, now_ms: int) -> int:
+        if append_ms > now_ms + self.config.timestamp_ahead_ms_max and not self._warned_of_clock:
+            self._warned_of_clock = True
+            _log.warning(
+                "a log has append times in the future: a broker's clock is or was wrong",
+                path=self.path,
+                append_timestamp_ms=append_ms,
+            )
+        offsets = range(self.start_offset, self.written_end_offset)
+        return self._future_appends.first_seen_ms(offset, offsets, now_ms)
+
+    def _trim_oldest(self, end_offset: int) -> None:
+        """Take the next step in shortening the oldest segment, if that is due. The new start is
+        durable before the new segment has its name, so recovery removes the old one."""
+        oldest, trim = self.segments.all[0], self.trim
+        self.trim = None
+        if trim is not None:
+            done = trim.replacement
+            is_current = done.replaced == (oldest,) and done.generation == self.generation
+            if not is_current or self.config.retention_bytes != trim.retention_bytes:
+                trim.discard()
+                trim = None
+        trim = trim or self._read_for_retention(oldest, partial(self._plan_trim, end_offset))
+        if trim is None:
+            return
+        done = trim.replacement
+        try:
+            step = partial(trim.step, self.config.index_interval_bytes)
+            if not self._read_for_retention(oldest, step):
+                self.trim = trim
+                return
+            self._move_start(max(self.start_offset, done.segment.base_offset))
+        except StorageError:
+            trim.discard()
+            raise
+        self.replace_segments(done)
+
+    def _plan_trim(self, end_offset: int) -> SegmentTrim | None:
+        """What to keep of the oldest segment; None if it stays as it is, or is removed whole.
+        Raises DamageError, OSError."""
+        oldest, limit = self.segments.all[0], self.config.retention_bytes
+        if limit is None or oldest is self.segments.active:
+            return None
+        excess = self.segments.size_bytes - limit
+        if not excess_bytes_max(limit) < excess < oldest.size:
+            return None
+        first = batch_at(oldest, excess)
+        if not first.position or first.header.base_offset > end_offset:
+            return None
+        files = self._parts.files
+        space = files.disk_usage(self.path)[1] // 2  # the other half is for checkpoints and appends
+        if oldest.size - first.position <= space:
+            return SegmentTrim(files, self.path, oldest, first, self.generation, limit)
+        if self._parts.trash.has_due:
+            self._parts.retention_due.add(self.key)
+            return None
+        # The disk is full. Give up records within the limit only if most of the segment is due.
+        dropped = batch_at(oldest, oldest.size - space - 1)
+        if 2 * first.position < oldest.size or dropped.header.next_offset > end_offset:
+            return None
+        _log.warning(
+            "disk is too full to keep retention.bytes of a log: keeping fewer records",
+            path=self.path,
+            start_offset=dropped.header.next_offset,
+        )
+        if dropped.end == oldest.size:
+            self._move_start(oldest.tail.next_offset)
+            return None
+        first = batch_at(oldest, dropped.end)
+        return SegmentTrim(files, self.path, oldest, first, self.generation, limit)
 
     def delete_before(self, offset: int) -> int:
         """See ``Log.delete_before``."""
@@ -559,6 +698,8 @@ class LogFiles:
             raise OffsetOutOfRangeError(offset, self.start_offset, self.written_end_offset)
         if offset > self.start_offset:
             self._move_start(offset)
+            if offset == self.written_end_offset:  # the active segment can be removed too
+                self._parts.retention_due.add(self.key)
         return self.start_offset
 
     def _move_start(self, offset: int) -> None:
@@ -616,23 +757,26 @@ class LogFiles:
     ) -> CompactionPlan | None:
         """See ``Log.plan_compaction``."""
         config, generation = self.config, self.generation
-        segments = []
-        for segment in self.segments.all[:-1]:
+        closed, segments, is_overdue = self.segments.all[:-1], [], False
+        for number, segment in enumerate(closed):
             if segment.tail.next_offset > min(end_offset, self.recovery_point):
                 break
-            if config.compaction_lag_ms:
+            try:
+                if config.compaction_lag_ms:
+                    appended_ms = last_append_ms(
+                        self._last_append_ms(closed, number, now_ms),
+                        segment.max_timestamp_ms,
+                        config,
+                        now_ms,
+                    )
+                    if appended_ms > now_ms - config.compaction_lag_ms:
+                        break
+                is_overdue = is_overdue or self._is_overdue(segment, now_ms)
+            except (DamageError, OSError) as error:
                 try:
-                    segment.load_times(segment.tail.next_offset)
-                except (DamageError, OSError) as error:
-                    try:
-                        self._explain(segment, segment.base_offset, generation, error)
-                    except (OffsetOutOfRangeError, _SegmentReplacedError):
-                        return None  # removed meanwhile: another time
-                appended_ms = last_append_ms(
-                    segment.append_timestamp_ms, segment.max_timestamp_ms, config, now_ms
-                )
-                if appended_ms > now_ms - config.compaction_lag_ms:
-                    break
+                    self._explain(segment, segment.base_offset, generation, error)
+                except (OffsetOutOfRangeError, _SegmentReplacedError):
+                    return None  # removed meanwhile: another time
             segments.append(segment)
         return plan_compaction(
             segments,
@@ -641,7 +785,20 @@ class LogFiles:
             now_ms=now_ms,
             all_in_sync=all_in_sync,
             generation=generation,
+            is_overdue=is_overdue,
         )
+
+    def _is_overdue(self, segment: Segment, now_ms: int) -> bool:
+        """True if a record of a closed segment has been uncompacted for max.compaction.lag.ms.
+        Raises DamageError, OSError."""
+        lag_ms = self.config.compaction_lag_ms_max
+        if (
+            lag_ms is None
+            or not segment.size
+            or segment.tail.next_offset <= self.compacted.end_offset
+        ):
+            return False
+        return self._first_append_ms(segment, now_ms) <= now_ms - lag_ms
 
     def compaction(self, plan: CompactionPlan, now_ms: int, keys_max: int) -> Compaction:
         """The compaction of a plan. Nothing is done yet."""
@@ -672,7 +829,8 @@ class LogFiles:
         self.check()
         files, place = self._parts.files, done.segment.store.path
         try:
-            self._parts.need_format(COMPACTED_FORMAT)
+            if done.segment.name.is_compacted:
+                self._parts.need_format(COMPACTED_FORMAT)
             self._parts.points.save()  # recovery must not begin within a joined batch
             if done.generation == self.generation:
                 self._parts.trash.take(self.segments.replace(done, self._lock))
@@ -804,6 +962,7 @@ class LogFiles:
 
     def _reset_end(self, end_offset: int, producers: ProducerTable) -> None:
         self.generation += 1
+        self._future_appends = FutureAppends()
         self.written_end_offset = end_offset
         self.synced_end_offset = min(self.synced_end_offset, end_offset)
         self._producers = producers

@@ -128,18 +128,15 @@ def advance(
     If the batch does not follow the last one, the earlier batches are forgotten: the state must
     match the log.
     """
+    sequence = header.base_sequence % SEQUENCE_MODULUS  # without the mark of ``timestamp_types``
     batch = AppendedBatch(
-        header.base_sequence,
+        sequence,
         header.last_sequence,
         base_offset,
         base_offset + header.last_offset_delta,
         append_timestamp_ms,
     )
-    if (
-        state is None
-        or state.epoch != header.producer_epoch
-        or not _follows(state, header.base_sequence)
-    ):
+    if state is None or state.epoch != header.producer_epoch or not _follows(state, sequence):
         return ProducerState(header.producer_epoch, (batch,))
     return ProducerState(state.epoch, (*state.batches[1 - BATCHES_KEPT :], batch))
 

@@ -5,6 +5,11 @@ from typing import NamedTuple
 
 from millstream_server.storage.config import LogConfig
 
+# Retention works in segments, so they must be small against retention.bytes. Not too small: each
+# costs three files and some syncs.
+_SEGMENTS_KEPT = 4
+_SEGMENT_BYTES_MIN = 1024 * 1024
+
 
 class SegmentFacts(NamedTuple):
     """What retention needs to know of a closed segment."""
@@ -15,6 +20,32 @@ class SegmentFacts(NamedTuple):
     # Largest producer's timestamp and largest append timestamp in it, milliseconds since 1970.
     max_timestamp_ms: int
     append_timestamp_ms: int
+
+
+def excess_bytes_max(retention_bytes: int) -> int:
+    """By how much a log may exceed retention.bytes, and so the largest size for its segments."""
+    return max(retention_bytes // _SEGMENTS_KEPT, _SEGMENT_BYTES_MIN)
+
+
+class FutureAppends:
+    """Substitutes for append times that are in the future, because a leader's clock was ahead.
+
+    A record was appended no later than retention or compaction first saw it. These times are kept
+    in memory only, so a restart makes them later.
+    """
+
+    def __init__(self) -> None:
+        # (log end offset, wall time), ascending. Replaced as a whole: two threads use it.
+        self._seen: tuple[tuple[int, int], ...] = ()
+
+    def first_seen_ms(self, offset: int, log_offsets: range, now_ms: int) -> int:
+        """When the record at an offset was first seen; ``log_offsets`` are in the log now."""
+        seen = [(end, ms) for end, ms in self._seen if end > log_offsets.start and ms <= now_ms]
+        for end_offset, seen_ms in seen:
+            if offset < end_offset:
+                return seen_ms
+        self._seen = (*seen, (log_offsets.stop, now_ms))
+        return now_ms
 
 
 def last_append_ms(

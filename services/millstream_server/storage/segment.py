@@ -360,6 +360,15 @@ class Segment:
             self.max_timestamp_ms = last.max_timestamp_ms
             self.append_timestamp_ms = last.append_timestamp_ms
 
+    def load_first_append_ms(self) -> int:
+        """The append time of the first batch of a segment that is not empty. Raises DamageError,
+        OSError."""
+        if self.first_append_ms is None:
+            with self.store.reading() as file:
+                first = next(walk_headers(file, 0, self.size))
+            self.first_append_ms = first.header.append_timestamp_ms
+        return self.first_append_ms
+
     def _closing_entry(self) -> TimeEntry | None:
         try:
             return self.time_index.last
@@ -373,16 +382,16 @@ class Segment:
             self.resume_indexes(file, offset, self.store.size, interval)
         self.store.truncate(self.tail.position)
 
-    def walk_from_time(
-        self, file: File, timestamp_ms: int, *, by_append_time: bool
-    ) -> Iterator[PlacedBatch]:
-        """All batches that may have this timestamp or a later one, and some before them. Raises
+    def position_before_time(self, timestamp_ms: int, *, by_append_time: bool) -> int:
+        """A position before all batches that have this timestamp or a later one. Raises
         DamageError."""
-        position = 0
-        try:
+        with suppress(IndexDamagedError):
             entry = self.time_index.last_below_time(timestamp_ms, by_append_time=by_append_time)
-            if entry is not None and entry.offset < self.tail.next_offset:
-                position = self.position_of(entry.offset)
-        except IndexDamagedError:
-            pass
-        return walk_headers(file, position, self.size)
+            if entry is not None:
+                is_end = entry.offset >= self.tail.next_offset
+                return 0 if is_end else self.position_of(entry.offset)
+        return 0
+
+    def newest_ms(self, *, by_append_time: bool) -> int:
+        """The largest append time, or the largest timestamp from a producer."""
+        return self.append_timestamp_ms if by_append_time else self.max_timestamp_ms

@@ -40,6 +40,11 @@ class Trash:
             else:
                 self._due.extend(paths)
 
+    @property
+    def has_due(self) -> bool:
+        """True if disk space is about to be freed."""
+        return bool(self._due)
+
     def free_some(self) -> bool:
         """Remove a limited part of what is due. Returns True if more is left. Only one thread at a
         time may call this, and never the event loop. Raises StorageError; the rest stays due."""

@@ -220,7 +220,9 @@ class DirectoryWriter:
             return self._config.recovery_point_interval_ms
         if log.files.unflushed_bytes >= self._config.recovery_point_bytes:
             return 0
-        return self._config.background_flush_interval_ms
+        interval_ms = self._config.background_flush_interval_ms
+        own_ms = log.config.background_flush_interval_ms
+        return interval_ms if own_ms is None else min(interval_ms, own_ms)
 
     def listen(self, log: Log, listener: Callable[[int], None] | None) -> None:
         """Call ``listener`` with the written end of a log after each write and before its sync, on
@@ -338,7 +340,7 @@ class DirectoryWriter:
         unsynced = [
             part
             for part in rounds
-            if part.written and part.log.config.flush_mode is FlushMode.FSYNC
+            if part.written and part.log.must_sync(part.log.written_end_offset)
         ]
         self._directory.run_all([partial(self._sync, part) for part in unsynced])
         failed.update((part.log, part.error) for part in rounds if part.error is not None)

@@ -26,7 +26,7 @@ class BrokerConfig:
     otlp_logs_topic: str = "otlp-logs"
     otlp_logs_key: str = "{service.name}"
     # Largest produce or publish request; caps what one message can make the process hold.
-    request_bytes_max: int = 8 * _MIB
+    request_bytes_max: int = 15 * _MIB
     # Produced bytes that are not yet answered, for the whole broker: beyond it, THROTTLED.
     inflight_bytes_max: int = 256 * _MIB
     # The same for one connection, so that one producer cannot take it all.
@@ -61,7 +61,7 @@ class BrokerConfig:
     watermark_push_ms: int = 5
     # Bytes that a leader may have under way to this follower on each lane: a few of the largest
     # messages, so that the disk never waits for the next one. Up to an eighth is given back late,
-    # and the rest must hold the largest batch, of 8 MiB.
+    # and the rest must be 8 MiB or more, which admits a batch of any size (see ``Credit``).
     replica_tail_credit_bytes: int = 16 * _MIB
     replica_catch_up_credit_bytes: int = 10 * _MIB
     # Bytes of batches in one message to a follower: large enough to amortise its cost.

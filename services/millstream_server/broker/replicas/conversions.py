@@ -62,7 +62,7 @@ class Conversions:
     def for_kafka(self, replica: Source, run: Run) -> tuple[list[bytes | memoryview], int]:
         """The run as Kafka's batches, in pieces, and the offset after them: only its first batches
         if it is much work. They may be larger than the run. Raises StorageError and Refusal."""
-        log, dated = replica.log, replica.settings.log_append_time
+        log, dated = replica.log, run.has_append_time(replica.settings)
         pieces: list[bytes | memoryview] = []
         size = records = 0
         for frame, header in _batches(log, run):
@@ -100,7 +100,7 @@ class Conversions:
         data = b"".join([part.data for part in taken])
         first, end = taken[0].base_offset, taken[-1].next_offset
         stored = len(run.data) * (end - first) // max(1, run.next_offset - run.first_offset)
-        return Run(data, first, end, stored_bytes=max(1, stored))
+        return Run(data, first, end, stored_bytes=max(1, stored), is_retyped=run.is_retyped)
 
     def _columnar(self, log: Log, run: Run) -> Iterator[Part]:
         for frame, header in _batches(log, run):

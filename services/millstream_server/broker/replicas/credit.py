@@ -4,6 +4,9 @@ Credit is counted in bytes of framed batches, the tag and length of each batch i
 gives back what it has consumed or dropped.
 """
 
+# Peers return credit late, but only so late that a batch of this size can still be pushed.
+_ALWAYS_RETURNED_BYTES = 8 * 1024 * 1024
+
 
 class Credit:
     """The credit of one stream: ``bytes_left`` may fall below zero by one large batch."""
@@ -27,8 +30,12 @@ class Credit:
 
     def allows(self, size: int) -> bool:
         """True if a run of this size may be pushed now. One that is larger than the credit may
-        when nothing is outstanding, or a large batch could never be read."""
-        return size <= self.bytes_left or self.nothing_outstanding
+        when the peer need not return any more, or a large batch could never be read."""
+        return (
+            size <= self.bytes_left
+            or self.bytes_left >= _ALWAYS_RETURNED_BYTES
+            or self.nothing_outstanding
+        )
 
     def spend(self, size: int) -> None:
         """A run of this size is pushed."""

@@ -2,13 +2,34 @@
 
 from collections.abc import Sequence
 
+from millstream_metadata.topic_config import TimestampBounds
+from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.storage.appends import IncomingBatch
+from millstream_server.storage.payloads import times_of, uncompressed
 
 # What Kafka's producers send for a record without a time.
 _NONE = -1
 _AHEAD_MS_MAX = 3600 * 1000
 # 1973 in milliseconds, and the year 5138 in seconds: no log is that old, nor a clock that wrong.
 _SECONDS_MAX = 100_000_000_000
+
+
+class InvalidTimestamp(Refusal):
+    """A timestamp is outside of the topic's bounds. Kafka's protocol has an error code for this."""
+
+    def __init__(self, message: str) -> None:
+        super().__init__("INVALID_REQUEST", message)
+
+
+def check_times(batches: Sequence[IncomingBatch], bounds: TimestampBounds, now_ms: int) -> None:
+    """Check the timestamp of every record in batches whose payloads are valid. Decompresses them,
+    so call it on a thread. Raises InvalidTimestamp."""
+    for data, header in batches:
+        deltas_ms, _ = times_of(uncompressed(data, header), header)
+        times_ms = {header.base_timestamp_ms + delta for delta in deltas_ms or (0,)} - {_NONE}
+        for time_ms in (min(times_ms), max(times_ms)) if times_ms else ():
+            if violation := bounds.violation(time_ms, now_ms):
+                raise InvalidTimestamp(violation)
 
 
 def doubt_times(batches: Sequence[IncomingBatch], now_ms: int, retention_ms: int) -> str:

@@ -18,7 +18,7 @@ from millstream_server.broker.replicas.counters import TopicCounters
 from millstream_server.broker.replicas.partition import Partition, Role
 from millstream_server.broker.replicas.record_times import doubt_times
 from millstream_server.broker.replicas.refusal import Refusal
-from millstream_server.broker.replicas.runs import Run, measure
+from millstream_server.broker.replicas.runs import Run, measure, of_one_timestamp_type
 from millstream_server.storage.appends import IncomingBatch, StagedAppend
 from millstream_server.storage.errors import (
     DiskFullError,
@@ -28,6 +28,7 @@ from millstream_server.storage.errors import (
 )
 from millstream_server.storage.log import Log
 from millstream_server.storage.producers import Decision, Verdict
+from millstream_server.storage.timestamp_types import retyped
 
 _log = structlog.get_logger()
 _REASON_BY_DECISION = {
@@ -179,7 +180,9 @@ class Replica:
 
     def _write(self, append: Append, new: int) -> None:
         context, state, log = self._context, self.state, self.log
-        batches = append.batches[-new:]
+        batches, settings = append.batches[-new:], self.settings
+        if settings.log_append_time != settings.original_log_append_time:
+            batches = [retyped(batch) for batch in batches]
         size = sum(len(batch.data) for batch in batches)
         context.disk.take_room(size, essential=self.internal)
         try:
@@ -192,7 +195,7 @@ class Replica:
             append.append_timestamp_ms = staged.append_timestamp_ms
         append.appended_at_s = context.loop_time()
         append.last_offset = staged.end_offset - 1
-        if not (self._doubted or self.settings.log_append_time):
+        if not (self._doubted or settings.log_append_time):
             self._doubt_times(batches, staged)
         self.counters.bytes_in += size
         if not self.internal:
@@ -427,13 +430,14 @@ class Replica:
 
     def read(self, offset: int, bytes_max: int, stop_offset: int, *, verified: bool = False) -> Run:
         """Batches from the one that holds ``offset``, below the high watermark. A batch that
-        reaches beyond ``stop_offset`` is given alone. ``verified``: see ``Log.read``. Any thread.
-        Raises StorageError."""
+        reaches beyond ``stop_offset`` is given alone. All have the same timestamp type.
+        ``verified``: see ``Log.read``. Any thread. Raises StorageError."""
         mark = self.state.high_watermark
         data = self.log.read(offset, bytes_max, min(mark, stop_offset), verified=verified)
         if not data and stop_offset < mark:
             data = self.log.read(offset, 1, mark, verified=verified)
-        return measure(data, offset)
+        run = measure(data, offset)
+        return of_one_timestamp_type(run) if self.settings.was_retyped else run
 
     def read_refusal(self, error: BaseException) -> Refusal:
         """The answer to a reader whose read failed."""

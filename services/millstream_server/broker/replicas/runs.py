@@ -4,18 +4,23 @@ Only the lengths of the frames are walked, and a few fixed fields are read (see
 ``millstream.record.batch``).
 """
 
+from collections.abc import Iterator
 from typing import NamedTuple
 
 from millstream.record import iterate_frames, parse_header
-from millstream.record.batch import ATTRIBUTE_KAFKA, frame_prefix
+from millstream.record.batch import ATTRIBUTE_CONTROL, ATTRIBUTE_KAFKA, frame_prefix
 from millstream.record.wire import decode_varint
+from millstream_metadata.topic_config import TopicSettings
 from millstream_server.storage.compacted_batches import from_offset, is_joined
+from millstream_server.storage.timestamp_types import RETYPED
 
 # Bytes of a read on the event loop whose checksums are verified there, a few milliseconds at most.
 VERIFIED_BYTES = 32 * 1024
 _BASE_OFFSET = slice(15, 23)
 _LOW_ATTRIBUTES = 43
 _LAST_OFFSET_DELTA = slice(48, 52)
+_RECORD_COUNT = slice(53, 57)
+_BASE_SEQUENCE = slice(90, 94)
 
 
 class Run(NamedTuple):
@@ -32,6 +37,12 @@ class Run(NamedTuple):
     read_offset: int = 0
     # If the batches were converted: about how many bytes of the file they stand for.
     stored_bytes: int = 0
+    # True if its batches do not have the topic's original timestamp type.
+    is_retyped: bool = False
+
+    def has_append_time(self, settings: TopicSettings) -> bool:
+        """True if the timestamp of its records is the append time of their batch."""
+        return self.is_retyped != settings.original_log_append_time
 
 
 def measure(data: bytes, offset: int) -> Run:
@@ -53,6 +64,37 @@ def measure(data: bytes, offset: int) -> Run:
     base = _field(data, start, _BASE_OFFSET)
     next_offset = base + _field(data, start, _LAST_OFFSET_DELTA) + 1
     return Run(data, first, next_offset, bool(attributes & ATTRIBUTE_KAFKA), offset)
+
+
+def of_one_timestamp_type(run: Run) -> Run:
+    """The run up to the first batch whose timestamp type differs from that of its first batch."""
+    is_retyped = None
+    for start, batch_start in _frames(run.data):
+        marked = _field(run.data, batch_start, _BASE_SEQUENCE) >= RETYPED
+        if is_retyped is None:
+            is_retyped = marked
+        elif marked != is_retyped:
+            run = measure(run.data[:start], run.read_offset)
+            break
+    return run._replace(is_retyped=bool(is_retyped))
+
+
+def has_records(run: Run) -> bool:
+    """False if the run has only control batches, and batches that compaction has emptied."""
+    data = run.data
+    return any(
+        _field(data, start, _RECORD_COUNT) and not data[start + _LOW_ATTRIBUTES] & ATTRIBUTE_CONTROL
+        for _, start in _frames(data)
+    )
+
+
+def _frames(data: bytes) -> Iterator[tuple[int, int]]:
+    """The position of each frame, and of the batch in it."""
+    position = 0
+    while position < len(data):
+        length, start = decode_varint(data, position + 1, len(data))
+        yield position, start
+        position = start + length
 
 
 def from_within(run: Run, offset: int) -> Run:

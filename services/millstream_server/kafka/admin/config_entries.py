@@ -5,10 +5,11 @@ from dataclasses import replace
 from enum import IntEnum
 
 from millstream_metadata import topic_config
+from millstream_metadata.config_key import ConfigKey
 from millstream_metadata.decide_topics import default_factor
 from millstream_metadata.image import Image
+from millstream_metadata.inert_configs import INERT_KEYS
 from millstream_server.cluster.config import ClusterConfig, NodeSetting
-from millstream_server.kafka.admin.foreign_keys import FIXED, as_text
 from millstream_server.kafka.protocol.messages.describe_configs import (
     DescribeConfigsResourceResult as Entry,
 )
@@ -32,6 +33,15 @@ class _Type(IntEnum):
     LIST = 7
 
 
+_INERT_DEFAULTS = {key.name: key.default for key in INERT_KEYS}
+# Kafka 4 has removed these, so they are described only where they are set.
+_REMOVED = frozenset(
+    {
+        "message.downconversion.enable",
+        "message.format.version",
+        "message.timestamp.difference.max.ms",
+    }
+)
 _TYPES = {bool: _Type.BOOLEAN, int: _Type.LONG, str: _Type.STRING}
 # Keys of Kafka's brokers that programs read to learn the default of a topic's key.
 _DEFAULTS_OF = {
@@ -46,13 +56,14 @@ def topic_entries(
     configs: Mapping[str, str], defaults: Mapping[str, str], factor: int
 ) -> list[Entry]:
     """All keys of a topic that has ``configs`` and so many replicas, by name."""
-    built_in = topic_config.effective({}, {}, replication_factor=factor)
-    of_cluster = topic_config.effective({}, defaults, replication_factor=factor)
-    entries = [
-        _read_only(name, NodeSetting(one.value, True, f"Cannot be changed: {one.reason}."))
-        for name, one in FIXED.items()
-    ]
-    for name, value in topic_config.effective(configs, defaults, replication_factor=factor).items():
+    built_in, of_cluster, of_topic = (
+        _INERT_DEFAULTS | topic_config.effective(own, shared, replication_factor=factor)
+        for own, shared in (({}, {}), ({}, defaults), (configs, defaults))
+    )
+    entries = []
+    for name, value in of_topic.items():
+        if name in _REMOVED and name not in configs:
+            continue
         # The first one counts. Tools show all that is not a default as somebody's choice.
         values = []
         if name in configs:
@@ -96,7 +107,7 @@ def node_entries(config: ClusterConfig, image: Image) -> list[Entry]:
 
 
 def _read_only(name: str, setting: NodeSetting) -> Entry:
-    value = as_text(setting.value)
+    value = str(setting.value).lower() if isinstance(setting.value, bool) else str(setting.value)
     source = _Source.DEFAULT if setting.is_default else _Source.NODE
     return Entry(
         name=name,
@@ -109,7 +120,9 @@ def _read_only(name: str, setting: NodeSetting) -> Entry:
     )
 
 
-def _type_of(key: topic_config.ConfigKey) -> _Type:
-    if key.words:
+def _type_of(key: ConfigKey) -> _Type:
+    if key.is_flag:
+        return _Type.BOOLEAN
+    if key.minimum is None and not key.is_part:
         return _Type.LIST if key.several else _Type.STRING
     return _Type.DOUBLE if key.is_part else _Type.LONG

@@ -1,17 +1,17 @@
 """DescribeConfigs, IncrementalAlterConfigs and AlterConfigs. Only topics can be changed."""
 
 import asyncio
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from operator import attrgetter
 
 from millstream.v1 import metadata_service_pb2 as public
 from millstream_metadata import topic_config
 from millstream_metadata.image import Image, TopicState
+from millstream_metadata.stored_configs import as_set
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.topic_lookup import topic_by_name
 from millstream_server.kafka.admin.changes import Change, Changes, check_once, counted, errors_into
 from millstream_server.kafka.admin.config_entries import node_entries, topic_entries
-from millstream_server.kafka.admin.foreign_keys import is_foreign, own_configs
 from millstream_server.kafka.admin.fresh_images import FreshImages
 from millstream_server.kafka.protocol.messages import alter_configs as whole
 from millstream_server.kafka.protocol.messages import describe_configs as describe
@@ -73,7 +73,7 @@ class Configs:
         _check_kind(kind)
         if kind == _TOPIC:
             topic = topic_by_name(image, name)
-            factor = len(topic.partitions[0].settled)
+            factor = len(topic.partitions[0].counted)
             return topic_entries(topic.configs, self._config.topic_configs, factor)
         if not name:  # asks for what was set for all brokers while they ran
             return []
@@ -115,7 +115,8 @@ class Configs:
         key = topic_config.TOPIC_CONFIG_KEYS.get(asked.name)
         if key is None or not key.several:
             raise ServiceError("INVALID_CONFIG", f"{asked.name} is not a list that can be changed")
-        now = _words(topic_config.effective(topic.configs, self._config.topic_configs)[key.name])
+        values = topic_config.effective(topic.configs, self._config.topic_configs)
+        now = _words(values.get(key.name, key.default))
         given = _words(asked.value)
         return ",".join(sorted(now | given if operation == _APPEND else now - given))
 
@@ -134,13 +135,13 @@ class Configs:
                 _check_alteration(resource, count, sets=bool(values))
                 if resource.resource_type == _TOPIC:
                     topic = topic_by_name(change.image, resource.resource_name)
-                    unset = [key for key in topic.configs if key not in values]
+                    unset = [key for key in as_set(topic.configs) if key not in values]
                     await _alter(change, topic, values, unset, request.validate_only)
         return whole.AlterConfigsResponse(responses=results)
 
 
 def _words(text: str) -> set[str]:
-    return {word.strip() for word in text.split(",")}
+    return {word.strip() for word in text.split(",")} - {""}
 
 
 def _check_kind(kind: int) -> None:
@@ -172,13 +173,11 @@ async def _alter(
     unset: Sequence[str],
     validate_only: bool,
 ) -> None:
-    def twin(to_set: Mapping[str, str], to_unset: Iterable[str]) -> public.AlterConfigsRequest:
-        return public.AlterConfigsRequest(
-            topic=topic.name, set=to_set, unset=to_unset, validate_only=validate_only
-        )
+    twin = public.AlterConfigsRequest(
+        topic=topic.name, set=values, unset=unset, validate_only=validate_only
+    )
 
     async def work() -> None:
-        own = twin(own_configs(topic.name, values), [key for key in unset if not is_foreign(key)])
-        await change.execute(pb.ExecuteRequest(alter_configs=own))
+        await change.execute(pb.ExecuteRequest(alter_configs=twin))
 
-    await change.audited("AlterConfigs", twin(values, unset), work)
+    await change.audited("AlterConfigs", twin, work)

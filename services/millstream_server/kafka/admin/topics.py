@@ -15,7 +15,6 @@ from millstream_server.kafka.admin.changes import (
     errors_into,
 )
 from millstream_server.kafka.admin.config_entries import topic_entries
-from millstream_server.kafka.admin.foreign_keys import own_configs
 from millstream_server.kafka.protocol.encoding.wire import NO_UUID
 from millstream_server.kafka.protocol.messages import create_partitions as grow
 from millstream_server.kafka.protocol.messages import create_topics as create
@@ -108,29 +107,29 @@ async def _create(
     change: Change, asked: create.CreatableTopic, validate_only: bool
 ) -> public.Topic:
     chosen = sorted(asked.assignments, key=attrgetter("partition_index"))
-    given = {one.name: one.value for one in asked.configs}
-    twin = partial(
-        public.CreateTopicRequest,
+    twin = public.CreateTopicRequest(
         name=asked.name,
         partition_count=len(chosen) or max(0, asked.num_partitions),
         replication_factor=len(chosen[0].broker_ids)
         if chosen
         else max(0, asked.replication_factor),
+        configs={one.name: one.value or "" for one in asked.configs},
         validate_only=validate_only,
     )
 
     async def work() -> public.Topic:
         _check_numbers(asked)
-        own = twin(configs=own_configs(asked.name, given))
-        write = pb.ExecuteRequest(create_topic=own)
+        for one in asked.configs:
+            if one.value is None:
+                raise ServiceError("INVALID_CONFIG", f"{one.name} has no value")
+        write = pb.ExecuteRequest(create_topic=twin)
         if chosen:
             replicas = _assignments(one.broker_ids for one in chosen)
-            assigned = pb.CreateAssignedTopic(request=own, assignments=replicas)
+            assigned = pb.CreateAssignedTopic(request=twin, assignments=replicas)
             write = pb.ExecuteRequest(create_assigned_topic=assigned)
         return (await change.execute(write)).create_topic.topic
 
-    shown = {key: value or "" for key, value in given.items()}
-    return await change.audited("CreateTopic", twin(configs=shown), work)
+    return await change.audited("CreateTopic", twin, work)
 
 
 def _check_numbers(asked: create.CreatableTopic) -> None:

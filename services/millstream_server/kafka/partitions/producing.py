@@ -16,6 +16,7 @@ from millstream_server.broker.appender import Appender
 from millstream_server.broker.kafka_intake import wrap
 from millstream_server.broker.limits import ByteBudget
 from millstream_server.broker.replicas.appends import Append
+from millstream_server.broker.replicas.record_times import InvalidTimestamp
 from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.kafka.partitions.leaders import Leaders, partition_code
 from millstream_server.kafka.partitions.sequence_gaps import (
@@ -217,6 +218,8 @@ class Producing:
         self._counters.errors["produce", refusal.reason] += 1
         by_id = pending.exchange.call.version >= _FIRST_WITH_TOPIC_IDS
         result.error_code = _FINAL.get(refusal.reason) or partition_code(refusal, by_id=by_id)
+        if isinstance(refusal, InvalidTimestamp):
+            result.error_code = ErrorCode.INVALID_TIMESTAMP
         result.base_offset = -1
         if refusal.reason != "UNKNOWN_TOPIC":  # that message names an id, not the topic
             result.error_message = refusal.message

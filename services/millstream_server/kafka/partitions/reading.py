@@ -10,7 +10,7 @@ from millstream_server.broker.jobs import run_job
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.replica import Replica
-from millstream_server.broker.replicas.runs import Run
+from millstream_server.broker.replicas.runs import Run, has_records
 from millstream_server.kafka.protocol.encoding.wire import Pieces
 from millstream_server.kafka.protocol.messages import fetch
 from millstream_server.storage.errors import StorageError
@@ -47,11 +47,11 @@ class Reading:
             if replica.bytes_from(one.offset) > room or not replica.is_warm(one.offset):
                 return False
             try:
-                run = self._stored(one, room)
+                run = self._stored(one, one.offset, room)
             except StorageError as error:
                 self.failed.append((one, replica.read_refusal(error)))
             else:
-                pieces = unwrap(run.data, replica.settings.log_append_time)
+                pieces = unwrap(run.data, run.has_append_time(replica.settings))
                 if pieces is None:
                     return False
                 self._keep(one, pieces, run.next_offset)
@@ -76,16 +76,23 @@ class Reading:
             if cold:
                 context.cold_reads.took(size, began_s, context.loop_time())
 
-    def _stored(self, one: Wanted, room: int) -> Run:
+    def _stored(self, one: Wanted, offset: int, room: int) -> Run:
         # Always verified: librdkafka does not check checksums unless it is told to.
         size = max(1, min(one.bytes_max, self._bytes_max - self._bytes, room))
-        return one.replica.read(one.offset, size, one.replica.state.high_watermark, verified=True)
+        return one.replica.read(offset, size, one.replica.state.high_watermark, verified=True)
 
     def _converted(self, one: Wanted) -> tuple[Pieces, int]:
-        run = self._stored(one, self._bytes_max)
-        pieces = unwrap(run.data, one.replica.settings.log_append_time)
+        run = self._stored(one, one.offset, self._bytes_max)
+        pieces = unwrap(run.data, run.has_append_time(one.replica.settings))
         if pieces is not None:
             return pieces, run.next_offset
+        # librdkafka takes ten responses without a record for a record that is too large. So batches
+        # without records are skipped, except for the last ones, which move the client to the end.
+        while not has_records(run):
+            following = self._stored(one, run.next_offset, self._bytes_max)
+            if not following.data:
+                break
+            run = following
         return self._context.conversions.for_kafka(one.replica, run)
 
     def _keep(self, one: Wanted, pieces: Pieces, next_offset: int) -> int:

@@ -70,7 +70,7 @@ class Mixed(Appender):
 
     def __init__(self, files=None, config=None, *, dated=False, cache_bytes=MIB):
         super().__init__(files, config)
-        self.settings = SimpleNamespace(log_append_time=dated)
+        self.settings = SimpleNamespace(original_log_append_time=dated)
         self.conversions = Conversions(cache_bytes)
 
     def run(self, offset=0):
@@ -203,7 +203,7 @@ def test_records_get_the_time_of_their_append_if_the_topic_says_so():
     mixed = Mixed()
     mixed.append(columnar([Sent()]), kafka([Sent()] * 2, 3), now_ms=555)
     assert [one.time_ms for _, one in mixed.records()] == [NOW_MS] * 3
-    mixed.settings.log_append_time = True
+    mixed.settings.original_log_append_time = True
     assert [one.time_ms for _, one in read_by_kafka(mixed.pieces())] == [555] * 3
 
 

@@ -76,7 +76,7 @@ def test_single_keys_are_changed(admin, coordinator):
     ("change", "code"),
     [
         ((SET, "segment.ms", "soon"), "invalid_config"),
-        ((SET, "remote.storage.enable", "true"), "invalid_config"),
+        ((SET, "remote.storage.enable", "maybe"), "invalid_config"),
         ((APPEND, "segment.ms", "5000"), "invalid_config"),
         ((SUBTRACT, "cleanup.policy", "delete"), "invalid_config"),
         ((SET, "segment.ms", None), "invalid_request"),

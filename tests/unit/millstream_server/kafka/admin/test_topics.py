@@ -66,8 +66,11 @@ def test_topics_only_grow(admin):
         ),
         ({"configs": {"retention.ms": None}}, "invalid_config"),
         ({"configs": {"retention": "1"}}, "invalid_config"),
-        ({"configs": {"max.compaction.lag.ms": "1000"}}, "invalid_config"),
-        ({"configs": {"unclean.leader.election.enable": "true"}}, "invalid_config"),
+        (
+            {"configs": {"max.compaction.lag.ms": "1", "min.compaction.lag.ms": "2"}},
+            "invalid_config",
+        ),
+        ({"configs": {"unclean.leader.election.enable": "1"}}, "invalid_config"),
     ],
 )
 def test_a_wrong_topic_gets_kafkas_error_and_a_sentence(admin, fields, code):
@@ -76,10 +79,18 @@ def test_a_wrong_topic_gets_kafkas_error_and_a_sentence(admin, fields, code):
     assert admin.topic("wrong").error_code == ErrorCode.unknown_topic_or_partition
 
 
-def test_settings_of_kafka_that_ask_for_nothing_new_are_accepted(admin):
-    habits = {"unclean.leader.election.enable": "False", "segment.index.bytes": "52428800"}
-    assert not admin.create("habits", configs={**habits, "retention.ms": "-1"}).error_code
-    assert admin.own_configs("habits") == {"retention.ms": "-1"}
+def test_kafkas_settings_are_accepted_and_described_as_they_were_set(admin):
+    given = {
+        "unclean.leader.election.enable": "True",
+        "segment.index.bytes": "52428800",
+        "remote.storage.enable": "true",
+        "message.format.version": "2.8-IV1",
+        "max.compaction.lag.ms": "1000",
+        "max.message.bytes": "104857600",
+        "segment.ms": "100",
+    }
+    assert not admin.create("mirrored", configs=given).error_code
+    assert admin.own_configs("mirrored") == given
 
 
 def test_a_topic_that_is_named_twice_fails_alone(admin):
@@ -106,7 +117,7 @@ def test_topics_are_deleted_by_name_or_by_id(admin):
 def test_changes_and_refusals_are_audited_as_over_grpc(admin, monkeypatch):
     log = structlog.testing.CapturingLogger()
     monkeypatch.setattr("millstream_server.runtime.audit._log", log)
-    admin.create("audited", configs={"flush.ms": "1"})
+    admin.create("audited", configs={"flush.ms": "-1"})
     admin.create("audited")
     admin.ask("delete_topics", topics=[{"name": "audited"}])
     lines = [call.kwargs for call in log.calls]

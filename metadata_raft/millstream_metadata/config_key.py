@@ -1,0 +1,72 @@
+"""The definition of one topic setting, and the parsing of its values."""
+
+from dataclasses import dataclass
+from difflib import get_close_matches
+
+from millstream_metadata.refusal import Refused
+
+INT32_MAX = 2**31 - 1
+INT64_MAX = 2**63 - 1
+
+
+@dataclass(frozen=True, slots=True)
+class ConfigKey:
+    """One setting. Its value is an integer within limits, a ratio, a boolean, one or several of the
+    allowed words, or any text."""
+
+    name: str
+    default: str
+    documentation: str
+    # Limits of an integer, both inclusive; ``minimum`` is None for other types.
+    minimum: int | None = None
+    maximum: int = INT64_MAX
+    # Allowed words; empty for integers.
+    words: tuple[str, ...] = ()
+    # True if the value may have several words, separated by commas.
+    several: bool = False
+    # True for a number from 0 to 1.
+    is_part: bool = False
+    # True for a boolean.
+    is_flag: bool = False
+    # True if the setting is only stored and has no effect.
+    is_inert: bool = False
+
+    def parse(self, text: str) -> int | float | str:
+        """Check and convert a value. Raises Refused INVALID_CONFIG."""
+        if self.words:
+            return self._parse_words(text)
+        if self.is_part:
+            return self._parse_part(text)
+        if self.is_flag and text.strip().lower() not in ("true", "false"):
+            raise self._refusal(text, "is neither true nor false")
+        if self.minimum is None:
+            return text
+        try:
+            number = int(text.strip())
+        except ValueError:
+            raise self._refusal(text, "is not an integer") from None
+        if not self.minimum <= number <= self.maximum:
+            raise self._refusal(text, f"is not from {self.minimum} to {self.maximum}")
+        return number
+
+    def _parse_words(self, text: str) -> str:
+        chosen = [word.strip() for word in text.split(",")] if self.several else [text.strip()]
+        for word in chosen:
+            if word not in self.words:
+                near = get_close_matches(word, self.words, 1)
+                hint = f"; did you mean {near[0]}?" if near else ""
+                raise self._refusal(text, f"is not one of {', '.join(self.words)}{hint}")
+        return ",".join(sorted(set(chosen)))
+
+    def _parse_part(self, text: str) -> float:
+        try:
+            part = float(text.strip())
+        except ValueError:
+            raise self._refusal(text, "is not a number") from None
+        if not 0 <= part <= 1:  # also for NaN
+            raise self._refusal(text, "is not from 0 to 1")
+        return part
+
+    def _refusal(self, text: str, problem: str) -> Refused:
+        shown = text if len(text) <= 80 else text[:77] + "..."
+        return Refused("INVALID_CONFIG", f"{self.name}={shown!r} {problem}")
