@@ -172,6 +172,13 @@ class NodeConfig(BaseModel):
         "Time between looks for committed offsets that are too old.",
         ge=1,
     )
+    group_empty_retention_ms: int = _key(
+        "group.empty.retention.ms",
+        0,
+        "How long a group without members and committed offsets is kept at least. It is deleted "
+        "at the first check of the offsets after that time.",
+        ge=0,
+    )
     flush_mode: FlushMode = _key(
         "flush.mode",
         "fsync",
