@@ -1,1 +1,1 @@
-"""The integration tests that Kafka's Python clients have written for themselves."""
+"""The integration tests that Kafka's clients have written for themselves."""

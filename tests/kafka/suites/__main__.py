@@ -1,64 +1,26 @@
-"""``make kafka-suites``: the integration tests of Kafka's Python clients, on Millstream.
+"""``make kafka-suites``: the integration tests of Kafka's clients, on Millstream.
 
-Those of kafka-python come from its source package. The packages of the other two have no tests:
-AIOKAFKA and CONFLUENT_KAFKA name git clones to read them from, and without one that suite is left
-out. The clients themselves are always the released packages. ONLY chooses suites, PROGRAMS is a
-folder that keeps what was fetched, and PYTEST_ADDOPTS reaches pytest.
+Those of kafka-python come from its source package, and those of franz-go from its Go module. The
+packages of the other two have no tests: AIOKAFKA and CONFLUENT_KAFKA name git clones to read them
+from, and without one that suite is left out. The clients themselves are always the released
+packages. ONLY chooses suites, PROGRAMS is a folder that keeps what was fetched, PYTEST_ADDOPTS
+reaches pytest, and KGO_TEST_RECORDS is the number of records in franz-go's tests.
 
 Each suite gets a fresh node with all roles, since they were written for a single broker.
 """
 
 import os
 import signal
-import subprocess
 import sys
 import tempfile
-from collections import Counter
 from pathlib import Path
-from xml.etree import ElementTree
 
 from tests.benchmarks.peers.install import NotInstalledError
 from tests.campaigns.figures import print_result, progress
-from tests.kafka.single_node import single_node
-from tests.kafka.suites.sources import SUITES, Suite
+from tests.kafka.suites import python_clients
+from tests.kafka.suites.franz_go import FranzGo
 
-_PLUGINS = Path(__file__).with_name("plugins")
-
-
-def _outcome(case: ElementTree.Element) -> str:
-    if any(part.tag in ("failure", "error") for part in case):
-        return "failed"
-    if (skipped := case.find("skipped")) is None:
-        return "passed"
-    return "failed_as_listed" if skipped.get("type") == "pytest.xfail" else "skipped"
-
-
-def run_suite(suite: Suite, fetched: Path, folder: Path) -> dict[str, int]:
-    """How many tests had which outcome, and pytest's exit code."""
-    report = folder / "report.xml"
-    with single_node(folder, num_partitions=suite.partitions) as node:
-        environment = {
-            "PYTHONPATH": os.pathsep.join(map(str, [_PLUGINS, fetched / "packages"])),
-            "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
-            "BROKERS": node.kafka_bootstrap,
-            "SUITE": suite.package,
-            **suite.environment,
-        }
-        plugins = ["pytest_timeout", "selection", f"{suite.module}_adapter"]
-        options = [
-            "-q",
-            "-rfEsx",
-            "--timeout=180",
-            "-c",
-            os.devnull,
-            "--rootdir=.",
-            "--confcutdir=.",
-        ]
-        options += [f"--junitxml={report}", *(f"-p{name}" for name in plugins)]
-        command = [sys.executable, "-m", "pytest", *options, *suite.arguments]
-        done = subprocess.run(command, cwd=fetched / "source", env=os.environ | environment)
-    cases = ElementTree.parse(report).iter("testcase") if report.exists() else ()
-    return {**Counter(map(_outcome, cases)), "exit_code": done.returncode}
+SUITES = {**python_clients.SUITES, "franz-go": FranzGo()}
 
 
 def main() -> int:
@@ -73,13 +35,13 @@ def main() -> int:
         programs = Path(os.environ.get("PROGRAMS") or folder).absolute()
         for name in chosen:
             suite = SUITES[name]
-            if suite.clone_variable and not os.environ.get(suite.clone_variable):
-                progress(f"{name} is left out: name a git clone of it with {suite.clone_variable}=")
+            if reason := suite.why_left_out():
+                progress(f"{name} is left out: {reason}")
                 left_out.append(name)
                 continue
             progress(f"== {name} {suite.version}")
             try:
-                results[name] = run_suite(suite, suite.fetch(programs), Path(folder, name))
+                results[name] = suite.run(programs, Path(folder, name))
             except NotInstalledError as error:
                 progress(f"the tests of {name} cannot be fetched: {error}")
                 return 1

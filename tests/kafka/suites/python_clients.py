@@ -1,18 +1,31 @@
-"""Which tests of which release are run, and how they are fetched.
+"""The tests of Kafka's Python clients: which releases, and how they are fetched and run.
 
 Before raising a version, read the new tests for addresses that they dial, and for downloads.
 """
 
 import os
+import subprocess
 import sys
 import tempfile
+from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
+from xml.etree import ElementTree
 
 from tests.benchmarks.peers.install import program, run
+from tests.kafka.single_node import single_node
 
 _PIP = (sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check")
+_PLUGINS = Path(__file__).with_name("plugins")
+
+
+def _outcome(case: ElementTree.Element) -> str:
+    if any(part.tag in ("failure", "error") for part in case):
+        return "failed"
+    if (skipped := case.find("skipped")) is None:
+        return "passed"
+    return "failed_as_listed" if skipped.get("type") == "pytest.xfail" else "skipped"
 
 
 @dataclass(frozen=True)
@@ -32,7 +45,40 @@ class Suite:
     def module(self) -> str:
         return self.package.replace("-", "_")
 
-    def fetch(self, programs: Path) -> Path:
+    def why_left_out(self) -> str:
+        if self.clone_variable and not os.environ.get(self.clone_variable):
+            return f"name a git clone of it with {self.clone_variable}="
+        return ""
+
+    def run(self, programs: Path, folder: Path) -> dict[str, int]:
+        """How many tests had which outcome, and pytest's exit code. Raises NotInstalledError."""
+        fetched = self._fetch(programs)
+        report = folder / "report.xml"
+        with single_node(folder, num_partitions=self.partitions) as node:
+            environment = {
+                "PYTHONPATH": os.pathsep.join(map(str, [_PLUGINS, fetched / "packages"])),
+                "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
+                "BROKERS": node.kafka_bootstrap,
+                "SUITE": self.package,
+                **self.environment,
+            }
+            plugins = ["pytest_timeout", "selection", f"{self.module}_adapter"]
+            options = [
+                "-q",
+                "-rfEsx",
+                "--timeout=180",
+                "-c",
+                os.devnull,
+                "--rootdir=.",
+                "--confcutdir=.",
+            ]
+            options += [f"--junitxml={report}", *(f"-p{name}" for name in plugins)]
+            command = [sys.executable, "-m", "pytest", *options, *self.arguments]
+            done = subprocess.run(command, cwd=fetched / "source", env=os.environ | environment)
+        cases = ElementTree.parse(report).iter("testcase") if report.exists() else ()
+        return {**Counter(map(_outcome, cases)), "exit_code": done.returncode}
+
+    def _fetch(self, programs: Path) -> Path:
         """A folder with the tests in ``source`` and the client in ``packages``. Raises
         NotInstalledError."""
         fetched = programs / f"{self.package}-{self.version}"

@@ -1,0 +1,41 @@
+"""How the tests of franz-go are chosen and judged."""
+
+import json
+
+import pytest
+
+from tests.kafka.suites.franz_go import broker_tests, outcome, read_events
+
+
+def test_only_tests_with_a_client_for_the_broker_are_chosen():
+    source = (
+        "func TestAlone(t *testing.T) {\n\tif true {\n\t}\n}\n\n"
+        "func helper() {\n\tnewTestClient()\n}\n\n"
+        "func TestBroker(t *testing.T) {\n\tif true {\n\t}\n\tnewTestClient()\n}\n"
+    )
+    assert broker_tests([source]) == {"TestBroker"}
+
+
+def test_a_subtest_adds_its_output_to_its_test_but_not_its_result():
+    events = [
+        {"Action": "output", "Test": "TestA/sub", "Output": "said"},
+        {"Action": "pass", "Test": "TestA/sub"},
+    ]
+    results, output = read_events(map(json.dumps, events))
+    assert "TestA" not in results
+    assert output["TestA"] == ["said"]
+
+
+@pytest.mark.parametrize(
+    ("result", "entry", "expected"),
+    [
+        ("pass", None, "passed"),
+        ("fail", None, "failed"),
+        (None, None, "failed"),
+        ("fail", {"fails_with": "said"}, "failed_as_listed"),
+        ("fail", {"fails_with": "other"}, "failed"),
+        ("pass", {"fails_with": "said"}, "failed"),
+    ],
+)
+def test_a_test_must_pass_or_fail_with_the_listed_words(result, entry, expected):
+    assert outcome(result, "it said so", entry) == expected
