@@ -1,4 +1,4 @@
-"""Kafka's own judges of a producer, its tool for offsets, and Kafka Connect."""
+"""Kafka's verifiable clients, its tools for offsets and for the cluster, and Kafka Connect."""
 
 import json
 import subprocess
@@ -36,6 +36,25 @@ def test_all_records_of_the_performance_test_are_stored(tools, native):
     topic, load = native.topic(), "--num-records 50000 --record-size 100 --throughput -1"
     assert "50000 records sent" in tools.tool(f"producer-perf-test --topic {topic} {load}")
     assert native.end(topic) == 50000
+
+
+def test_the_quorum_tool_names_the_leader(tools, native):
+    lines = tools.tool("metadata-quorum describe --status").splitlines()
+    status = dict(line.split(maxsplit=1) for line in lines)
+    assert int(status["LeaderId:"]) == native.admin.describe_quorum().leader_id
+
+
+def test_the_transactions_tool_lists_the_producers_of_a_partition(tools, native):
+    topic = native.topic()
+    native.produce(topic, [Record(None, b"value")] * 5)
+    said = tools.tool(f"transactions describe-producers --topic {topic} --partition 0")
+    producer = dict(zip(*map(str.split, said.strip().splitlines()), strict=True))
+    assert (producer["LastSequence"], producer["CurrentTransactionStartOffset"]) == ("4", "None")
+
+
+def test_the_log_dirs_tool_describes_brokers_and_coordinators(tools, native):
+    brokers = json.loads(tools.tool("log-dirs --describe").splitlines()[-1])["brokers"]
+    assert [len(one["logDirs"]) for one in brokers] == [1] * 5
 
 
 def test_offsets_of_a_group_are_reset_and_deleted(tools, native):

@@ -20,8 +20,11 @@ _MAINS = {
     "consumer-groups": f"{_TOOLS}.consumer.group.ConsumerGroupCommand",
     "delete-records": f"{_TOOLS}.DeleteRecordsCommand",
     "get-offsets": f"{_TOOLS}.GetOffsetShell",
+    "log-dirs": f"{_TOOLS}.LogDirsCommand",
+    "metadata-quorum": f"{_TOOLS}.MetadataQuorumCommand",
     "producer-perf-test": f"{_TOOLS}.ProducerPerformance",
     "topics": f"{_TOOLS}.TopicCommand",
+    "transactions": f"{_TOOLS}.TransactionsCommand",
     "verifiable-consumer": f"{_TOOLS}.VerifiableConsumer",
     "verifiable-producer": f"{_TOOLS}.VerifiableProducer",
 }
