@@ -63,7 +63,7 @@ conformance: setup ## Run the same scenarios for every SDK, and print their tabl
 	@$(BIN)/python -m pytest tests/sdks/test_scenarios.py
 
 .PHONY: kafka-suites
-kafka-suites: setup ## Run the own tests of Kafka's Python clients: AIOKAFKA CONFLUENT_KAFKA ONLY PROGRAMS
+kafka-suites: setup ## Run the own tests of Kafka's clients: AIOKAFKA CONFLUENT_KAFKA ONLY PROGRAMS KGO_TEST_RECORDS
 	@$(BIN)/python -m tests.kafka.suites
 
 .PHONY: test-unit
@@ -155,6 +155,10 @@ kafka-failover: setup ## Losses and gaps of Kafka's clients when leaders and coo
 .PHONY: kafka-spark
 kafka-spark: setup ## Spark Structured Streaming copies one topic to another: PROGRAMS
 	@$(BIN)/python -m tests.campaigns.kafka_spark
+
+.PHONY: overload
+overload: setup ## Ten times the load that nodes can take, through each protocol: ONLY NODES SECONDS SENDERS JUDGE
+	@$(BIN)/python -m tests.campaigns.overload
 
 .PHONY: storm
 storm: setup ## A group whose members and coordinators come and go: MEMBERS PARTITIONS SECONDS SIZES SEED

@@ -24,9 +24,11 @@ class EmbeddedNode:
     """Formats a folder, unless it holds a node's data, then runs ``millstream serve`` in it. Not
     running after construction."""
 
-    def __init__(self, folder: Path, **config: Any) -> None:
+    def __init__(self, folder: Path, *, port: int = 0, **config: Any) -> None:
+        """``port`` is a gRPC port that the caller has reserved; by default, a free one."""
         self._ports = ReservedPorts()
-        port, self.admin_port, kafka_port = self._ports.take_all([0, 0, 0])
+        free_port, self.admin_port, kafka_port = self._ports.take_all([0, 0, 0])
+        port = port or free_port
         weakref.finalize(self, self._ports.close)
         self.folder = folder
         self.address = f"127.0.0.1:{port}"

@@ -176,11 +176,12 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
             await self._handler_failed(error)
 
     def _waited_too_long(self) -> bool:
-        """True if the call has spent half of its time waiting for a round. It might then take
-        effect after its client has given up, and the retry would take effect a second time."""
+        """True if the call has spent a quarter of its time waiting for a round. It may have
+        waited as long in the socket before. If it took effect after its client had given up, the
+        retry would take effect a second time."""
         if self._deadline_s is None or self._share is None or not self._share.budget.behind:
             return False
-        return self._connection.loop.time() > (self._arrived_s + self._deadline_s) / 2
+        return self._connection.loop.time() > (3 * self._arrived_s + self._deadline_s) / 4
 
     async def _let_client_begin(self) -> None:
         """grpcio's clients report an internal error if a status overtakes their first message."""

@@ -7,7 +7,6 @@ from typing import Any
 import grpc
 from google.protobuf.descriptor import MethodDescriptor
 
-from millstream.transport.client_tasks import current_share
 from millstream.transport.exchange import Exchange, Request
 from millstream.transport.header_fields import Fields
 from millstream.transport.messages import MessageFault
@@ -61,12 +60,12 @@ class WebCall:
             late = "the request was not read in time"
             self._response.end(Status(grpc.StatusCode.DEADLINE_EXCEEDED, late, []))
             return
+        if timeout_s is not None:
+            timeout_s -= self.loop.time() - begin_s
         self._response.begin()
-        call = ServerCall(
-            self, self._request.path.decode(), self._request.fields, timeout_s, begin_s
-        )
+        call = ServerCall(self, self._request.path.decode(), self._request.fields, timeout_s)
         call.stream = self
-        call.start(find_handler, current_share())
+        call.start(find_handler)
         try:
             await self._ended.wait()
         except asyncio.CancelledError:

@@ -1,0 +1,1 @@
+"""``make overload``: nodes under ten times the load that they can take."""
