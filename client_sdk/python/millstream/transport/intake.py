@@ -16,6 +16,8 @@ SMALL_READ_BYTES = 16 * 1024
 _HELD_BYTES_MAX = 4 * 1024 * 1024
 # Such a connection is still read this often, since pings and window updates arrive on it too.
 _UNREAD_PAUSE_S = 1.0
+# Input that is read this soon after a pause may have been in the socket since the pause began.
+_AFTER_PAUSE_S = 0.05
 
 
 class Intake:
@@ -36,6 +38,9 @@ class Intake:
         #: Input that waits for a round.
         self.unparsed = b""
         self.paused = False
+        self._loop = asyncio.get_running_loop()
+        #: The earliest time at which the input that is being parsed may have reached the socket.
+        self.sent_s = self._paused_s = self._resumed_s = self._loop.time()
         self._timer: asyncio.TimerHandle | None = None
 
     @property
@@ -50,7 +55,10 @@ class Intake:
         budget = self.share.budget
         if self.unparsed:
             self.unparsed += data
-        elif budget.enter():
+            return
+        now_s = self._loop.time()
+        self.sent_s = self._paused_s if now_s - self._resumed_s < _AFTER_PAUSE_S else now_s
+        if budget.enter():
             try:
                 self._parse_some(data)
             finally:
@@ -75,7 +83,7 @@ class Intake:
             self._pause()
             window.on_read = self._message_read
             if self._timer is None:
-                self._timer = asyncio.get_running_loop().call_later(_UNREAD_PAUSE_S, self._resume)
+                self._timer = self._loop.call_later(_UNREAD_PAUSE_S, self._resume)
         elif self.paused:
             self._resume()
 
@@ -95,7 +103,7 @@ class Intake:
 
     def _pause(self) -> None:
         if not self.paused and not self._transport.is_closing():
-            self.paused = True
+            self.paused, self._paused_s = True, self._loop.time()
             self._transport.pause_reading()
 
     def _resume(self) -> None:
@@ -104,6 +112,6 @@ class Intake:
             self._timer.cancel()
             self._timer = None
         if self.paused and not self.unparsed:
-            self.paused = False
+            self.paused, self._resumed_s = False, self._loop.time()
             if not self._transport.is_closing():
                 self._transport.resume_reading()

@@ -20,6 +20,7 @@ _S = grpc.StatusCode
 _CODES = {code.value[0]: code for code in grpc.StatusCode}
 # A status waits so long for the first message of the client.
 _FIRST_MESSAGE_S = 1.0
+_WAIT_PART_MAX = 0.75
 _OVERLOADED = "the server is overloaded and did not begin the call: try again later"
 
 Handler = Any
@@ -88,9 +89,7 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
         method: str,
         fields: Fields,
         timeout_s: float | None,
-        arrived_s: float,
     ) -> None:
-        """The timeout counts from ``arrived_s``, by the event loop's clock."""
         self.stream: _Stream
         self.method = method
         self.task: asyncio.Task[None] | None = None
@@ -110,20 +109,19 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
         self._cancelled = False
         self._callbacks: list[Callable[[Any], None]] = []
         self._deadline_s: float | None = None
-        self._arrived_s = arrived_s
-        self._share: Share | None = None
+        self._timeout_s = timeout_s
         self._timer: asyncio.TimerHandle | None = None
         if timeout_s is not None:
-            self._deadline_s = arrived_s + timeout_s
-            self._timer = connection.loop.call_at(self._deadline_s, self._deadline_passed)
+            self._deadline_s = connection.loop.time() + timeout_s
+            self._timer = connection.loop.call_later(timeout_s, self._deadline_passed)
 
-    def start(self, find_handler: FindHandler, share: Share | None) -> None:
-        """Find the handler and run it, within a share of the time budget if one is given."""
-        self._share = share
+    def start(self, find_handler: FindHandler, share: Share | None, sent_s: float) -> None:
+        """Find the handler and run it, within a share of the time budget if one is given.
+        ``sent_s`` is the earliest time at which the call may have reached this machine."""
         if share is None:
             self.task = self._connection.loop.create_task(self._serve(find_handler))
         else:
-            self.task = start_client_task(share, self._serve(find_handler))
+            self.task = start_client_task(share, self._serve_in_time(find_handler, share, sent_s))
         # Not within the task: one that is cancelled before its first step never runs.
         self.task.add_done_callback(self._handler_ended)
 
@@ -159,13 +157,20 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
 
     # The handler
 
+    async def _serve_in_time(self, find_handler: FindHandler, share: Share, sent_s: float) -> None:
+        """Reject a call that has spent most of its time waiting for the server. It might take
+        effect after its client has given up, and the retry would then take effect a second time."""
+        waited_s = self._connection.loop.time() - sent_s if share.budget.behind else 0.0
+        if self._timeout_s is not None and waited_s > _WAIT_PART_MAX * self._timeout_s:
+            self._send_status(_S.UNAVAILABLE, _OVERLOADED)
+        else:
+            await self._serve(find_handler)
+
     async def _serve(self, find_handler: FindHandler) -> None:
         try:
             self._handler = await find_handler(self.method, self._metadata)
             if self._handler is None:
                 self._code, self._details = _S.UNIMPLEMENTED, "Method not found!"
-            elif self._waited_too_long():
-                self._code, self._details = _S.UNAVAILABLE, _OVERLOADED
             else:
                 await self._run()
             await self._let_client_begin()
@@ -174,14 +179,6 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
             self._send_status(_S.CANCELLED, "the call was cancelled")
         except Exception as error:  # noqa: BLE001 - the client is told, as gRPC does
             await self._handler_failed(error)
-
-    def _waited_too_long(self) -> bool:
-        """True if the call has spent a quarter of its time waiting for a round. It may have
-        waited as long in the socket before. If it took effect after its client had given up, the
-        retry would take effect a second time."""
-        if self._deadline_s is None or self._share is None or not self._share.budget.behind:
-            return False
-        return self._connection.loop.time() > (3 * self._arrived_s + self._deadline_s) / 4
 
     async def _let_client_begin(self) -> None:
         """grpcio's clients report an internal error if a status overtakes their first message."""

@@ -222,9 +222,7 @@ class ServerConnection(Connection, Accepted):
                 details = "grpc-timeout is no time"
                 self._refuse(stream_id, grpc.StatusCode.INTERNAL, details, end_stream)
                 return
-        call = ServerCall(
-            self, found[b":path"].decode("latin-1"), fields, timeout_s, self._received_s
-        )
+        call = ServerCall(self, found[b":path"].decode("latin-1"), fields, timeout_s)
         limits = self.limits
         bytes_max = limits.message_bytes_max_by_method.get(call.method, limits.message_bytes_max)
         call.stream = self.streams[stream_id] = Stream(
@@ -240,7 +238,7 @@ class ServerConnection(Connection, Accepted):
         if end_stream:
             call.stream.end_received()
         self.calls[call] = None
-        call.start(self._find_handler, self._share_of(call))
+        call.start(self._find_handler, self._share_of(call), self._intake.sent_s)
 
     def _share_of(self, call: ServerCall[Stream]) -> Share | None:
         """The share that a call runs in. The input of the connection gets the priority of its most

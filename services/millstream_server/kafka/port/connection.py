@@ -25,6 +25,7 @@ from millstream_server.kafka.port.backlog import Backlog
 from millstream_server.kafka.port.exchange import DirectRoute, Exchange
 from millstream_server.kafka.port.frames import Frames
 from millstream_server.kafka.port.limits import Limits
+from millstream_server.kafka.port.request_memory import RequestMemory
 from millstream_server.kafka.port.routes import Routes
 from millstream_server.kafka.protocol.encoding.wire import MalformedRequestError, Pieces
 from millstream_server.kafka.protocol.messages import (
@@ -56,6 +57,7 @@ class Port(Protocol):
 
     limits: Limits
     budget: TimeBudget
+    request_memory: RequestMemory
     routes: Routes
     held_bytes: int
     # Logs and counts why a client's connection is closed; takes its address and the reason.
@@ -66,13 +68,6 @@ class Port(Protocol):
 
     def forget(self, connection: "Connection") -> None:
         """The connection has ended."""
-
-    def may_grow(self, connection: "Connection") -> bool:
-        """Return True if more of a large request may be read. Otherwise the port calls the
-        connection's ``ask_for_turn`` when that may have changed."""
-
-    def stop_growing(self, connection: "Connection") -> None:
-        """The large request is complete."""
 
     def hold(self, more_bytes: int) -> None:
         """A connection holds so many bytes more, or fewer. May drop any connection."""
@@ -208,22 +203,17 @@ class Connection(asyncio.BufferedProtocol):
                 self.ask_for_turn()
             else:
                 self._hurry()
-        if not self._client_left:
-            self._set_reading(self._wants_input())
-        elif not waiting:
-            self._end()
+        self._growing = not waiting and self._frames.held_bytes >= SMALL_READ_BYTES
         self._count_held()
+        if self._client_left and not waiting:
+            self._end()
+        elif not (self._client_left or self._closing):
+            self._set_reading(self._wants_input())
 
     def _wants_input(self) -> bool:
-        held_bytes = self._frames.held_bytes
-        if not self._waiting and held_bytes >= SMALL_READ_BYTES:
-            self._growing = True
-            return self._port.may_grow(self)
-        if self._growing:
-            self._growing = False
-            self._port.stop_growing(self)
         if not self._waiting:
-            return True
+            return not self._growing or self._port.request_memory.may_grow(self)
+        held_bytes = self._frames.held_bytes
         if self._reads_far_ahead:
             return held_bytes < _TLS_READ_AHEAD_BYTES
         return held_bytes < SMALL_READ_BYTES and not self._port.budget.behind
@@ -302,9 +292,11 @@ class Connection(asyncio.BufferedProtocol):
         if self._closed:
             return
         self._unsent_bytes = 0 if self._writing else self._transport.get_write_buffer_size()
-        held = self._frames.held_bytes + self._unsent_bytes
+        requests = self._frames.held_bytes
         if self._current is not None:
-            held += self._current.request_bytes
+            requests += self._current.request_bytes
+        held = requests + self._unsent_bytes
+        self._port.request_memory.note(self, requests, growing=self._growing)
         if more := held - self.held_bytes:
             self.held_bytes = held
             self._port.hold(more)

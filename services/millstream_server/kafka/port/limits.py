@@ -15,9 +15,9 @@ class Limits:
     # How long a client may keep the node behind with a deep queue of requests: see ``Backlog``.
     # Half of the shortest default request timeout among Kafka's clients.
     backlog_ms_max: int = 15_000
-    # Requests that have not begun and responses that were not taken, of all connections. Above an
-    # eighth of it, large requests are read one at a time. Above half of it, fetches get one batch
-    # each. Above it, the connection that holds the most is closed.
+    # Requests that have not begun and responses that were not taken, of all connections. Above half
+    # of it fetches get one batch each; above it, the connection that holds the most is closed.
+    # ``RequestMemory`` keeps requests well below it.
     held_bytes_max: int = 512 * 1024 * 1024
     # Requests of one connection whose responses are not sent yet; beyond it, none is read.
     unanswered_max: int = 256

@@ -12,12 +12,11 @@ from millstream.transport.time_budget import TimeBudget
 from millstream_server.kafka.port.connection import Connection
 from millstream_server.kafka.port.exchange import DirectRoute
 from millstream_server.kafka.port.limits import Limits
+from millstream_server.kafka.port.request_memory import RequestMemory
 from millstream_server.kafka.port.routes import Routes
 
 # Checks of all connections within the shortest of their time limits.
 _CHECKS_PER_LIMIT = 15
-# The part of ``Limits.held_bytes_max`` above which large requests are read one at a time.
-_CROWDED_PART = 8
 
 
 class KafkaServer(Collector):
@@ -41,9 +40,7 @@ class KafkaServer(Collector):
         self._listener = Listener(address, tls, on_refused)
         self.port = self._listener.port
         self._connections: dict[Connection, None] = {}
-        # Connections on which a large request is arriving, oldest first, and whether each is read.
-        self._growing: dict[Connection, bool] = {}
-        self._crowded_bytes = limits.held_bytes_max // _CROWDED_PART
+        self.request_memory = RequestMemory(limits.held_bytes_max)
         self._all_closed = asyncio.Event()
         self._timer: asyncio.TimerHandle | None = None
 
@@ -78,35 +75,14 @@ class KafkaServer(Collector):
         """See ``Port``."""
         self._connections.pop(connection, None)
         self.held_bytes -= connection.held_bytes
-        self.stop_growing(connection)
+        self.request_memory.note(connection, 0, growing=False)
         if not self._connections:
             self._all_closed.set()
-
-    def may_grow(self, connection: Connection) -> bool:
-        """See ``Port``."""
-        oldest = next(iter(self._growing), connection)
-        allowed = self.held_bytes <= self._crowded_bytes or oldest is connection
-        self._growing[connection] = allowed
-        return allowed
-
-    def stop_growing(self, connection: Connection) -> None:
-        """See ``Port``."""
-        if self._growing.pop(connection, None) is not None:
-            self._let_grow()
-
-    def _let_grow(self) -> None:
-        for number, (connection, allowed) in enumerate(self._growing.items()):
-            if number and self.held_bytes > self._crowded_bytes:
-                return
-            if not allowed:
-                connection.ask_for_turn()
 
     def hold(self, more_bytes: int) -> None:
         """See ``Port``."""
         self.held_bytes += more_bytes
-        if self.held_bytes <= self._crowded_bytes < self.held_bytes - more_bytes:
-            self._let_grow()
-        elif self.held_bytes > self.limits.held_bytes_max:
+        if self.held_bytes > self.limits.held_bytes_max:
             largest = max(self._connections, key=lambda connection: connection.held_bytes)
             largest.drop(
                 f"Kafka's clients hold more than {self.limits.held_bytes_max} bytes of memory, "

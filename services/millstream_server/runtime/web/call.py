@@ -7,6 +7,7 @@ from typing import Any
 import grpc
 from google.protobuf.descriptor import MethodDescriptor
 
+from millstream.transport.client_tasks import current_share
 from millstream.transport.exchange import Exchange, Request
 from millstream.transport.header_fields import Fields
 from millstream.transport.messages import MessageFault
@@ -65,7 +66,7 @@ class WebCall:
         self._response.begin()
         call = ServerCall(self, self._request.path.decode(), self._request.fields, timeout_s)
         call.stream = self
-        call.start(find_handler)
+        call.start(find_handler, current_share(), self.loop.time())
         try:
             await self._ended.wait()
         except asyncio.CancelledError:

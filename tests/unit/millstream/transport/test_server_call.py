@@ -30,8 +30,8 @@ async def test_a_call_that_is_cancelled_before_it_runs_is_forgotten() -> None:
         raise AssertionError("the call was cancelled")
 
     connection = Calls()
-    call = ServerCall(connection, "/test.Service/Any", [], None, 0.0)
-    call.start(find, TimeBudget().new_share())
+    call = ServerCall(connection, "/test.Service/Any", [], None)
+    call.start(find, TimeBudget().new_share(), 0.0)
     call.stream_lost(ErrorCode.CANCEL, "the peer reset the stream")
     assert call.task is not None
     await asyncio.wait([call.task])

@@ -37,3 +37,19 @@ def test_an_empty_budget_gives_way_to_one_request_of_any_size() -> None:
 def test_more_is_never_given_back_than_taken() -> None:
     with pytest.raises(ValueError, match="given back"):
         ByteBudget(100, "connection").give_back(1)
+
+
+@pytest.mark.parametrize(("count", "size"), [(1_024, 100), (1, 64 << 20)])
+def test_on_a_crowded_broker_a_connection_has_one_request_in_flight(count, size) -> None:
+    broker = ByteBudget(1 << 30, "broker")
+    busy, light = (ByteBudget(1 << 28, "connection", broker) for _ in range(2))
+    for _ in range(count):
+        assert busy.may_pipeline
+        busy.take(size, 0)
+    assert not busy.may_pipeline
+    assert light.may_pipeline
+    light.take(1, 0)
+    assert not light.may_pipeline
+    busy.give_back(size)
+    light.give_back(1)
+    assert busy.may_pipeline

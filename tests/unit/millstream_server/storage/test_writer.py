@@ -201,3 +201,12 @@ def test_a_long_job_of_short_operations_does_not_count_as_stuck() -> None:
         appender.writer.run(appender.log, slow, lambda _, error: None)
     appender.executor.run()
     assert seen == [0] * 5
+
+
+def test_a_finished_job_is_not_stuck_while_the_event_loop_is_busy() -> None:
+    appender = Appender()
+    appender.submit(make_batch())
+    job, _ = appender.executor.jobs.popleft()
+    job()  # the event loop has not handled the result
+    appender.clock.advance(5_000)
+    assert appender.directory.health.stuck_ms() == 0

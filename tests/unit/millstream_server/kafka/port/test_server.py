@@ -5,14 +5,17 @@ import contextlib
 import dataclasses
 import ssl
 import struct
+from datetime import timedelta
 from random import Random
 
 import pytest
 import trustme
 from kio.schema.api_versions.v3 import ApiVersionsRequest
 from kio.schema.errors import ErrorCode
+from kio.schema.produce.v7 import ProduceRequest
 from kio.schema.sasl_handshake.v1 import SaslHandshakeRequest
 from kio.schema.sync_group.v0 import SyncGroupRequest
+from kio.schema.sync_group.v0.request import SyncGroupRequestAssignment
 from structlog.testing import capture_logs
 
 from millstream.transport.time_budget import TimeBudget
@@ -23,6 +26,7 @@ from millstream_server.kafka.port.server import KafkaServer
 from millstream_server.kafka.protocol.messages import list_groups, produce, sync_group
 from millstream_server.kafka.protocol.route import Route
 from tests.fakes.kafka_client import KafkaClient, decoded_response, encoded_request
+from tests.fakes.time_budget import ManualBudget
 from tests.fakes.waiting import until
 
 _MIB = 1024 * 1024
@@ -45,12 +49,12 @@ def held(*correlation_ids):
 class Port:
     """SyncGroup waits in ``exchanges`` for the test's answer. ListGroups has a bug."""
 
-    def __init__(self, tls=None, **limits):
+    def __init__(self, tls=None, budget=None, **limits):
         self.reasons, self.exchanges, self.writers = [], [], []
         self.server = KafkaServer(
             "127.0.0.1:0",
             dataclasses.replace(Limits(_MIB, 100, 600_000), **limits),
-            TimeBudget(),
+            budget or TimeBudget(),
             tls=tls,
             on_refused=lambda _, reason: self.reasons.append(reason),
         )
@@ -295,3 +299,61 @@ async def test_a_port_that_stops_answers_what_has_begun(open_port):
     await port.server.stop(60)
     assert (await response(reader))[0] == 1
     assert await closed(reader)
+
+
+def produced(count, acks=-1):
+    request = ProduceRequest(acks=acks, timeout=timedelta(seconds=30), topic_data=())
+    return b"".join(framed(encoded_request(request, number)) for number in range(count))
+
+
+async def test_a_server_that_is_behind_leaves_requests_in_the_socket(open_port):
+    port = open_port()
+    await port.send(held(1) * 20_000)
+    await port.begun(1)
+    assert port.server.held_bytes < 40_000
+
+
+async def test_a_heartbeat_does_not_wait_for_busy_clients(open_port):
+    budget = ManualBudget()
+    port = open_port(budget=budget)
+    member = await port.send(held(1))
+    answer(*await port.begun(1))
+    await response(member)
+    stop = budget.keep_busy(10_000)  # each of them is due before any other ordinary client
+    port.writers[0].write(held(2))
+    await until(lambda: len(port.exchanges) == 2)
+    assert budget.now_s < 10
+    stop()
+
+
+async def test_a_producer_with_a_deep_queue_gets_all_begun_responses_and_is_then_closed(open_port):
+    port = open_port(backlog_ms_max=100)
+    reader = await port.send(produced(20_000))
+    await until(lambda: port.reasons)
+    assert "will send the unanswered ones again" in port.reasons[0]
+    [exchange] = port.exchanges
+    exchange.answer(produce.ProduceResponse())
+    assert (await response(reader, 0, 7))[0] == 0
+    assert await reader.read() == b""  # an orderly end, not a reset
+    assert len(port.exchanges) == 1
+
+
+@pytest.mark.parametrize(("count", "acks"), [(20_000, 0), (5, -1)])
+async def test_a_producer_without_acks_or_with_few_requests_is_never_closed(open_port, count, acks):
+    port = open_port(backlog_ms_max=20)
+    await port.send(produced(count, acks))
+    await port.begun(1)
+    await asyncio.sleep(0.2)
+    assert not port.reasons
+
+
+async def test_large_requests_that_exceed_the_memory_together_are_read_in_turn(open_port):
+    port = open_port(held_bytes_max=8 * _MIB)
+    assignment = SyncGroupRequestAssignment(member_id="m", assignment=bytes(900_000))
+    large = framed(encoded_request(dataclasses.replace(_HELD, assignments=(assignment,))))
+    readers = [await port.send(large) for _ in range(20)]
+    for _ in readers:
+        await until(lambda: port.exchanges)
+        answer(port.exchanges.pop())
+    assert [(await response(reader))[0] for reader in readers] == [1] * 20
+    assert not port.reasons

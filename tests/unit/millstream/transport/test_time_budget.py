@@ -1,0 +1,149 @@
+"""How the time of an event loop is divided among clients. The budget's clock is manual."""
+
+import asyncio
+from collections import Counter
+
+import pytest
+
+from millstream.transport.client_tasks import give_way, start_client_task, start_subtask, time_is_up
+from tests.fakes.time_budget import ManualBudget
+from tests.fakes.waiting import until
+
+
+@pytest.fixture
+def budget():
+    return ManualBudget()
+
+
+async def test_work_runs_at_once_until_the_budget_is_used_up(budget):
+    share, done = budget.new_share(), []
+    for number in range(5):
+        share.run(lambda number=number: (budget.spend(4), done.append(number)))
+    assert done == [0, 1, 2]
+    await until(lambda: not budget.behind)
+    assert done == [0, 1, 2, 3, 4]
+
+
+@pytest.mark.parametrize("clients", [1, 30, 1_000])
+async def test_other_work_waits_for_one_budget_however_many_clients_are_busy(budget, clients):
+    stop, gaps_ms = budget.keep_busy(clients), set()
+    while budget.now_s < 0.1:
+        before_s = budget.now_s
+        await asyncio.sleep(0)
+        gaps_ms.add(round(1000 * (budget.now_s - before_s)))
+    stop()
+    assert 10 <= max(gaps_ms) <= 11
+    assert budget.overloaded_s > 0.05
+
+
+async def test_clients_get_equal_time_whatever_their_jobs_cost(budget):
+    used_ms = Counter()
+    for name, ms in (("cheap", 0.5), ("costly", 4)):
+        share = budget.new_share()
+        for _ in range(400):
+            share.queue(lambda name=name, ms=ms: (budget.spend(ms), used_ms.update({name: ms})))
+    await until(lambda: used_ms["cheap"] >= 50)
+    assert abs(min(used_ms["costly"], 200) - used_ms["cheap"]) <= 4
+
+
+async def test_all_steps_of_a_light_client_run_ahead_of_busy_clients(budget):
+    light, stop = budget.new_share(), budget.keep_busy(20)
+    await until(lambda: budget.now_s > 0.3)
+
+    async def request():
+        began_s = budget.now_s
+        for _ in range(5):
+            budget.spend(1)
+            await give_way()
+        return budget.now_s - began_s
+
+    assert await start_client_task(light, request()) == pytest.approx(0.005)
+    stop()
+
+
+async def test_urgent_clients_go_first_but_leave_time_for_the_others(budget):
+    order = []
+    for name in ("ordinary", "urgent"):
+        share = budget.new_share(urgent=name == "urgent")
+        for _ in range(20):
+            share.queue(lambda name=name: (budget.spend(2), order.append(name)))
+    await until(lambda: not budget.behind)
+    assert order[:5] == ["urgent"] * 4 + ["ordinary"]
+
+
+async def test_an_urgent_job_that_takes_a_whole_round_does_not_starve_the_others(budget):
+    stop, done = budget.keep_busy(ms=50, urgent=True), asyncio.Event()
+    budget.new_share().queue(done.set)
+    assert await done.wait()
+    stop()
+
+
+async def test_requests_in_progress_finish_before_many_new_ones_begin(budget):
+    share, in_progress, counts, order = budget.new_share(), set(), [], []
+
+    async def request(number):
+        order.append(number)
+        in_progress.add(number)
+        counts.append(len(in_progress))
+        await give_way()
+        in_progress.remove(number)
+
+    budget.fall_behind()
+    stop = budget.keep_busy()
+    await asyncio.gather(*(start_client_task(share, request(number)) for number in range(50)))
+    stop()
+    assert order == list(range(50))
+    assert max(counts) <= 2
+
+
+async def test_a_job_that_fails_is_reported_and_the_round_continues(budget):
+    reports, done = [], asyncio.Event()
+    asyncio.get_running_loop().set_exception_handler(lambda _, report: reports.append(report))
+    share = budget.new_share()
+    share.queue(lambda: 1 / 0)
+    share.queue(done.set)
+    await done.wait()
+    assert [type(report["exception"]) for report in reports] == [ZeroDivisionError]
+
+
+async def test_a_subtask_that_never_waits_gives_way_when_its_time_is_up(budget):
+    async def loop():
+        for _ in range(50):
+            budget.spend(1)
+            if time_is_up():
+                await give_way()
+
+    async def handler():
+        await start_subtask(loop())
+
+    task, seen_ms = start_client_task(budget.new_share(), handler()), set()
+    while not task.done():
+        seen_ms.add(round(1000 * budget.now_s))
+        await asyncio.sleep(0)
+    assert len(seen_ms) >= 5
+
+
+async def test_a_task_that_waits_for_its_turn_can_be_cancelled_and_can_time_out(budget):
+    stop = budget.keep_busy(5)
+
+    async def endless(timeout_s):
+        async with asyncio.timeout(timeout_s):
+            while True:
+                budget.spend(1)
+                await give_way()
+
+    cancelled, timed = (start_client_task(budget.new_share(), endless(s)) for s in (None, 0.01))
+    with pytest.raises(TimeoutError):
+        await timed
+    cancelled.cancel()
+    with pytest.raises(asyncio.CancelledError):
+        await cancelled
+    stop()
+
+
+async def test_a_task_without_a_client_is_not_limited():
+    async def work():
+        await give_way()
+        return time_is_up()
+
+    assert await start_subtask(work()) is False

@@ -1,0 +1,29 @@
+"""The priorities of calls on a node's port."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from millstream.transport.server_call import Priority
+from millstream_server.runtime.overload import priority_of
+
+RAFT = "/millstream_server.v1.RaftService/SendMessages"
+PUBLISH = "/millstream.v1.BrokerService/Publish"
+NODE = "millstream-node millstream-transport"
+
+
+@pytest.mark.parametrize(
+    ("method", "agent", "is_node", "expected"),
+    [
+        (RAFT, "", True, Priority.UNLIMITED),
+        (RAFT, NODE, False, Priority.ORDINARY),
+        (PUBLISH, NODE, True, Priority.URGENT),
+        (PUBLISH, NODE, False, Priority.ORDINARY),
+        (PUBLISH, "grpc-go/1.70", True, Priority.ORDINARY),
+        ("/millstream.v1.GroupCoordinatorService/Session", "", False, Priority.URGENT),
+        ("/grpc.health.v1.Health/Check", "", False, Priority.URGENT),
+    ],
+)
+def test_only_nodes_and_heartbeats_go_before_other_clients(method, agent, is_node, expected):
+    call = SimpleNamespace(method=method, invocation_metadata=lambda: (("user-agent", agent),))
+    assert priority_of(SimpleNamespace(is_a_node=lambda _: is_node), call) is expected
