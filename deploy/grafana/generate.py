@@ -262,6 +262,9 @@ def consumer_row(board: dashboard.Dashboard) -> dashboard.Dashboard:
         return query(across(function, labels, f"millstream_consumer_group_{what}", GROUP), legend)
 
     by_topic, legend = "group, topic", "{{group}} {{topic}}"
+    overload = query(
+        f"rate(millstream_overloaded_seconds_total{{{CLUSTER}}}[$__rate_interval])", "{{instance}}"
+    )
     loop_lag = query(f"millstream_event_loop_lag_seconds{{{CLUSTER}}}", "{{instance}}")
     return (
         board.with_row(dashboard.Row("Consumer groups"))
@@ -284,7 +287,15 @@ def consumer_row(board: dashboard.Dashboard) -> dashboard.Dashboard:
         .with_panel(
             graph("Members", "short", "By group.", group("sum", "group", "members", "{{group}}"))
         )
-        .with_panel(graph("Event-loop lag", "s", "Above 0.1 s a process is overloaded.", loop_lag))
+        .with_panel(graph("Event-loop lag", "s", "Above 0.1 s, heartbeats are at risk.", loop_lag))
+        .with_panel(
+            graph(
+                "Overload",
+                "percentunit",
+                "The fraction of the time during which clients waited for a node's processor.",
+                overload,
+            )
+        )
     )
 
 
