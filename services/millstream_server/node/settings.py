@@ -132,6 +132,7 @@ def coordinator_config(config: NodeConfig) -> CoordinatorConfig:
         session_timeout_ms=config.group_session_timeout_ms,
         heartbeat_interval_ms=config.group_heartbeat_interval_ms,
         offsets_retention_minutes=config.offsets_retention_minutes,
+        empty_group_retention_ms=config.group_empty_retention_ms,
         expiry_interval_ms=config.offsets_retention_check_interval_ms,
         record_bytes_max=config.message_max_bytes,
     )

@@ -20,6 +20,10 @@ from millstream_server.testing.node_thread import NodeThread
 _MEMORY = Path("/dev/shm")
 # How often nodes look for what has become too old.
 _CHECK_MS = 100
+_OFFSETS_CHECK = "offsets.retention.check.interval.ms"
+# Such frequent checks must not delete an empty group before a test has looked at it. This is the
+# default interval of a real node.
+_EMPTY_GROUP_MS = 600_000
 
 
 class _Quiet:
@@ -82,7 +86,8 @@ class Cluster:
             "flush.mode": "page_cache",
             "kafka.listener": "127.0.0.1:0",
             "log.retention.check.interval.ms": _CHECK_MS,
-            "offsets.retention.check.interval.ms": _CHECK_MS,
+            _OFFSETS_CHECK: _CHECK_MS,
+            "group.empty.retention.ms": 0 if _OFFSETS_CHECK in (config or {}) else _EMPTY_GROUP_MS,
             **(config or {}),
         }
         self._clock = MovingClock()

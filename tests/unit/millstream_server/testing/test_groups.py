@@ -43,6 +43,21 @@ def test_an_operator_sees_who_came_and_went() -> None:
         assert "member left" in told
 
 
+def test_the_history_names_an_exceeded_poll_interval_until_the_empty_group_is_deleted() -> None:
+    with Cluster() as cluster, Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
+        admin.create_topics(["work"])
+        options = {"group_id": "slow", "max_poll_interval_ms": 1_000, "enable_auto_commit": False}
+        with Consumer("work", bootstrap_servers=cluster.bootstrap_servers, **options) as consumer:
+            while not consumer.assignment():
+                consumer.getmany(timeout_ms=10)
+            while (group := admin.describe_groups(["slow"])[0]).members:
+                time.sleep(0.05)
+        assert group.history[-1].reason == "max.poll.interval.ms exceeded"
+        cluster.advance(timedelta(minutes=10))
+        while admin.list_groups():
+            time.sleep(0.05)
+
+
 def test_saved_offsets_come_back(tmp_path: Path) -> None:
     with Cluster() as cluster:
         address = {"bootstrap_servers": cluster.bootstrap_servers}
