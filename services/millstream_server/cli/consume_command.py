@@ -1,6 +1,7 @@
 """``millstream consume``: reads records and writes them to stdout."""
 
 from collections.abc import Mapping
+from contextlib import suppress
 from time import monotonic
 from typing import Annotated, Any, Protocol
 
@@ -8,7 +9,7 @@ import typer
 
 from millstream_server.broker.newest import newest
 from millstream_server.cli import gateway
-from millstream_server.cli.consume_progress import EndOfLog
+from millstream_server.cli.consume_progress import EndOfLog, Place
 from millstream_server.cli.failures import CommandError, UsageError
 from millstream_server.cli.invocation import Invocation, command
 from millstream_server.cli.names import complete_topic
@@ -20,6 +21,8 @@ from millstream_server.runtime.moments import format_moment, parse_moment_ms
 DEFAULT_FORMAT = "%v\\n"
 _POLL_MS = 250
 _RECORDS_PER_POLL = 500
+# How often positions are compared with the ends while records keep arriving.
+_POSITION_CHECK_S = 2.0
 
 
 def register(app: typer.Typer) -> None:
@@ -267,7 +270,7 @@ def _read_all(
     member owns must reach the end. Raises CommandError if nothing arrives for ``wait_s_max``
     seconds although there is more to read."""
     left = number
-    arrived_s = monotonic()
+    arrived_s = checked_s = monotonic()
     while True:
         owned = {(each.topic, each.partition) for each in consumer.assignment()} if shared else None
         if progress.is_reached(owned):
@@ -275,17 +278,32 @@ def _read_all(
         wanted = min(left, _RECORDS_PER_POLL) if number else _RECORDS_PER_POLL
         found = consumer.getmany(timeout_ms=_POLL_MS, max_records=wanted)
         records = [record for of_partition in found.values() for record in of_partition]
-        if not records:
-            if wait_s_max is not None and monotonic() - arrived_s > wait_s_max:
-                raise CommandError(
-                    f"no record arrived for {wait_s_max:g} s, although there are more to read; "
-                    "`millstream health` shows what is down; try again, or raise --timeout"
-                )
-            continue
-        arrived_s = monotonic()
-        writer.write(records)
-        progress.passed(records)
-        if number:
+        if records:
+            writer.write(records)
+            arrived_s = monotonic()
+            progress.passed(records)
             left -= len(records)
-            if left <= 0:
+            if number and left <= 0:
                 return
+        if not records or monotonic() - checked_s > _POSITION_CHECK_S:
+            progress.moved_to(_positions(consumer, progress.unfinished))
+            checked_s = monotonic()
+        waits = not records and progress.unfinished
+        if waits and wait_s_max is not None and monotonic() - arrived_s > wait_s_max:
+            raise CommandError(
+                f"no record arrived for {wait_s_max:g} s, although there are more to read; "
+                "`millstream health` shows what is down; try again, or raise --timeout"
+            )
+
+
+def _positions(consumer: Any, places: frozenset[Place]) -> dict[Place, int]:
+    """The consumer's positions in those of these partitions that it is reading."""
+    from millstream import InvalidRequestError
+
+    positions = {}
+    for partition in consumer.assignment() if places else ():
+        with suppress(InvalidRequestError):  # a rebalance has just revoked it
+            # Without a lag the position is unknown, and asking for it would wait.
+            if partition in places and consumer.lag(partition) is not None:
+                positions[partition.topic, partition.partition] = consumer.position(partition)
+    return positions

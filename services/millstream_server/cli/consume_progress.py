@@ -37,6 +37,17 @@ class EndOfLog:
             if place in self._open and record.offset + 1 >= self._ends[place]:
                 self._open.discard(place)
 
+    @property
+    def unfinished(self) -> frozenset[Place]:
+        """The partitions whose end has not been reached."""
+        return frozenset(self._open or ())
+
+    def moved_to(self, positions: Mapping[Place, int]) -> None:
+        """Note the consumer's positions. They also pass offsets that have no record any more,
+        because compaction or retention has removed it."""
+        if self._open:
+            self._open -= {place for place, at in positions.items() if at >= self._ends[place]}
+
     def is_reached(self, owned: Iterable[Place] | None = None) -> bool:
         """True if the end of every partition is reached. With ``owned``, the partitions of this
         member of a group, only those count; without any partition yet, the member keeps waiting."""

@@ -253,14 +253,16 @@ def _guarded(
 
 
 def _set_up_sdk_log(output: Output) -> None:
-    """Hide the SDK's log without -v, because commands report errors anyway. Only the reason why a
-    node cannot be reached is logged immediately, because the command may retry for a while."""
+    """Hide the SDK's log without -v, because commands report errors anyway. Two kinds of warnings
+    are shown: why a node cannot be reached, because the command may retry for a while, and that
+    records are skipped or read again."""
     verbosity = output.verbosity
     levels = (logging.ERROR, logging.INFO, logging.DEBUG)
     logger = logging.getLogger("millstream")
     logger.setLevel(levels[min(verbosity, len(levels) - 1)])
     if not output.quiet:
-        logging.getLogger("millstream.reach").setLevel(min(logger.level, logging.WARNING))
+        for name in ("millstream.reach", "millstream.offsets"):
+            logging.getLogger(name).setLevel(min(logger.level, logging.WARNING))
     if verbosity and not logger.handlers:
         logger.addHandler(logging.StreamHandler())
 

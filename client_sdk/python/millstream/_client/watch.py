@@ -26,7 +26,7 @@ from millstream._errors import MillstreamError, ThrottledError, TimedOutError
 from millstream._loggers import get_logger
 from millstream.v1 import metadata_service_pb2 as metadata
 
-_log = get_logger("millstream")
+_log = get_logger("millstream.offsets")
 #: A response is overdue after this time, which is less than a node's default session timeout.
 OVERDUE_MS = 2_000
 # How long the standby watch stays open after a response was last overdue.

@@ -63,6 +63,7 @@ from millstream._loggers import get_logger
 from millstream.v1.broker_service_pb2 import Position
 
 _log = get_logger("millstream")
+_offsets_log = get_logger("millstream.offsets")
 _RESTORED = "the cluster was restored from a backup or emptied"
 
 
@@ -537,7 +538,7 @@ class ConsumerCore:
                     case Revoking(partitions):
                         self._revoking(list(partitions))
                     case Lost(partitions, error):
-                        _log.warning(
+                        _offsets_log.warning(
                             "lost %s in group %r, so uncommitted records will be read again: %s",
                             _describe(partitions),
                             self.config.group_id,

@@ -16,7 +16,7 @@ from millstream._group.ownership import by_topic
 from millstream._loggers import get_logger
 from millstream.v1 import broker_service_pb2, group_coordinator_service_pb2
 
-_log = get_logger("millstream")
+_log = get_logger("millstream.offsets")
 _POLICIES = {"earliest": EARLIEST, "latest": LATEST}
 
 

@@ -361,7 +361,7 @@ class Fetcher:
         if decoded.records:
             position = self._add_following(partition, decoded, position)
             return Chunk(partition, decoded.records, position)
-        partition.position = position
+        partition.skip_to(position)
         return None
 
     def _add_following(
@@ -452,7 +452,7 @@ class Fetcher:
             return None
         position = self._advance(partition, DecodedBatch([], next_offset, epoch))
         if columns is None:
-            partition.position = position
+            partition.skip_to(position)
             return None
         return columns, position
 
@@ -478,6 +478,9 @@ class Fetcher:
         )
 
     def _fail(self, partition: Partition, error: Exception) -> None:
+        if isinstance(error, OffsetOutOfRangeError | LogTruncatedError):
+            # The committed offset may be beyond the log, and auto-commit has to replace it.
+            partition.committed = None
         if isinstance(error, OffsetOutOfRangeError):
             # The owner of the reset policy decides.
             self._out_of_range.append((partition, error))

@@ -196,6 +196,13 @@ class Partition:
         self.damaged_at = None
         self.retry_at_ms = 0
 
+    def skip_to(self, position: OffsetAndEpoch) -> None:
+        """Pass offsets that have no records. They need no processing, so auto-commit may commit
+        them once the records before them are processed."""
+        if self.processed == self.position:
+            self.processed = position
+        self.position = position
+
     def fail(self, error: Exception) -> None:
         """Raise this error at every poll until the position is set."""
         self.phase = Phase.FAILED

@@ -116,3 +116,29 @@ def test_the_filter_grows_with_use() -> None:
         topics.use(str(number))
     assert topics.all_topics
     assert topics.names == []
+
+
+def test_a_lower_version_replaces_the_metadata_only_if_the_history_has_diverged() -> None:
+    cache = ClusterCache()
+    cache.apply(_message(9, _topic(), complete=True, history=b"nine"))
+    assert not cache.apply(_message(5, _topic(OTHER), complete=True, history=b"five")).restored
+    assert (cache.history, cache.topic("t").topic_id) == (b"nine", ID)
+    change = cache.apply(_message(5, _topic(OTHER), complete=True, history=b"new", diverged=True))
+    assert change.restored
+    assert (cache.version, cache.history, cache.topic("t").topic_id) == (5, b"new", OTHER)
+
+
+def test_a_fenced_bootstrap_address_is_tried_only_after_the_others() -> None:
+    cache = ClusterCache()
+    nodes = [
+        pb.Node(node_id=n, host="h", port=n, roles=[pb.NODE_ROLE_BROKER], fenced=n == 1)
+        for n in (1, 2, 3)
+    ]
+    cache.apply(pb.WatchClusterResponse(version=1, complete=True, nodes=nodes))
+    book = AddressBook(("h:1", "h:2", "h:3"), cache, start=2)
+    tried = []
+    for _ in range(5):
+        tried.append(book.current())
+        book.failed(tried[-1])
+    assert sorted(tried[:2]) == ["h:2", "h:3"]
+    assert "h:1" in tried

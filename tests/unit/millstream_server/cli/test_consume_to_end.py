@@ -1,0 +1,64 @@
+"""``consume -e`` reaches the end of a log whose last offsets have no record."""
+
+import pytest
+
+from millstream import Admin, Consumer, NewTopic, Producer, TopicPartition
+from millstream.testing import Cluster
+from millstream_server.cli.main import main
+from tests.fakes.reading import until
+
+COMPACTED = {
+    "cleanup.policy": "compact",
+    "segment.ms": "1000",
+    "delete.retention.ms": "100",
+    "min.cleanable.dirty.ratio": "0",
+}
+
+
+@pytest.fixture(scope="module")
+def servers():
+    """A cluster with the topic "state": offset 0 has the record "kept", 1 and 2 have none."""
+    with Cluster(config={"log.cleaner.backoff.ms": 100}) as cluster:
+        options = {"bootstrap_servers": cluster.bootstrap_servers}
+        with Admin(**options) as admin, Producer(**options) as producer:
+            admin.create_topics([NewTopic("state", configs=COMPACTED)])
+            for key, value in (("a", "kept"), ("b", "deleted"), ("b", None)):
+                producer.send_and_wait("state", value, key=key)
+
+        def compacted():
+            cluster.advance(60)
+            with Consumer("state", auto_offset_reset="earliest", **options) as consumer:
+                records = consumer.consume(10, 0.2)
+                done = records and consumer.position(TopicPartition("state", 0)) == 3
+                return done and len(records) == 1
+
+        until(compacted)
+        yield cluster.bootstrap_servers
+
+
+@pytest.mark.parametrize(
+    ("words", "expected"),
+    [(["-e"], "kept\n"), (["-e", "-o", "1"], ""), (["--last", "3"], "kept\n")],
+    ids=["from the start", "from a removed offset", "last"],
+)
+def test_reading_stops_after_a_compacted_tail(servers, capsys, words, expected):
+    assert main(["consume", "state", *words, "-b", servers]) == 0
+    assert capsys.readouterr().out == expected
+
+
+def test_a_member_commits_a_compacted_tail(servers, capsys):
+    assert main(["consume", "state", "-e", "-g", "g", "-b", servers]) == 0
+    assert capsys.readouterr().out == "kept\n"
+    with Consumer(bootstrap_servers=servers, group_id="g") as consumer:
+        assert consumer.committed(TopicPartition("state", 0)) == 3
+
+
+def test_a_member_stops_when_all_its_unread_records_were_deleted(servers, capsys, caplog):
+    with Producer(bootstrap_servers=servers) as producer:
+        producer.send_many("trimmed", ["a", "b", "c"]).result()
+    assert main(["consume", "trimmed", "-n", "1", "-g", "slow", "-b", servers]) == 0
+    with Admin(bootstrap_servers=servers) as admin:
+        admin.delete_records({TopicPartition("trimmed", 0): None})
+    assert main(["consume", "trimmed", "-e", "-g", "slow", "-b", servers]) == 0
+    assert capsys.readouterr().out == "a\n"
+    assert "offset 1 is below the log start 3" in caplog.text
