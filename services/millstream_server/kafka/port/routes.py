@@ -1,14 +1,19 @@
 """Which requests are served: reads them, and tells clients the list."""
 
+import asyncio
 from collections.abc import Iterable
 from typing import Any
 
 from millstream_server.kafka.port.exchange import DirectRoute, Exchange
-from millstream_server.kafka.protocol.encoding.api import REQUEST_HEAD
-from millstream_server.kafka.protocol.encoding.wire import MalformedRequestError
+from millstream_server.kafka.protocol.encoding.api import REQUEST_HEAD, Api
+from millstream_server.kafka.protocol.encoding.wire import ELEMENTS_MAX, MalformedRequestError
 from millstream_server.kafka.protocol.messages import api_versions, produce, sasl_handshake
 from millstream_server.kafka.protocol.messages.api_names import API_NAMES
 from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
+
+# A larger request that may have very many elements is read on a thread. Reading the largest takes
+# longer than Raft's election timeout.
+_READ_ON_LOOP_BYTES_MAX = 128 * 1024
 
 
 class Routes:
@@ -20,6 +25,11 @@ class Routes:
             DirectRoute(sasl_handshake.API, lambda: _refuse_sasl),
         )
         self._by_key = {route.api.key: route for route in (*routes, *opening)}
+        self._on_thread = {
+            key: _read_on_thread(route)
+            for key, route in self._by_key.items()
+            if route.api.elements_max > ELEMENTS_MAX
+        }
         self._versions = [
             api_versions.ApiVersion(
                 api_key=key,
@@ -48,12 +58,9 @@ class Routes:
                 f"version {version} of {api.name} is not supported, "
                 f"only {min(api.readers)} to {max(api.readers)}"
             )
-        try:
-            client_id, request = api.read_request(data)
-        except MalformedRequestError as error:
-            raise MalformedRequestError(
-                f"a request {api.name} of version {version} is malformed: {error}"
-            ) from None
+        if len(data) > _READ_ON_LOOP_BYTES_MAX and key in self._on_thread:
+            return self._on_thread[key], version, correlation_id, "", data
+        client_id, request = _read_request(api, version, data)
         return route, version, correlation_id, client_id, request
 
     def _list_versions(
@@ -61,6 +68,36 @@ class Routes:
     ) -> None:
         code = ErrorCode.UNSUPPORTED_VERSION if request is None else ErrorCode.NONE
         exchange.answer(api_versions.ApiVersionsResponse(error_code=code, api_keys=self._versions))
+
+
+def _read_request(api: Api[Any, Any], version: int, data: memoryview) -> tuple[str, Any]:
+    try:
+        return api.read_request(data)
+    except MalformedRequestError as error:
+        raise MalformedRequestError(
+            f"a request {api.name} of version {version} is malformed: {error}"
+        ) from None
+
+
+def _read_on_thread(route: DirectRoute) -> DirectRoute:
+    """A route that takes the bytes of a request, and passes the request to the given route."""
+
+    async def read(data: memoryview, exchange: Exchange) -> None:
+        call = exchange.call
+        try:
+            call.client_id, request = await asyncio.to_thread(
+                _read_request, route.api, call.version, data
+            )
+        except MalformedRequestError as error:
+            exchange.connection.refuse(str(error))
+            exchange.answer(None)
+        else:
+            route.new_handler()(request, exchange)
+
+    def begin(data: memoryview, exchange: Exchange) -> None:
+        exchange.go_on_with(read(data, exchange))
+
+    return DirectRoute(route.api, lambda: begin)
 
 
 def _refuse_sasl(_: sasl_handshake.SaslHandshakeRequest, exchange: Exchange) -> None:

@@ -39,10 +39,15 @@ class Api(Generic[Request, Response]):
     readers: Mapping[int, Callable[[memoryview, int, Room], tuple[Request, int]]]
     writers: Mapping[int, Callable[[Pieces, Response], None]]
 
+    @property
+    def elements_max(self) -> int:
+        """The most elements that all arrays of a request may have together."""
+        return _SETTINGS_MAX if self.name in _WITH_SETTINGS else ELEMENTS_MAX
+
     def read_request(self, data: memoryview) -> tuple[str, Request]:
         """The client's id and the request, from all that follows the request's size. Its version
         must be among ``readers``. Raises MalformedRequestError."""
-        room = [_SETTINGS_MAX if self.name in _WITH_SETTINGS else ELEMENTS_MAX] * 2
+        room = [self.elements_max] * 2
         try:
             _, version, _, size = REQUEST_HEAD.unpack_from(data)
             at, client_id = REQUEST_HEAD.size, ""

@@ -11,6 +11,7 @@ from random import Random
 import pytest
 import trustme
 from kio.schema.api_versions.v3 import ApiVersionsRequest
+from kio.schema.describe_configs.v1.request import DescribeConfigsRequest, DescribeConfigsResource
 from kio.schema.errors import ErrorCode
 from kio.schema.produce.v7 import ProduceRequest
 from kio.schema.sasl_handshake.v1 import SaslHandshakeRequest
@@ -23,7 +24,12 @@ from millstream_server.kafka.port.exchange import DirectRoute, by_tasks
 from millstream_server.kafka.port.frames import Frames
 from millstream_server.kafka.port.limits import Limits
 from millstream_server.kafka.port.server import KafkaServer
-from millstream_server.kafka.protocol.messages import list_groups, produce, sync_group
+from millstream_server.kafka.protocol.messages import (
+    describe_configs,
+    list_groups,
+    produce,
+    sync_group,
+)
 from millstream_server.kafka.protocol.route import Route
 from tests.fakes.kafka_client import KafkaClient, decoded_response, encoded_request
 from tests.fakes.time_budget import ManualBudget
@@ -58,7 +64,10 @@ class Port:
             tls=tls,
             on_refused=lambda _, reason: self.reasons.append(reason),
         )
-        routes = [DirectRoute(one.API, lambda: self._hold) for one in (sync_group, produce)]
+        routes = [
+            DirectRoute(one.API, lambda: self._hold)
+            for one in (sync_group, produce, describe_configs)
+        ]
         self.server.start([*routes, by_tasks(Route(list_groups.API, self._fail))])
 
     def _hold(self, _, exchange):
@@ -357,3 +366,16 @@ async def test_large_requests_that_exceed_the_memory_together_are_read_in_turn(o
         answer(port.exchanges.pop())
     assert [(await response(reader))[0] for reader in readers] == [1] * 20
     assert not port.reasons
+
+
+async def test_a_request_that_is_read_on_a_thread_is_served_or_rejected_as_any_other(open_port):
+    port = open_port()
+    resource = DescribeConfigsResource(
+        resource_type=2, resource_name="t", configuration_keys=("retention.ms",) * 15_000
+    )
+    data = encoded_request(DescribeConfigsRequest(resources=(resource,)), client_id="mirror")
+    await port.send(framed(data))
+    [exchange] = await port.begun(1)
+    assert exchange.call.client_id == "mirror"
+    assert await closed(await port.send(framed(data[:-10])))
+    assert port.reasons == ["a request DescribeConfigs of version 1 is malformed: it is cut off"]
