@@ -11,7 +11,7 @@ from millstream.v1 import broker_service_pb2 as pb
 from millstream_metadata.image import TopicState
 from millstream_server.broker.deletions import until_deleted
 from millstream_server.broker.jobs import run_job
-from millstream_server.broker.peers import Peers
+from millstream_server.broker.peers import Peers, unless_fenced
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.registry import Replicas
@@ -61,10 +61,11 @@ class Offsets:
             queries = [request.queries[index] for index in indexes]
             try:
                 stub = self._peers.stub(self._routing.image, leader)
-                response = await stub.ListOffsets(
+                call = stub.ListOffsets(
                     pb.ListOffsetsRequest(queries=queries, forwarded=True),
                     timeout=self._context.config.forward_timeout_ms / 1000,
                 )
+                response = await unless_fenced(call, leader, lambda: self._routing.image)
                 found = list(response.answers)
             except (grpc.RpcError, ServiceError) as error:
                 failure = error if isinstance(error, ServiceError) else error_of(error)
@@ -146,10 +147,11 @@ class Offsets:
         if leader is not None:
             stub = self._peers.stub(self._routing.image, leader)
             try:
-                response = await stub.DeleteRecords(
+                call = stub.DeleteRecords(
                     pb.DeleteRecordsRequest(deletions=[deletion], forwarded=True),
                     timeout=self._context.config.forward_timeout_ms / 1000,
                 )
+                response = await unless_fenced(call, leader, lambda: self._routing.image)
             except grpc.RpcError as error:
                 raise error_of(error) from None
             return response.results[0]

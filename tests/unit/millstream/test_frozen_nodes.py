@@ -61,6 +61,20 @@ def test_clients_that_watch_a_frozen_leader_move_to_the_new_one(cluster):
             assert read(consumer, 1) == ["during"]
 
 
+def test_an_offset_lookup_that_was_forwarded_to_a_frozen_leader_is_retried(cluster):
+    with Producer(bootstrap_servers=cluster.bootstrap_servers) as producer:
+        producer.send_and_wait("t", "one")
+    leader, place = cluster.leader("t"), TopicPartition("t", 0)
+    with Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
+        nodes = admin.describe_cluster().nodes
+    others = [node.address for node in nodes if node.is_broker and node.node_id != leader]
+    with Consumer(bootstrap_servers=",".join(others), **PATIENT) as consumer:
+        consumer.end_offsets([place])
+        with frozen(cluster, leader):
+            # The limit is shorter than the broker's own timeout for a forwarded call.
+            assert consumer.end_offsets([place], timeout_ms=30_000) == {place: 1}
+
+
 def test_a_member_leaves_a_frozen_coordinator_and_keeps_its_partitions(cluster):
     voters = f"1@{cluster._configs[1].listeners}"
     cluster._start(9, "coordinator", {"controller.quorum.voters": voters}).wait_ready()
