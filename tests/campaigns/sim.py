@@ -1,8 +1,8 @@
 """``make sim``: seeded schedules of faults on a whole simulated cluster; no rule may break.
 
 Variables: SEEDS, REPLICAS (of the topics; unset: each seed draws 1 or 3), FAULTS=0 (quiet
-schedules), SCHEDULES (only those with ``groups``, or one of ``world/scenes.py``), and those of
-``simulated.py``. FIRST_SEED=<a failing one> SEEDS=1 plays it again.
+schedules), SCHEDULES (only ``groups``, ``kafka``, ``kafka-groups``, or one of ``world/scenes.py``),
+and those of ``simulated.py``. FIRST_SEED=<a failing one> SEEDS=1 plays it again.
 """
 
 import os
@@ -16,6 +16,7 @@ from tests.campaigns.figures import integer, print_result
 from tests.campaigns.simulated import added, play_on
 from tests.simulation.world.branches import WANTED
 from tests.simulation.world.group_plan import draw_group_plan
+from tests.simulation.world.kafka.plans import with_kafka
 from tests.simulation.world.leader_plan import draw_leader_plan
 from tests.simulation.world.plan import CLASSES, Plan, draw_plan, with_compaction
 from tests.simulation.world.power_plan import draw_power_plan
@@ -24,9 +25,12 @@ from tests.simulation.world.schedule import Report
 
 # Fewer schedules than this need not have seen every branch and every fault.
 _SEEDS_FOR_ALL = 200
+_KINDS = ("groups", "kafka", "kafka-groups")
 _COMPACTING = (0, 7, 8)
 _WITH_GROUPS = (11, 19)
 _WITH_SCENES = (2, 17)
+# One schedule of every kind but scenes, with and without compaction.
+_WITH_KAFKA = (7, 10, 13, 16, 19)
 
 
 @dataclass
@@ -59,8 +63,8 @@ def main() -> int:
     """Exit code 0 if nothing broke and everything was exercised."""
     seeds, faults = integer("SEEDS", 100), bool(integer("FAULTS", 1))
     kind = os.environ.get("SCHEDULES", "")
-    if kind not in ("", "groups", *SCENES):
-        sys.exit(f"SCHEDULES={kind} is unknown; there are groups, {', '.join(SCENES)}")
+    if kind not in ("", *_KINDS, *SCENES):
+        sys.exit(f"SCHEDULES={kind} is unknown; there are {', '.join((*_KINDS, *SCENES))}")
     totals = Totals.resumed()
     play_on(
         totals,
@@ -74,6 +78,11 @@ def main() -> int:
 def _schedules(kind: str, faults: bool, replicas: int) -> Callable[[int], Plan]:
     if kind == "groups":
         return partial(draw_group_plan, faults=faults)
+    if kind == "kafka-groups":
+        return lambda seed: with_kafka(draw_group_plan(seed, faults=faults))
+    if kind == "kafka":
+        draw = _draw_without_groups if faults else partial(draw_plan, faults=False)
+        return lambda seed: with_kafka(draw(seed))
     if kind:
         scene = partial(draw_scene, kind)
         return scene if faults else lambda seed: scene(seed).with_faults(())
@@ -85,11 +94,14 @@ def _schedules(kind: str, faults: bool, replicas: int) -> Callable[[int], Plan]:
 def _draw(seed: int) -> Plan:
     """Of five schedules two move leaders and one cuts the power, again and again: what logs then
     hold, and which disks, shows in few others. One of each kind in ten compacts logs, one schedule
-    in ten has groups, and one in ten is a scene."""
-    if seed % 20 in _WITH_GROUPS:
-        return draw_group_plan(seed)
+    in ten has groups, and one in ten is a scene. One in four has Kafka's clients."""
     if seed % 20 in _WITH_SCENES:
         return draw_scene(list(SCENES)[seed // 10 % len(SCENES)], seed)
+    plan = draw_group_plan(seed) if seed % 20 in _WITH_GROUPS else _draw_without_groups(seed)
+    return with_kafka(plan) if seed % 20 in _WITH_KAFKA else plan
+
+
+def _draw_without_groups(seed: int) -> Plan:
     draws = (draw_power_plan, draw_plan, draw_plan, draw_leader_plan, draw_leader_plan)
     plan = draws[seed % len(draws)](seed)
     return with_compaction(plan) if seed % 10 in _COMPACTING else plan

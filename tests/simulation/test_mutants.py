@@ -24,6 +24,8 @@ QUICK = (
     "truncates-to-high-watermark",
     "no-repeat-detected",
     "drained-leader-put-out",
+    "kafka-fetch-past-high-watermark",
+    "rest-of-joined-batch-lacks-first",
 )
 
 

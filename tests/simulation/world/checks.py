@@ -71,6 +71,22 @@ class Invariants:
         # Hosts that were fenced, and since when they were seen to believe in their session.
         self._fenced_at: dict[str, float] = {}
         self.replicas_looked_at = 0
+        # The highest high watermark that any replica of a partition has had.
+        self._watermarks: dict[LogKey, int] = {}
+
+    def broker_starts(self, machine: BrokerMachine) -> None:
+        """A broker may send a response and die within one event, after which it is not checked."""
+        replicas = machine.app.replicas
+
+        def note_watermarks() -> None:
+            for key, replica in replicas.by_key.items():
+                self._note_watermark(key, replica.state.high_watermark)
+
+        assert machine.process is not None
+        machine.process.on_death(note_watermarks)
+
+    def _note_watermark(self, key: LogKey, offset: int) -> None:
+        self._watermarks[key] = max(offset, self._watermarks.get(key, 0))
 
     def after_event(self, process: Process | None) -> None:
         """A process did something, or the simulator did. Raises Violation."""
@@ -90,6 +106,11 @@ class Invariants:
         if end > self.acknowledged_end.get(key, 0):
             self.acknowledged_end[key] = end
             self._acknowledged_moved = True
+
+    def highest_watermark(self, place: tuple[str, int]) -> int:
+        """The highest high watermark that any replica of a partition has had."""
+        topic_ids = [key for key, name in self.topic_names.items() if name == place[0]]
+        return max((self._watermarks.get((one, place[1]), 0) for one in topic_ids), default=0)
 
     def _serving(self) -> Iterator[BrokerMachine]:
         return (machine for machine in self._world.brokers if machine.serves)
@@ -205,6 +226,8 @@ class Invariants:
         if before == mark and state.role is not Role.LEADING:
             return
         self._marks[name, key] = mark
+        if before != mark:
+            self._note_watermark(key, state.high_watermark)
         # A replica that was moved away and back is another one, as after a restart: what is
         # committed it learns anew.
         same = self._known.get((name, key)) is replica

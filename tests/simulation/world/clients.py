@@ -337,7 +337,11 @@ class Reader:
             self.history.note_anomaly("corrupt-read", f"{self._key}: {error}")
             raise UnavailableError("what was read is damaged") from error
         self._last_epoch = decoded.leader_epoch
-        seen = [(one.offset, (one.value or b"").decode().rstrip("-")) for one in decoded.records]
+        seen = [
+            (one.offset, (one.value or b"").decode().rstrip("-"))
+            for one in decoded.records
+            if one.key is None  # see ``compacted_logs`` for the others
+        ]
         if seen:
             self.history.poll(self._name, {self._key: seen}, self.world.loop.now)
             self.world.count("read", len(seen))

@@ -58,12 +58,14 @@ class CoordinatorMachine(Machine):
         await server.start()
         await view.start()
         await app.start()
+        self.start_kafka(process, view, coordinator=app)
 
     async def stop_roles(self) -> None:
         """See ``Machine``."""
         self.stopping = True
         await self.app.stop()
         await self._front.stop()
+        self.stop_kafka()
         self._public.stop()
         await self._view.stop()
         await self._server.stop(1.0)

@@ -64,7 +64,7 @@ class GroupHistory:
         known = self._of(place)
         other, at_s = known.last
         if other and other != member and known.assigned_at.get(member, -1.0) < at_s:
-            self._note(
+            self.note(
                 "two-owners",
                 f"{self.name} {place}: {other} was given records at {at_s:.3f} s, and {member}, "
                 f"which had it before, at {now_s:.3f} s",
@@ -72,7 +72,7 @@ class GroupHistory:
         others = [one for one in self.holders(place) if one != member]
         if others:
             text = f"{self.name} {place}: {member} is given records, while {others} may use it"
-            self._note("two-owners", text)
+            self.note("two-owners", text)
         known.last = (member, now_s)
         known.delivered_end = max(known.delivered_end, offsets[-1] + 1)
         known.delivered.update(offsets)
@@ -98,9 +98,9 @@ class GroupHistory:
             known.committed = told
             return
         if told < since:
-            self._note("commit-back", f"{self.name} {place}: told {told} after {since}")
+            self.note("commit-back", f"{self.name} {place}: told {told} after {since}")
         if self.has_members and told.offset > known.delivered_end:
-            self._note(
+            self.note(
                 "commit-ahead",
                 f"{self.name} {place}: told {told}, but only what is below {known.delivered_end} "
                 "was given to anybody",
@@ -111,10 +111,11 @@ class GroupHistory:
         """A commit was acknowledged. Nobody may commit for a generation that was reset when the
         call began."""
         if told.generation < since.generation:
-            self._note("late-commit", f"{self.name} {place}: {told} is stored after {since}")
+            self.note("late-commit", f"{self.name} {place}: {told} is stored after {since}")
         self.acknowledged(place, told)
 
-    def _note(self, name: str, text: str) -> None:
+    def note(self, name: str, text: str) -> None:
+        """Record a violation."""
         self.found.append((name, text))
 
     def missing(self, place: Place, offset: int) -> bool:

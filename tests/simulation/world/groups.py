@@ -1,6 +1,7 @@
 """The groups of a schedule: one with members that read everything, one whose offsets programs
 commit for themselves. Without coordinators there are none."""
 
+from functools import partial
 from typing import cast
 
 from millstream_server.coordinator.group import Group
@@ -9,7 +10,11 @@ from tests.fakes.group_rules import check_group
 from tests.simulation.world.checks import Violation
 from tests.simulation.world.clerks import Clerk, Committer, Operator
 from tests.simulation.world.group_history import GroupHistory, Place
-from tests.simulation.world.members import Member
+from tests.simulation.world.kafka.findings import Findings
+from tests.simulation.world.kafka.generations import Generations
+from tests.simulation.world.kafka.members import ClassicMember
+from tests.simulation.world.kafka.offsets import KafkaAuditor
+from tests.simulation.world.members import Member, MemberProgram
 from tests.simulation.world.plan import Plan
 from tests.simulation.world.world import World
 
@@ -19,10 +24,10 @@ _LOOK_S = 0.05
 class Groups:
     """All programs that use groups, and what must hold of them."""
 
-    def __init__(self, world: World, plan: Plan) -> None:
+    def __init__(self, world: World, plan: Plan, findings: Findings) -> None:
         self._world = world
-        self.members: list[Member] = []
-        self._clerks: list[Clerk] = []
+        self.members: list[MemberProgram] = []
+        self._clerks: list[Clerk | KafkaAuditor] = []
         self._readers = GroupHistory("readers")
         self._batch = GroupHistory("batch", has_members=False)
         if not plan.coordinators:
@@ -34,14 +39,21 @@ class Groups:
         places = [
             (topic.name, number) for topic in plan.topics for number in range(topic.partitions)
         ]
+        if plan.kafka:
+            shared = {"generations": Generations(self._readers), "findings": findings}
+            new_member = partial(ClassicMember, places=places, **shared)
+        else:
+            new_member = partial(Member, topics=topics)
         self.members = [
-            Member(world, self._readers, number, member, topics)
+            new_member(world, self._readers, number, member)
             for number, member in enumerate(plan.members, 1)
         ]
         self._clerks = [
             Clerk(world, "auditor", self._readers, places),
             Committer(world, "committer", self._batch, places[:2]),
         ]
+        if plan.kafka:
+            self._clerks.append(KafkaAuditor(world, self._readers, places))
         if plan.faults:
             self._clerks.append(Operator(world, "operator", self._batch, places[:2]))
         world.loop.call_in(_LOOK_S, self._look)
@@ -86,10 +98,7 @@ class Groups:
 
     def __str__(self) -> str:
         """Who has what, for people."""
-        lines = []
-        for member in self.members:
-            held = sorted(map(tuple, member.consumer.assignment())) if member.consumer else None
-            lines.append(f"{member.name} {member.process.alive=} has {held}: {member.last_error}")
+        lines = [f"{one.name} {one.process.alive=} has {one}" for one in self.members]
         for place, known in self._readers.committed.items():
             lines.append(f"readers {place}: {known}")
         return "\n    ".join(lines)

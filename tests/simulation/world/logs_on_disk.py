@@ -3,9 +3,11 @@ finds, checks or caches anything."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from typing import Any
+from itertools import repeat
+from typing import Any, NamedTuple
 
 from millstream.record import BatchHeader, iterate_frames, parse_header
+from millstream_server.storage.payloads import columns_of, uncompressed
 from tests.fakes.memory_files import MemoryFiles
 
 LogKey = tuple[bytes, int]
@@ -75,6 +77,31 @@ class LogScan:
             self.headers.append(header)
             self._position += frame.end - frame.start
             self._end_offset = header.next_offset
+
+
+class StoredRecord(NamedTuple):
+    """One record of a log."""
+
+    offset: int
+    key: bytes | None
+    value: bytes | None
+
+
+def stored_records(disk: MemoryFiles, log: Any) -> Iterator[StoredRecord]:
+    """All records in the files of a log, in order."""
+    for name in _in_use(disk.list_directory(log.path)):
+        data = disk.content(f"{log.path}/{name}")
+        for frame in _frames(data):
+            batch = data[frame.batch_start : frame.end]
+            header = parse_header(batch)
+            if header.next_offset > log.written_end_offset:
+                return
+            if header.record_count and not header.is_control:
+                columns = columns_of(uncompressed(batch, header), header)
+                deltas = columns.offset_deltas or range(header.record_count)
+                offsets = [header.base_offset + delta for delta in deltas]
+                keys, values = columns.keys or repeat(None), columns.values or repeat(None)
+                yield from map(StoredRecord, offsets, keys, values)
 
 
 def _in_use(names: list[str]) -> Iterator[str]:

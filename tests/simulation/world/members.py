@@ -1,6 +1,7 @@
 """Members of a group on the simulated cluster: the SDK's consumer, in programs that come and go."""
 
 import asyncio
+from abc import ABC, abstractmethod
 
 from millstream import (
     AsyncConsumer,
@@ -18,20 +19,16 @@ from tests.simulation.world.world import World
 _RETRY_S = 0.2
 
 
-class Member:
+class MemberProgram(ABC):
     """A program that reads as a member, and starts again whenever it ended."""
 
-    def __init__(
-        self, world: World, history: GroupHistory, number: int, plan: MemberPlan, topics: list[str]
-    ) -> None:
+    def __init__(self, world: World, history: GroupHistory, number: int, plan: MemberPlan) -> None:
         self.world = world
         self.history = history
         self.plan = plan
         self.name = f"member{number}"
-        self._topics = topics
         self._starts = 0
-        self.consumer: AsyncConsumer | None = None
-        self.last_error = ""
+        self.leaving = False
         self.process = self._new_process()
 
     def _new_process(self) -> Process:
@@ -57,8 +54,41 @@ class Member:
         """This start of it."""
         return f"{self.name}#{self._starts}"
 
+    def leave(self) -> None:
+        """Close the consumer, then end."""
+        self.leaving = True
+
+    async def _main(self, process: Process) -> None:
+        self.leaving = False
+        await self.run(process)
+        process.loop.call_in(0, process.kill)
+
+    @abstractmethod
     def may_use(self, place: Place) -> bool:
         """True if it has a partition, and a session by its own clock."""
+
+    @abstractmethod
+    async def run(self, process: Process) -> None:
+        """Read and commit until ``leaving`` is set, then leave the group."""
+
+
+class Member(MemberProgram):
+    """A member that uses the SDK's consumer."""
+
+    def __init__(
+        self, world: World, history: GroupHistory, number: int, plan: MemberPlan, topics: list[str]
+    ) -> None:
+        super().__init__(world, history, number, plan)
+        self._topics = topics
+        self.consumer: AsyncConsumer | None = None
+        self.last_error = ""
+
+    def __str__(self) -> str:
+        held = sorted(map(tuple, self.consumer.assignment())) if self.consumer else None
+        return f"{held}: {self.last_error}"
+
+    def may_use(self, place: Place) -> bool:
+        """See ``MemberProgram``."""
         consumer = self.consumer
         if consumer is None or not self.process.alive:
             return False
@@ -66,12 +96,8 @@ class Member:
         lasts = end_ms is not None and self.process.monotonic_ms() < end_ms
         return lasts and place in consumer.assignment()
 
-    def leave(self) -> None:
-        """Close the consumer, then end."""
-        self._leaving = True
-
-    async def _main(self, process: Process) -> None:
-        self._leaving = False
+    async def run(self, process: Process) -> None:
+        """See ``MemberProgram``."""
         plan, history = self.plan, self.history
         who = self.program
         now = self.world.loop
@@ -101,7 +127,7 @@ class Member:
             consumer.subscribe(pattern="(topic|churn).*", listener=Listener())
         else:
             consumer.subscribe(self._topics, listener=Listener())
-        while not self._leaving:
+        while not self.leaving:
             try:
                 taken = await consumer.getmany(timeout_ms=300)
                 for place, records in taken.items():
@@ -124,7 +150,6 @@ class Member:
                     break
                 await asyncio.sleep(_RETRY_S)
         await consumer.close()
-        process.loop.call_in(0, process.kill)
 
     async def _commit(self, consumer: AsyncConsumer) -> None:
         places = {place: await consumer.position(place) for place in sorted(consumer.assignment())}

@@ -12,6 +12,7 @@ from tests.simulation.world.loop import SimLoop
 from tests.simulation.world.process import Process
 
 if TYPE_CHECKING:
+    from tests.simulation.world.kafka.port import SimKafkaPort
     from tests.simulation.world.server import SimServer
 
 # A silent peer is given up after keepalive_time and keepalive_timeout of the channels.
@@ -88,7 +89,7 @@ class Connection:
     """Between a client's channel and a server. ``on_broken`` are told once, on both sides."""
 
     def __init__(
-        self, network: "Network", number: int, client: Process, server: "SimServer"
+        self, network: "Network", number: int, client: Process, server: "SimServer | SimKafkaPort"
     ) -> None:
         self.number = number
         self.client = client
@@ -129,7 +130,7 @@ class Network:
         # What links start with; set before the first use.
         self.delay_s = (0.000_1, 0.001)
         self.spike, self.spike_s = 0.002, 0.05
-        self.servers: dict[str, SimServer] = {}
+        self.servers: dict[str, SimServer | SimKafkaPort] = {}
         # Hosts without power: they answer nothing, not even with a refusal.
         self.dark: set[str] = set()
         self.connections: dict[Connection, None] = {}
@@ -160,7 +161,7 @@ class Network:
         self._next_port += 1
         return self._next_port
 
-    def connect(self, client: Process, server: "SimServer") -> Connection:
+    def connect(self, client: Process, server: "SimServer | SimKafkaPort") -> Connection:
         """Make a connection; it is there on both sides at once."""
         self._numbers += 1
         connection = Connection(self, self._numbers, client, server)

@@ -44,6 +44,13 @@ class NetworkFaults:
         who = "all nodes" if fault.amount < 0.5 else "the metadata nodes"
         return f"{machine.host} is cut off from {who} for {fault.lasts_s:.2f} s"
 
+    def cut_readers(self, fault: Fault) -> str:
+        """The readers reach no broker, so they fall behind."""
+        readers = [process.host for process in self._world.clients if "reader" in process.host]
+        pairs = [(reader, machine.host) for reader in readers for machine in self._world.brokers]
+        self.cut_links([*pairs, *((broker, reader) for reader, broker in pairs)], fault)
+        return f"the readers are cut off from the brokers for {fault.lasts_s:.2f} s"
+
     def cut_off(self, machine: Machine, others: Sequence[Machine], fault: Fault) -> None:
         """Nothing goes between a node and others, for the time of the fault."""
         hosts = [other.host for other in others if other is not machine]

@@ -19,7 +19,9 @@ from millstream_server.broker.replicas.config import BrokerConfig
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.metadata_servicer import MetadataServicer
 from millstream_server.cluster.view import ClusterView
+from millstream_server.coordinator.app import CoordinatorApp
 from millstream_server.coordinator.config import CoordinatorConfig
+from millstream_server.kafka.routes import node_routes
 from millstream_server.metadata.app import MetadataApp
 from millstream_server.metadata.config import MetadataConfig
 from millstream_server.runtime.errors import ServiceError
@@ -30,6 +32,7 @@ from tests.fakes.memory_files import MemoryFiles
 from tests.simulation.world.channel import SimChannel
 from tests.simulation.world.decisions import JudgedMachine
 from tests.simulation.world.executor import SimExecutor, Speed
+from tests.simulation.world.kafka.port import KAFKA_PORT, SimKafkaPort
 from tests.simulation.world.loop import CURRENT
 from tests.simulation.world.process import Killed, Process
 from tests.simulation.world.server import SimServer
@@ -71,6 +74,7 @@ class Machine(ABC):
         # Why the program ended by itself the last time.
         self.gave_up: BaseException | None = None
         self._starts = 0
+        self._kafka: SimKafkaPort | None = None
 
     @property
     def running(self) -> bool:
@@ -205,17 +209,42 @@ class Machine(ABC):
         return channel  # type: ignore[no-any-return]
 
     def identity(self, process: Process, role: str) -> NodeIdentity:
-        """Who the process is."""
+        """Who the process is. With Kafka's clients, each machine is a rack of its own."""
+        kafka = self.world.kafka and role != "metadata"
         return NodeIdentity(
             cluster_id=CLUSTER_ID,
             node_id=self.node_id,
             incarnation_id=process.random.randbytes(16),
             host=self.host,
             port=_PORT,
-            rack="",
+            kafka_host=self.host if kafka else "",
+            kafka_port=KAFKA_PORT if kafka else 0,
+            rack=self.host if kafka else "",
             roles=frozenset({role}),
             version="simulated",
         )
+
+    def start_kafka(
+        self,
+        process: Process,
+        view: ClusterView,
+        *,
+        broker: BrokerApp | None = None,
+        coordinator: CoordinatorApp | None = None,
+    ) -> None:
+        """Serve Kafka's protocol, if the world has Kafka's clients."""
+        world = self.world
+        if world.kafka:
+            probe = SimReconnectProbe(world, self.host)
+            config = world.settings.cluster
+            routes = node_routes(view, config, self.node_id, broker, coordinator, probe=probe)
+            self._kafka = SimKafkaPort(world.network, process, routes)
+            self._kafka.start()
+
+    def stop_kafka(self) -> None:
+        """Close the Kafka port, if there is one."""
+        if self._kafka is not None:
+            self._kafka.stop()
 
 
 class BrokerMachine(Machine):
@@ -265,10 +294,12 @@ class BrokerMachine(Machine):
         await server.start()
         await view.start()
         await app.start()
+        self.start_kafka(process, view, broker=app)
 
     async def stop_roles(self) -> None:
         """See ``Machine``."""
         await self.app.stop()
+        self.stop_kafka()
         self._public.stop()
         await self.view.stop()
         await self._server.stop(1.0)
@@ -363,5 +394,9 @@ class Settings:
             ),
         )
         self.coordinator = CoordinatorConfig(
-            session_timeout_ms_min=500, log_retry_ms_max=500, stop_timeout_ms=5_000
+            session_timeout_ms_min=500,
+            log_retry_ms_max=500,
+            stop_timeout_ms=5_000,
+            # Members that start together share the first generation, so only faults cause others.
+            classic_gathering_ms=700,
         )

@@ -84,6 +84,15 @@ class TopicPlan:
         """True if acknowledged means on the disk."""
         return dict(self.configs).get("flush.mode", "fsync") == "fsync"
 
+    @property
+    def compacted(self) -> bool:
+        """True if its logs are compacted."""
+        return dict(self.configs).get("cleanup.policy") == "compact"
+
+    def with_configs(self, configs: dict[str, str]) -> "TopicPlan":
+        """The same topic with these settings added or replaced."""
+        return replace(self, configs=tuple({**dict(self.configs), **configs}.items()))
+
 
 @dataclass(frozen=True, slots=True)
 class WriterPlan:
@@ -97,6 +106,9 @@ class WriterPlan:
     bytes_max: int
     # With 0 as many batches are under way as may be.
     linger_in_flight_ms: int = 0
+    # True if it uses Kafka's protocol. Such a writer may give records one of so many keys.
+    kafka: bool = False
+    keys: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,6 +150,8 @@ class Plan:
     # Group coordinators, and members of a group that reads all topics.
     coordinators: int = 0
     members: tuple[MemberPlan, ...] = ()
+    # True if the nodes have Kafka ports, which more readers and the group's members then use.
+    kafka: bool = False
 
     def with_faults(self, faults: tuple[Fault, ...]) -> "Plan":
         """The same with other faults."""
@@ -183,10 +197,7 @@ def with_compaction(plan: Plan) -> Plan:
         "min.cleanable.dirty.ratio": "0.0",
         "segment.bytes": "65536",
     }
-    topics = tuple(
-        replace(topic, configs=tuple({**dict(topic.configs), **configs}.items()))
-        for topic in plan.topics
-    )
+    topics = tuple(topic.with_configs(configs) for topic in plan.topics)
     writers = tuple(replace(one, pause_s=0.05, bytes_max=3_000) for one in plan.writers)
     return replace(plan, topics=topics, writers=writers)
 

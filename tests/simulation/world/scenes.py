@@ -22,6 +22,12 @@ _STEADY = WriterPlan(0, "all", idempotent=True, pause_s=0.05, bytes_max=40)
 _HASTY = WriterPlan(0, "1", idempotent=False, pause_s=0.02, bytes_max=40)
 _SLOW = replace(_STEADY, pause_s=0.3)
 _BULKY = replace(_STEADY, pause_s=0.02, bytes_max=6_000)
+_KEYED = replace(_STEADY, bytes_max=3_000, kafka=True, keys=200)
+_COMPACTED = {
+    "cleanup.policy": "compact",
+    "min.cleanable.dirty.ratio": "0.0",
+    "delete.retention.ms": "300",
+}
 _PATIENT = MemberPlan(15_000, 1_500, 0.0, auto_commit=False, is_static=False, by_pattern=False)
 
 
@@ -31,11 +37,13 @@ def _plan(
     flush_mode: str = "fsync",
     partitions: int = 1,
     replicas: int = 3,
+    compacted: bool = False,
     **others: object,
 ) -> Plan:
     """One topic on three brokers. A leads its first partition when the faults begin."""
     configs = {"segment.bytes": "65536", "flush.mode": flush_mode}
     configs["min.insync.replicas"] = str(min(2, replicas))
+    configs |= _COMPACTED if compacted else {}
     ordered = sorted((*_leads(0.3, _A), *faults), key=lambda fault: fault.at)
     plan = Plan(
         seed=0,
@@ -227,6 +235,56 @@ def _takeover_after_takeover(random: Random) -> Plan:
     return _plan(faults, _SLOW, coordinators=2, members=(_PATIENT,))
 
 
+def _watermark_held_back(random: Random) -> Plan:
+    """A follower in the ISR stops replicating, so a Kafka producer's batch stays uncommitted until
+    its request times out. Meanwhile consumers that fell behind catch up."""
+    faults = [
+        Fault(1.0, "cut_readers", lasts_s=random.uniform(1.8, 2.2)),
+        _link(2.0, "cut", _A, _C, 6.0),
+    ]
+    # With one request at a time and fast replication, only the fault leaves records uncommitted.
+    writer = replace(_STEADY, idempotent=False, pause_s=0.15, kafka=True)
+    fast_s = (0.000_1, 0.000_12)
+    return _plan(faults, writer, kafka=True, lag_ms=10_000, delay_s=fast_s, sync_s=(fast_s,) * 3)
+
+
+def _follower_behind_compaction(random: Random) -> Plan:
+    """While a follower is away, the leader joins the batches around that follower's log end offset,
+    and tombstones become old enough to be removed."""
+    faults = [
+        Fault(at + random.uniform(0, 0.3), "kill", follower, lasts_s=2.5)
+        for at, follower in ((1.5, _C), (5.0, _B))
+    ]
+    return _plan(faults, _KEYED, replace(_STEADY, bytes_max=3_000), kafka=True, compacted=True)
+
+
+def _compaction_before_truncation(random: Random) -> Plan:
+    """A leader takes newer values of keys that no follower gets, and truncates them later."""
+    faults = [_link(2.0, "cut", _A, follower, 2.5) for follower in (_B, _C)]
+    faults.append(Fault(random.uniform(4.0, 4.4), "kill", _A, lasts_s=2.0))
+    hasty = replace(_KEYED, acks="1", idempotent=False)
+    return _plan(faults, _KEYED, hasty, kafka=True, compacted=True, lag_ms=10_000)
+
+
+def _classic_rebalances(random: Random) -> Plan:
+    """A classic group has more members than partitions. They leave, die and stall, and the group
+    moves to another coordinator and back."""
+    dynamic = replace(_PATIENT, session_timeout_ms=1_500)
+    static = replace(_PATIENT, session_timeout_ms=4_000, is_static=True)
+    faults = [
+        Fault(2.0, "member_leaves", 0, lasts_s=random.uniform(0.8, 1.2)),
+        Fault(4.5, "kill_member", 2, lasts_s=0.1),
+        Fault(5.0, "kill_member", 3, lasts_s=0.1),
+        Fault(6.0, "pause_member", 1, lasts_s=random.uniform(2.5, 3.0)),
+        Fault(10.0, "kill_coordinator", 0, lasts_s=0.5),
+        Fault(11.0, "kill_coordinator", 1, lasts_s=0.5),
+        Fault(11.0, "member_leaves", 1, lasts_s=1.0),
+    ]
+    writer = replace(_STEADY, pause_s=0.1, kafka=True)
+    members = (dynamic, dynamic, static, static)
+    return _plan(faults, writer, partitions=3, coordinators=2, members=members, kafka=True)
+
+
 SCENES: dict[str, Callable[[Random], Plan]] = {
     scene.__name__.strip("_").replace("_", "-"): scene
     for scene in (
@@ -248,6 +306,10 @@ SCENES: dict[str, Callable[[Random], Plan]] = {
         _former_coordinator,
         _coordinators_fenced,
         _takeover_after_takeover,
+        _watermark_held_back,
+        _follower_behind_compaction,
+        _compaction_before_truncation,
+        _classic_rebalances,
     )
 }
 

@@ -1,8 +1,11 @@
 """Plays one schedule: a world, its clients and its faults, then healing, draining and judging."""
 
 import random as random_module
+from collections import defaultdict
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field
+from functools import partial
+from itertools import product
 from typing import Any, cast
 
 from millstream_server.broker.replicas.partition import Role
@@ -13,11 +16,15 @@ from tests.simulation.world.administration import Operator
 from tests.simulation.world.branches import Branches
 from tests.simulation.world.checks import Invariants, Violation
 from tests.simulation.world.clients import Reader, Writer
+from tests.simulation.world.compacted_logs import KeyedSends, missing_records
 from tests.simulation.world.faults import FaultInjector
 from tests.simulation.world.groups import Groups
+from tests.simulation.world.kafka.findings import Findings
+from tests.simulation.world.kafka.reader import KafkaReader
+from tests.simulation.world.kafka.writer import KafkaWriter
 from tests.simulation.world.logs_on_disk import LogKey
 from tests.simulation.world.loop import Deadlock
-from tests.simulation.world.plan import SLOW_SYNC_S, Fault, Plan
+from tests.simulation.world.plan import SLOW_SYNC_S, Fault, Plan, WriterPlan
 from tests.simulation.world.promises import Promises
 from tests.simulation.world.quorum import QuorumFaults
 from tests.simulation.world.world import World, simulation
@@ -78,6 +85,7 @@ def play(plan: Plan) -> Report:
             quorum_faults=faults,
             lag_ms=plan.lag_ms,
             coordinators=plan.coordinators,
+            kafka=plan.kafka,
         )
     ) as world:
         return _Schedule(world, plan).run()
@@ -90,13 +98,15 @@ class _Schedule:
         self._report = Report(plan.seed)
         self.history = History()
         self._invariants = Invariants(world, self.history)
+        self._keyed = KeyedSends()
+        self._findings = Findings(self._invariants.highest_watermark)
         self._operator = Operator(world)
         self._promises = Promises(world, plan.topics)
-        self._groups = Groups(world, plan)
+        self._groups = Groups(world, plan, self._findings)
         self._injector = FaultInjector(world, plan, self._operator, self._promises, self._groups)
         self._branches = Branches(world)
-        self._writers: list[Writer] = []
-        self._readers: list[Reader] = []
+        self._writers: list[Writer | KafkaWriter] = []
+        self._readers: list[Reader | KafkaReader] = []
         self._unreplicated = {one.name for one in plan.topics if one.replication_factor == 1}
         world.network.delay_s = plan.delay_s
         disturbed = zip(world.brokers, plan.drift_ppm, plan.sync_s, strict=True)
@@ -111,6 +121,7 @@ class _Schedule:
         world, report = self._world, self._report
         world.loop.after_event = self._invariants.after_event
         world.broker_observers.append(lambda _: self._excuse())
+        world.broker_observers.append(self._invariants.broker_starts)
         try:
             self._play()
             self._judge()
@@ -119,6 +130,8 @@ class _Schedule:
         except Deadlock as deadlock:
             report.violations.append(("deadlock", str(deadlock)))
         report.violations += self._groups.found
+        lossy = {self._name_of(key) for key in self._invariants.excused}
+        report.violations += self._findings.violations(lossy)
         for message, error, process in world.loop.failures:
             report.violations.append(("unhandled-error", f"{process}: {message}: {error!r}"))
         for event, error, process in world.logged:
@@ -166,41 +179,52 @@ class _Schedule:
         self._excuse()
 
     def _start_clients(self) -> None:
-        for number, writer in enumerate(self._plan.writers, 1):
-            topic = self._plan.topics[writer.topic]
-            self._writers.append(
-                Writer(
-                    self._world,
-                    self.history,
-                    number,
-                    topic.name,
-                    topic.partitions,
-                    acks=writer.acks,
-                    idempotent=writer.idempotent,
-                    pause_s=writer.pause_s,
-                    bytes_max=writer.bytes_max,
-                    linger_in_flight_ms=writer.linger_in_flight_ms,
-                    acknowledged=self._acknowledged,
-                )
-            )
-        gone = any(fault.kind == "delete_records" for fault in self._plan.faults)
-        compacted = any("cleanup.policy" in dict(one.configs) for one in self._plan.topics)
-        for client in self._writers:
-            client.records_go = gone or compacted
+        self._writers = [self._new_writer(*one) for one in enumerate(self._plan.writers, 1)]
         self._add_readers()
         for client in (*self._writers, *self._readers):
             client.start()
         self._groups.start()
 
-    def _add_readers(self) -> list[Reader]:
-        added = []
+    def _new_writer(self, number: int, plan: WriterPlan) -> Writer | KafkaWriter:
+        topic = self._plan.topics[plan.topic]
+        if plan.kafka:
+            return KafkaWriter(
+                self._world,
+                number,
+                plan,
+                topic,
+                history=self.history,
+                keyed=self._keyed,
+                findings=self._findings,
+                acknowledged=self._acknowledged,
+            )
+        writer = Writer(
+            self._world,
+            self.history,
+            number,
+            topic.name,
+            topic.partitions,
+            acks=plan.acks,
+            idempotent=plan.idempotent,
+            pause_s=plan.pause_s,
+            bytes_max=plan.bytes_max,
+            linger_in_flight_ms=plan.linger_in_flight_ms,
+            acknowledged=self._acknowledged,
+        )
+        deletes = any(fault.kind == "delete_records" for fault in self._plan.faults)
+        writer.records_go = deletes or any(one.compacted for one in self._plan.topics)
+        return writer
+
+    def _add_readers(self) -> list[Reader | KafkaReader]:
+        """One more reader for each partition and protocol."""
+        kinds = [partial(Reader, self._world, self.history)]
+        if self._plan.kafka:
+            kinds.append(partial(KafkaReader, self._world, self.history, self._findings))
+        before = len(self._readers)
         for topic in self._plan.topics:
-            for partition in range(topic.partitions):
-                number = len(self._readers) + 1
-                reader = Reader(self._world, self.history, number, topic.name, partition)
-                self._readers.append(reader)
-                added.append(reader)
-        return added
+            for partition, new_reader in product(range(topic.partitions), kinds):
+                self._readers.append(new_reader(len(self._readers) + 1, topic.name, partition))
+        return self._readers[before:]
 
     def _acknowledged(self, send: Send) -> None:
         if send.offset is not None and self._is_visible(send):
@@ -341,11 +365,28 @@ class _Schedule:
         for send in self.history.sends:
             if send.outcome is Outcome.OK and send not in excused:
                 self._groups.look_for(send)
+        self._check_compacted_logs(lambda send: self._promises.excuses(keys[send.key], send))
         outdone = {self._name_of(key) for key in self._invariants.excused}
         expectations = Expectations(excused=excused.__contains__, visible=self._is_visible)
         for anomaly in judge(self.history, expectations):
             if anomaly.name in _NEVER_EXCUSED or anomaly.key not in outdone:
                 self._report.violations.append((anomaly.name, str(anomaly)))
+
+    def _check_compacted_logs(self, excused: Callable[[Send], bool]) -> None:
+        """Readers only see the leader's log, and compacted logs cannot be compared by batch."""
+        sends: dict[Hashable, list[Send]] = defaultdict(list)
+        for send in (*self.history.sends, *self._keyed.history.sends):
+            sends[send.key].append(send)
+        for machine in self._world.brokers:
+            if not machine.serves or machine.host in self._invariants.rotten_hosts:
+                continue
+            for key, replica in machine.app.replicas.by_key.items():
+                own = sends[self._name_of(key)]
+                if not (own and replica.online and replica.log.config.compacted):
+                    continue
+                if key not in self._invariants.excused:
+                    for text in missing_records(machine, replica, own, self._keyed, excused):
+                        raise Violation("replica-lacks-record", text)
 
     def _is_deleted(self, send: Send) -> bool:
         """True if an operator wanted the record deleted."""

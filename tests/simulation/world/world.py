@@ -36,8 +36,11 @@ class World:
         topic_configs: dict[str, str] | None = None,
         lag_ms: int = 10_000,
         coordinators: int = 0,
+        kafka: bool = False,
     ) -> None:
         self.seed = seed
+        # True if brokers and coordinators have a Kafka port.
+        self.kafka = kafka
         self.loop = SimLoop()
         self.network = Network(self.loop, self.part_random("network"))
         self.faults_random = self.part_random("faults")

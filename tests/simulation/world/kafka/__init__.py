@@ -1,0 +1,1 @@
+"""Clients of Kafka's protocol on the simulated cluster, and the port that serves them."""
