@@ -17,6 +17,7 @@ pytestmark = pytest.mark.slow
 BROKERS = 4
 # Beginnings of commands that are not run here, and why.
 NOT_RUN = {
+    "python3 -m venv": "the tests have an environment; test_extras.py tries each extra alone",
     "pip install": "needs a package registry",
     "docker ": "needs a Docker daemon and a registry of images",
     "kubectl ": "needs a Kubernetes cluster; test_kubernetes.py plays one",
@@ -39,6 +40,7 @@ WITH_ONE_NODE = (
     "docs/configuration.md",
     "docs/grpc-cli.md",
     "docs/kafka.md",
+    "docs/logging.md",
     "docs/opentelemetry.md",
 )
 # Programs that pip does not install, by page.

@@ -7,8 +7,9 @@
 
     logging.basicConfig(level=logging.INFO, handlers=[MillstreamHandler("logs")])
 
-Logging never waits for the cluster. During an outage lines wait in memory and, with ``spool``, on
-the disk. structlog works through it: let structlog log to the standard library.
+A log call never waits for the cluster. The handler formats the record and adds the line to a
+backlog, which is in memory or, with ``spool``, on the disk. The shipper's thread takes lines from
+the backlog and delivers them. To use structlog, let it log to the standard library.
 """
 
 from millstream.logging.handler import MillstreamHandler

@@ -1,29 +1,40 @@
-"""``MillstreamHandler``."""
+"""``MillstreamHandler``: formats log records, and keeps one shipper per process."""
 
 import logging
 import os
 import socket
-from functools import partial
 from pathlib import Path
 from typing import Any, Unpack
 
+from millstream._client.clock import Real
 from millstream._client.config import ProducerConfig
 from millstream._client.fork import watch_forks
 from millstream._client.options import ProducerOptions
+from millstream.logging.delivery import import_codecs
+from millstream.logging.destination import Destination
 from millstream.logging.json_formatter import JsonFormatter
-from millstream.logging.shipper import Shipper
-from millstream.logging.spool import Line
+from millstream.logging.line import Line
+from millstream.logging.process_exit import process_exit
+from millstream.logging.shipper import Shipper, ShipperConfig
+from millstream.logging.shortening import shorten
+from millstream.logging.trouble import write_to_stderr
+
+# A line that is too large shrinks to this size, so that a burst of them does not fill the memory.
+_SHORTENED_BYTES = 128 * 1024
+# logging.shutdown calls flush and then close. Calls that follow each other within this time share
+# one timeout.
+_SAME_WAIT_S = 0.5
 
 
 class MillstreamHandler(logging.Handler):
-    """Ships log records to a topic, as JSON unless another formatter is set.
+    """Sends log records to a topic, as JSON unless another formatter is set.
 
-    ``key`` chooses the partition: lines with the same key stay in order; by default it is the name
-    of the machine. ``memory_bytes`` limits the lines in memory; what does not fit is counted, and
-    the count is logged. ``spool`` is a folder for lines that no broker takes for a while, with at
-    most ``spool_bytes``; it also keeps what could not be delivered at the end of the program.
-    ``flush_timeout`` limits, in seconds, how long ``flush`` and the end of the program wait. The
-    other keywords are keys of ``ProducerConfig``.
+    ``key`` chooses the partition, and lines with the same key stay in order. The default is the
+    host name. ``memory_bytes`` limits the lines in memory. Lines that do not fit are counted, and
+    the topic receives the count. ``spool`` is a directory that keeps up to ``spool_bytes`` of lines
+    until a broker acknowledges them, even if the process is killed. ``flush_timeout`` limits how
+    many seconds ``flush``, ``close`` and the exit of the process wait. The other keywords are
+    settings of ``ProducerConfig``.
     """
 
     def __init__(
@@ -38,70 +49,136 @@ class MillstreamHandler(logging.Handler):
         flush_timeout: float = 5.0,
         **options: Unpack[ProducerOptions],
     ) -> None:
-        super().__init__(level)
-        ProducerConfig.resolve(**options)  # a mistake is told here, not in the thread
-        self._key = (socket.gethostname() if key is None else key).encode()
-        self._flush_timeout = flush_timeout
-        self._new_shipper = partial(
-            Shipper,
-            topic,
-            options,
+        producer = ProducerConfig.resolve(**options)  # raise a mistake here, not in the thread
+        import_codecs(producer.compression_type)
+        self._config = ShipperConfig(
+            destination=Destination(topic, producer.bootstrap_servers),
+            key=(socket.gethostname() if key is None else key).encode(),
+            producer_options=options,
+            linger_s=producer.linger_ms / 1000,
             memory_bytes=memory_bytes,
-            spool=None if spool is None else Path(spool),
+            spool=None if spool is None else Path(spool).absolute(),  # a daemon changes directory
             spool_bytes=spool_bytes,
         )
-        # Made with the first line, and again in a process that forked. A dictionary, because two
-        # threads may log their first lines at once, and what the shipper begins with may log too.
-        self._shippers: dict[str, Shipper] = {}
-        self._closed = False
+        self._line_bytes_max = producer.max_request_size - len(self._config.key)
+        if spool is None:
+            self._line_bytes_max = min(self._line_bytes_max, memory_bytes // 2)
+        self._flush_timeout = flush_timeout
+        self._timed_out_at_s = float("-inf")
+        # By process id, because uWSGI forks without calling ``on_fork``. ``setdefault`` decides
+        # between threads that log their first lines at the same time.
+        self._shippers: dict[int, Shipper] = {}
+        # True if ``logging.shutdown`` will not close this handler again.
+        self._was_closed = False
+        super().__init__(level)
         self.setFormatter(JsonFormatter())
         watch_forks(self)
 
-    def on_fork(self) -> None:
-        """The process forked: the parent ships its own lines."""
-        self._shippers = {}
-
     def handle(self, record: logging.LogRecord) -> Any:
-        """See ``logging.Handler``. Takes no lock: the end of the program holds it while it waits
-        for the very threads that may log."""
+        """Filter and emit a record without the handler's lock.
+
+        ``logging.shutdown`` holds that lock while it waits for threads that may log.
+        """
         kept: Any = self.filter(record)
         if kept:
             self.emit(kept if isinstance(kept, logging.LogRecord) else record)
         return kept
 
     def emit(self, record: logging.LogRecord) -> None:
-        """Ship a record. Does not wait."""
-        shipper = self._shippers.get("")
-        if self._closed or (shipper is not None and shipper.is_own_thread()):
-            return
+        """Ship a record without waiting for the cluster. This also works after ``close``."""
         try:
-            if shipper is None:
-                shipper = self._start_shipper()
-            line = self.format(record).encode("utf-8", "backslashreplace")
-            shipper.put(Line(line, self._key, int(record.created * 1000)))
-        except Exception:  # noqa: BLE001 - as all handlers do
+            shipper = self._shippers.get(os.getpid())
+            if _is_caused_by_shipping(record, shipper):
+                return
+            line = self._line(record)
+            while shipper is None or not shipper.put(line):
+                shipper = self._replace_shipper(shipper)
+            process_exit.watch_worker()
+            if self._was_closed and process_exit.has_begun:
+                self._close_shipper()  # nothing else will deliver this line
+        except Exception:  # noqa: BLE001 - as in every handler
             self.handleError(record)
 
     def flush(self) -> None:
-        """Wait until everything is delivered or on the disk, at most ``flush_timeout`` seconds."""
-        for shipper in tuple(self._shippers.values()):
-            shipper.flush(self._flush_timeout)
+        """Wait until the lines so far are delivered, for at most ``flush_timeout`` seconds.
+
+        While the cluster is unavailable, it is sufficient that they are in the spool.
+        """
+        shipper = self._shippers.get(os.getpid())
+        if shipper is not None and not shipper.flush(self._flush_timeout):
+            self._timed_out_at_s = Real.monotonic()
 
     def close(self) -> None:
-        """Deliver what there is, at most for ``flush_timeout`` seconds, then end."""
-        self._closed = True
-        shippers, self._shippers = self._shippers, {}
-        for shipper in shippers.values():
-            shipper.close(self._flush_timeout)
+        """Deliver the lines for at most ``flush_timeout`` seconds, then stop the threads.
+
+        ``dictConfig`` closes handlers that stay in use. Therefore lines that are only in memory are
+        retried until the process exits, and a later record starts the threads again.
+        """
+        self._close_shipper()
         super().close()
 
-    def _start_shipper(self) -> Shipper:
-        made = self._new_shipper()
-        shipper = self._shippers.setdefault("", made)
-        if shipper is made:
-            try:
-                made.start()
-            except BaseException:  # a program that ends starts no more threads
-                self._shippers.pop("", None)
-                raise
+    def on_exit(self, *, shutdown_follows: bool) -> None:
+        """Deliver the last lines, unless ``logging.shutdown`` will close this handler later."""
+        if self._was_closed or not shutdown_follows:
+            self._close_shipper()
+
+    def on_fork(self) -> None:
+        """Forget the parent's lines, which the parent ships."""
+        self._shippers = {}
+        self._timed_out_at_s = float("-inf")
+
+    def _line(self, record: logging.LogRecord) -> Line:
+        try:
+            value = self.format(record).encode("utf-8", "backslashreplace")
+        except Exception:  # noqa: BLE001 - the application's formatter has failed
+            value = JsonFormatter().format(record).encode()
+            self.handleError(record)
+        if len(value) > self._line_bytes_max:
+            value = shorten(value, min(self._line_bytes_max, _SHORTENED_BYTES))
+        return Line(value, self._config.key, int(record.created * 1000))
+
+    def _replace_shipper(self, stopped: Shipper | None) -> Shipper:
+        self._remove_shipper(stopped)
+        shipper = self._shippers.setdefault(os.getpid(), Shipper(self._config))
+        process_exit.watch(self)
         return shipper
+
+    def _remove_shipper(self, stopped: Shipper | None) -> None:
+        pid = os.getpid()
+        if stopped is not None and self._shippers.get(pid) is stopped:
+            self._shippers.pop(pid, None)
+
+    def _close_shipper(self) -> None:
+        self._was_closed = True
+        pid = os.getpid()
+        shipper = self._shippers.get(pid)
+        if shipper is None:
+            if not Shipper(self._config).finds_abandoned_lines():
+                return
+            shipper = self._replace_shipper(None)  # perhaps only child processes have logged
+        has_waited = Real.monotonic() - self._timed_out_at_s < _SAME_WAIT_S
+        timeout_s = 0.0 if has_waited else self._flush_timeout
+        deadline_s = Real.monotonic() + timeout_s
+        if not shipper.flush(timeout_s):
+            self._timed_out_at_s = Real.monotonic()
+            if shipper.in_memory and not process_exit.has_begun:
+                write_to_stderr(
+                    f"log lines that were not delivered: {shipper.in_memory};"
+                    f" retrying {self._config.destination} until the process exits"
+                )
+                shipper.stop_when_idle()
+                return
+        shipper.stop(max(0.0, deadline_s - Real.monotonic()))
+        self._remove_shipper(shipper)
+        process_exit.forget(self)
+        if pid in self._shippers:  # another thread has logged meanwhile
+            process_exit.watch(self)
+
+
+def _is_caused_by_shipping(record: logging.LogRecord, shipper: Shipper | None) -> bool:
+    """True for the shipper's own records. Shipping them could cause more of them without end."""
+    if not str(record.name).startswith(("millstream", "asyncio", "hpack")):
+        return False
+    if process_exit.has_begun and record.name == "millstream.logging":
+        return True  # at exit, the calling thread may do the shipper's work
+    return shipper is not None and shipper.is_own_thread()

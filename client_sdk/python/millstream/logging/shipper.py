@@ -1,297 +1,306 @@
-"""The thread that sends log lines: at once, or from the disk after an outage."""
+"""The thread that moves log lines from the backlog to the topic."""
 
-import json
 import logging
-import sys
 import threading
-import time
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
-from functools import partial
+from dataclasses import dataclass
+from enum import Enum, auto
 from pathlib import Path
 from queue import Empty, SimpleQueue
-from typing import Any
+from typing import Any, NamedTuple
 
 from millstream._client.clock import Real
-from millstream._client.loop_thread import LoopThread
-from millstream._errors import BufferFullError, MillstreamError, RecordTooLargeError
-from millstream._producer.at_exit import forget_exit
-from millstream._producer.sync_producer import Producer
-from millstream.logging.spool import Line, Spool
+from millstream._errors import UnavailableError
+from millstream.logging.backlog import Backlog
+from millstream.logging.delivery import BLOCK_S, Delivery
+from millstream.logging.destination import Destination
+from millstream.logging.json_formatter import JsonFormatter
+from millstream.logging.line import Line
+from millstream.logging.spool import Spool
+from millstream.logging.trouble import Trouble, write_to_stderr
 
-_log = logging.getLogger("millstream.logging")
-_CONNECT_MS = 1_000
-_FOREVER_MS = 2**31 - 1
-# How long the thread sleeps without lines, and how long if something else may happen.
-_IDLE_S, _SOON_S = 0.5, 0.01
-_LINES_PER_TURN = 50_000
-# How often trouble is told again.
-_AGAIN_S = 60.0
-# Somebody waits until all lines before this one are safe.
-Flush = SimpleQueue[None]
+_RETRY_S = 0.25
+_SCAN_S = 5.0
+# A delay that is shorter than this is not reported, because a failover takes about as long.
+_STALL_S = 3.0
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ShipperConfig:
+    """The handler's arguments that concern the shipper."""
+
+    destination: Destination
+    key: bytes
+    producer_options: Mapping[str, Any]
+    linger_s: float
+    memory_bytes: int
+    spool: Path | None
+    spool_bytes: int
+
+
+class _State(Enum):
+    """The result of one step of the shipper's thread."""
+
+    BUSY = auto()
+    IDLE = auto()
+    FAILED = auto()
+
+
+class _Flush(NamedTuple):
+    """A thread waits until the first ``lines`` lines are safe."""
+
+    lines: int
+    done: SimpleQueue[None]
 
 
 class Shipper:
-    """``put`` may be called from any thread, and never waits."""
+    """Ships the lines of one handler in one process. Any thread may call the public methods.
 
-    def __init__(
-        self,
-        topic: str,
-        options: Mapping[str, Any],
-        *,
-        memory_bytes: int,
-        spool: Path | None,
-        spool_bytes: int,
-    ) -> None:
-        self._topic = topic
-        # Half of the memory is for lines that wait here, half for the producer.
-        self._memory_bytes = memory_bytes // 2
-        self._options = {
-            "buffer_memory": max(self._memory_bytes, 256 * 1024),
-            "delivery_timeout_ms": _FOREVER_MS,
-            **options,
-            "default_api_timeout_ms": _CONNECT_MS,
-            "max_block_ms": _CONNECT_MS,
-        }
-        self._spool_folder = spool
-        self._spool_bytes = spool_bytes
-        self._spool: Spool | None = None
-        self._lines: SimpleQueue[Line | Flush] = SimpleQueue()
-        # Bytes that came in, and that went on. Threads that log at the same moment may count less.
-        self._put_bytes = 0
-        self._taken_bytes = 0
-        # Lines that are lost, and how many of them the topic knows about.
-        self._missing = 0
-        self._told_missing = 0
-        # The producer's thread.
-        self._loop = LoopThread()
-        self._loop.may_rest = False  # `close` is called later
-        self._producer: Producer | None = None
-        self._connect_at_s = 0.0
-        self._tell_at_s = 0.0
-        # Not sent yet, for lack of a broker and a spool.
-        self._held: list[Line] = []
-        # Sent and not acknowledged, by number.
-        self._sent: dict[int, Line] = {}
-        self._count = 0
-        # The first file of the spool while it is being sent, and how many of its lines were.
-        self._file: list[Line] | None = None
-        self._file_sent = 0
-        self._flushes: list[Flush] = []
-        self._ending = threading.Event()
-        self._end_at_s = 0.0
-        self._thread = threading.Thread(target=self._run, name="millstream-logging", daemon=True)
+    No method waits without a time limit, except ``put`` for another thread's write to the spool.
+    """
 
-    def start(self) -> None:
-        """Start both threads: the program may end at once, and then starts no more."""
-        self._loop.start()
-        self._thread.start()
+    def __init__(self, config: ShipperConfig) -> None:
+        self._config = config
+        self._trouble = Trouble()
+        self._spool = None
+        if config.spool is not None:
+            self._spool = Spool(config.spool, config.destination, config.spool_bytes, self._trouble)
+        self._backlog = Backlog(config.memory_bytes, self._spool)
+        self._delivery = Delivery(config.destination.topic, config.producer_options, self._trouble)
+        self._wakes: SimpleQueue[None] = SimpleQueue()
+        self._stops: SimpleQueue[None] = SimpleQueue()
+        self._flushes: list[_Flush] = []
+        self._thread: threading.Thread | None = None
+        # The caller that takes the item starts the thread.
+        self._unstarted = [True]
+        self._starter: threading.Thread | None = None
+        self._stop_at_s: float | None = None
+        self._stop_when_idle = False
+        self._is_finished = False
+        self._scan_at_s = 0.0
+        self._progress_at_s = 0.0
+        # The number of accepted lines when the backlog was last found empty. It exceeds the number
+        # of confirmed lines if a spool file was unreadable.
+        self._drained_up_to = 0
+        self._dropped_before = 0
+        # The topic gets a notice with the number of missing lines, at the place of the first one.
+        self._announced = 0
+        self._announcing = 0
+        self._notice_after: int | None = None
+        self._rejected_before_notice = 0
 
-    def put(self, line: Line) -> None:
-        """Ship a line."""
-        size = len(line.value)
-        if self._put_bytes - self._taken_bytes + size > self._memory_bytes:
-            self._missing += 1
-            return
-        self._put_bytes += size
-        self._lines.put(line)
+    @property
+    def in_memory(self) -> int:
+        """The number of lines that would be lost if the process exited now."""
+        return self._backlog.in_memory
 
-    def is_own_thread(self) -> bool:
-        """True if the caller works for the shipper: what it logs would never end."""
-        current = threading.current_thread()
-        return current is self._thread or self._loop.is_thread(current)
-
-    def flush(self, timeout_s: float) -> bool:
-        """Wait until all lines are delivered or on the disk; False if that takes too long."""
-        safe: Flush = SimpleQueue()
-        self._lines.put(safe)
-        try:
-            safe.get(timeout=timeout_s)
-        except Empty:
+    def put(self, line: Line) -> bool:
+        """Ship a line without waiting for the cluster. Returns False if the shipper has stopped."""
+        if not self._backlog.put(line):
             return False
+        self._wake()
         return True
 
-    def close(self, timeout_s: float) -> None:
-        """Deliver what there is for at most ``timeout_s``; leave the rest on the disk."""
-        self._end_at_s = Real.monotonic() + timeout_s
-        self.flush(timeout_s)
-        self._ending.set()
-        self._thread.join(timeout_s + _CONNECT_MS / 1000 + 1)  # it may be connecting
+    def finds_abandoned_lines(self) -> bool:
+        """True if an exited process has left lines in the spool. Call this before other methods."""
+        if self._spool is None:
+            return False
+        self._spool.scan()
+        return self._spool.has_abandoned_lines
 
-    # ---- the thread
+    def is_own_thread(self) -> bool:
+        """True if the caller is one of the shipper's threads, or is starting them."""
+        current = threading.current_thread()
+        return current in (self._thread, self._starter) or self._delivery.is_thread(current)
+
+    def flush(self, timeout_s: float) -> bool:
+        """Wait until the lines so far are delivered, or are in the spool while the cluster is
+        unavailable. Returns False after the timeout."""
+        flush = _Flush(self._backlog.accepted, SimpleQueue())
+        self._flushes.append(flush)
+        self._wake()
+        try:
+            if self._thread is None or self._is_finished or self.is_own_thread():
+                return not self.in_memory
+            flush.done.get(timeout=timeout_s)
+        except Empty:
+            return False
+        finally:
+            self._flushes.remove(flush)
+        return True
+
+    def stop_when_idle(self) -> None:
+        """Keep trying in the background, and stop once all lines are delivered."""
+        self._stop_when_idle = True
+        self._wake()
+
+    def stop(self, timeout_s: float) -> None:
+        """Deliver for at most ``timeout_s``, leave the rest in the spool, and report any loss."""
+        self._backlog.seal()
+        if self._stop_at_s is None:
+            self._stop_at_s = Real.monotonic() + timeout_s
+        self._stops.put(None)
+        self._wake()
+        thread = self._thread
+        if thread is None:
+            if self._claim_start():
+                self._finish()
+        elif not self.is_own_thread():
+            with suppress(RuntimeError):  # another thread is just starting it
+                thread.join(timeout_s + 2 * BLOCK_S + 1)  # it may be connecting
+
+    def _wake(self) -> None:
+        if self._unstarted and self._claim_start():
+            self._start()
+        if self._wakes.empty():
+            self._wakes.put(None)
+
+    def _claim_start(self) -> bool:
+        try:
+            return self._unstarted.pop()
+        except IndexError:
+            return False
+
+    def _start(self) -> None:
+        thread = threading.Thread(target=self._run, name="millstream-logging", daemon=True)
+        self._thread, self._starter = thread, threading.current_thread()
+        try:
+            # Start both now. From version 3.12, Python starts no threads while it exits.
+            self._delivery.start()
+            thread.start()
+        except (RuntimeError, OSError) as error:
+            self._trouble.note("thread", f"cannot start a thread to send log lines: {error}")
+            self._trouble.report()
+            self._thread = None
+            self._unstarted.append(True)
+        finally:
+            self._starter = None
+
+    # ---- the shipper's thread
 
     def _run(self) -> None:
-        if self._spool_folder is not None:
-            folder = self._spool_folder
-            self._on_disk(lambda: self._use(Spool(folder, self._spool_bytes)))
-        while not self._ending.is_set():
-            self._turn()
-        # A flush is content with the disk, so short programs would only pass the spool on.
-        while self._spool and self._producer is not None and Real.monotonic() < self._end_at_s:
-            self._turn()
+        while self._stop_at_s is None:
+            state = self._step()
+            self._release_flushes()
+            if state is _State.FAILED:
+                self._back_off()
+            elif state is _State.IDLE and self._stop_when_idle:
+                self.stop(_STALL_S)
+            elif state is _State.IDLE and self._stop_at_s is None:
+                with suppress(Empty):
+                    self._wakes.get(timeout=_SCAN_S)
+        self._scan_at_s = 0.0  # a child process may have left lines since the last scan
+        while Real.monotonic() < self._stop_at_s and not self._is_safe_in_outage():
+            state = self._step()
+            if state is _State.IDLE:
+                break
+            if state is _State.FAILED and not self._is_safe_in_outage():
+                self._back_off()
         self._finish()
 
-    def _use(self, spool: Spool) -> None:
-        self._spool = spool
-
-    def _turn(self) -> None:
-        soon = self._sent or self._held or self._spool or self._flushes
-        lines = self._held + self._take(_SOON_S if soon else _IDLE_S)
-        self._held = []
-        if self._producer is not None:
-            self._producer.poll(0)
-        if self._spool:
-            self._keep(lines)  # behind those that wait already
-            self._send_first_file()
-        else:
-            self._keep(lines[self._send(lines) :])
-        self._taken_bytes += _size(lines) - _size(self._held)
-        if not self._held and self._lines.empty():
-            self._taken_bytes = self._put_bytes
-        self._tell_missing()
-        if not self._held and (self._spool or not self._sent):
-            for safe in self._flushes:
-                safe.put(None)
-            self._flushes.clear()
-
-    def _take(self, timeout_s: float) -> list[Line]:
-        lines: list[Line] = []
+    def _step(self) -> _State:
         try:
-            item = self._lines.get(timeout=timeout_s)
-            while True:
-                if isinstance(item, Line):
-                    lines.append(item)
-                else:
-                    self._flushes.append(item)
-                if len(lines) >= _LINES_PER_TURN:
-                    break
-                item = self._lines.get_nowait()
-        except Empty:
-            pass
-        return lines
+            return self._ship()
+        except Exception as error:  # noqa: BLE001 - such as a serializer's, or too many open files
+            self._trouble.note("unexpected", f"cannot send log lines: {error!r}")
+            return _State.FAILED
+        finally:
+            self._trouble.report()
 
-    def _keep(self, lines: list[Line]) -> None:
-        """These cannot be sent now."""
+    def _ship(self) -> _State:
+        self._note_dropped_lines()
+        delivery = self._delivery
+        if not delivery.is_busy:
+            lines = self._next_lines()
+            if not lines:
+                return _State.BUSY if lines is None else _State.IDLE
+            delivery.begin(lines)
+            self._progress_at_s = Real.monotonic()
+        if settled := delivery.advance():
+            self._progress_at_s = Real.monotonic()
+            self._confirm(settled)
+        error = delivery.error
+        if error is not None and (self._is_stalled() or not error.retriable):
+            text = f"cannot deliver log lines to {self._config.destination}, retrying: {error}"
+            self._trouble.note("delivery", text)
+        return _State.FAILED if delivery.has_failed else _State.BUSY
+
+    def _back_off(self) -> None:
+        """Pause after a failure. A call of ``stop`` ends the pause, and a new line does not."""
+        with suppress(Empty):
+            self._stops.get(timeout=_RETRY_S)
+
+    def _next_lines(self) -> list[Line] | None:
         spool = self._spool
-        if spool is None:
-            self._held = lines
-        elif lines:
-            left_out = [len(lines)]
-            self._on_disk(lambda: left_out.append(spool.append(lines)))
-            self._missing += left_out[-1]
+        now_s = Real.monotonic()
+        if spool is not None and not spool.has_abandoned_lines and now_s >= self._scan_at_s:
+            self._scan_at_s = now_s + _SCAN_S
+            spool.scan()
+        if self._notice_after is not None and self._backlog.confirmed >= self._notice_after:
+            return [self._notice()]
+        accepted = self._backlog.accepted
+        lines = self._backlog.take()
+        if lines != []:
+            return lines
+        self._drained_up_to = accepted
+        return [self._notice()] if self._unannounced() else []
 
-    def _on_disk(self, job: Callable[[], object]) -> None:
-        try:
-            job()
-        except OSError as error:
-            self._tell("log lines cannot be kept on the disk: %s", error)
-
-    def _connected(self) -> Producer | None:
-        if self._producer is None and Real.monotonic() >= self._connect_at_s:
-            try:
-                self._producer = Producer(thread=self._loop, **self._options)
-                forget_exit(self._producer)  # `_finish` looks after the end
-            except MillstreamError as error:
-                self._tell("log lines wait for a broker: %s", error)
-                self._connect_at_s = Real.monotonic() + _CONNECT_MS / 1000
-        return self._producer
-
-    def _send(self, lines: list[Line]) -> int:
-        """Send lines until one is not taken; returns how many were."""
-        producer = self._connected() if lines else None
-        if producer is None:
-            return 0
-        for done, line in enumerate(lines):
-            self._count += 1
-            number = self._count
-            self._sent[number] = line
-            try:
-                producer.produce(
-                    self._topic,
-                    line.value,
-                    line.key or None,
-                    on_delivery=partial(self._delivered, number),
-                    timestamp=line.timestamp_ms,
-                )
-            except RecordTooLargeError as error:
-                self._delivered(number, error, None)
-            except MillstreamError as error:
-                del self._sent[number]
-                if not isinstance(error, BufferFullError):
-                    self._tell("log lines wait: %s", error)
-                return done
-        return len(lines)
-
-    def _delivered(self, number: int, error: MillstreamError | None, _: object) -> None:
-        known = self._sent.pop(number, None)
-        if error is not None and known is not None:
-            self._missing += 1
-            self._tell("a log line was not delivered: %s", error)
-
-    def _send_first_file(self) -> None:
-        """Send the next lines of the spool's first file, which comes after everything that was sent
-        before."""
-        spool, producer = self._spool, self._connected()
-        if spool is None or producer is None:
+    def _confirm(self, count: int) -> None:
+        if not self._announcing:
+            self._backlog.confirm(count)
             return
-        if self._file is None and not producer.flush(_SOON_S):
-            self._on_disk(lambda: self._begin_file(spool.first()))
-        if self._file is None:
-            return
-        self._file_sent += self._send(self._file[self._file_sent :])
-        if self._file_sent == len(self._file) and not producer.flush(_SOON_S):
-            self._file = None
-            self._on_disk(spool.remove_first)
+        self._announced += self._announcing
+        self._announcing, self._notice_after = 0, None
+        self._delivery.rejected = self._rejected_before_notice  # a notice needs no notice
 
-    def _begin_file(self, lines: list[Line]) -> None:
-        self._file, self._file_sent = lines, 0
+    def _unannounced(self) -> int:
+        return self._backlog.dropped + self._delivery.rejected - self._announced
+
+    def _note_dropped_lines(self) -> None:
+        if self._notice_after is None and self._unannounced():
+            self._notice_after = self._backlog.accepted
+        if self._backlog.dropped > self._dropped_before:
+            self._dropped_before = self._backlog.dropped
+            limit = "memory_bytes is" if self._spool is None else "the spool and memory_bytes are"
+            text = f"dropping log lines because {limit} used up ({self._dropped_before} so far)"
+            self._trouble.note("dropped", text)
+
+    def _notice(self) -> Line:
+        self._announcing = self._unannounced()
+        self._rejected_before_notice = self._delivery.rejected
+        text = f"{self._announcing} log lines are missing here"
+        record = logging.LogRecord("millstream.logging", logging.WARNING, "", 0, text, None, None)
+        value = JsonFormatter().format(record).encode()
+        return Line(value, self._config.key, int(record.created * 1000))
+
+    def _is_stalled(self) -> bool:
+        return Real.monotonic() - self._progress_at_s >= _STALL_S + self._config.linger_s
+
+    def _is_safe_in_outage(self) -> bool:
+        """True if no broker accepts a connection, and all lines are in the spool."""
+        if self._spool is None or self.in_memory or not self._delivery.is_busy:
+            return False
+        return isinstance(self._delivery.error, UnavailableError)
+
+    def _release_flushes(self) -> None:
+        safe = self._is_safe_in_outage()
+        sends_abandoned = self._spool is not None and self._spool.has_abandoned_lines
+        for flush in tuple(self._flushes):
+            delivered = max(self._backlog.confirmed, self._drained_up_to) >= flush.lines
+            if safe or (delivered and not sends_abandoned):
+                flush.done.put(None)
 
     def _finish(self) -> None:
-        """The program ends."""
-        rest = self._held
-        while lines := self._take(0):
-            rest += lines
-        # Lines of a file that is being sent are still in it.
-        sent = list(self._sent.values()) if self._file is None else []
-        lost = [self._missing - self._told_missing, len(sent), len(rest)]
-        spool = self._spool
-        if spool is not None:
-
-            def leave() -> None:
-                spool.put_first(sent)
-                lost[1] = 0
-                lost[2] = spool.append(rest)
-                spool.close()
-
-            self._on_disk(leave)
-        if any(lost):
-            # Not a log line: this handler may be the only one.
-            sys.stderr.write(f"log lines that were not delivered: {sum(lost)}\n")
-        self._sent = {}
-        if self._producer is not None:
-            with suppress(MillstreamError):  # it may have failed for good
-                self._producer.purge()
-            self._producer.close(0)
-        self._loop.stop()
-
-    # ---- trouble
-
-    def _tell(self, text: str, error: Exception) -> None:
-        """Log it for the other handlers, once and then rarely."""
-        if Real.monotonic() >= self._tell_at_s:
-            self._tell_at_s = Real.monotonic() + _AGAIN_S
-            _log.warning(text, error)
-
-    def _tell_missing(self) -> None:
-        """Say in the topic itself how many lines are missing."""
-        count = self._missing - self._told_missing
-        if not count or self._sent or self._held or self._spool:
-            return
-        text = f"{count} log lines are missing here"
-        value = json.dumps({"level": "WARNING", "logger": _log.name, "message": text})
-        if self._send([Line(value.encode(), b"", int(time.time() * 1000))]):
-            self._told_missing += count
-
-
-def _size(lines: list[Line]) -> int:
-    return sum(len(line.value) for line in lines)
+        error = self._delivery.error
+        reason = "" if error is None else f" ({self._config.destination}: {error})"
+        self._backlog.save()
+        if self._spool is not None and self._spool.close():
+            write_to_stderr(f"undelivered log lines remain in {self._spool.directory}{reason}")
+        if lost := self.in_memory + self._unannounced():
+            write_to_stderr(f"log lines that were not delivered: {lost}{reason}")
+        self._trouble.report()
+        self._delivery.close()
+        self._is_finished = True
+        for flush in tuple(self._flushes):
+            flush.done.put(None)

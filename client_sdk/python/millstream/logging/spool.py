@@ -1,170 +1,208 @@
-"""Log lines on the disk, for the time in which no broker takes them.
+"""The spool: log lines on the disk, from the log call until a broker acknowledges them.
 
-Every process has a folder of its own in the one that is configured, and takes over what processes
-that have ended left behind. A folder holds numbered files with lines in order. What was sent
-shortly before the end of a process may be sent again.
+Each process appends to a folder of its own inside the configured directory. It also adopts the
+folders that exited processes left for the same topic and cluster, and sends those lines first.
 """
 
 import os
-import struct
-import zlib
-from collections.abc import Iterable, Iterator
-from contextlib import contextmanager, suppress
+import time
+from collections import deque
+from contextlib import suppress
 from pathlib import Path
-from typing import IO, NamedTuple
-from uuid import uuid4
 
-try:
-    import fcntl
-except ImportError:  # Windows: the files of a running process cannot be renamed there
-    fcntl = None  # type: ignore[assignment]
+from millstream._client.clock import Real
+from millstream.logging.destination import Destination
+from millstream.logging.line import Line, encode_entry
+from millstream.logging.spool_folder import (
+    FOLDER_NAME,
+    SpoolFolder,
+    destination_of,
+    file_sizes,
+    is_from_version_0_2,
+    is_in_use,
+)
+from millstream.logging.trouble import Trouble
 
 _FILE_BYTES = 1024 * 1024
-# Lines before these can get smaller numbers.
-_FIRST = 1_000_000_000
-_HEAD = struct.Struct("<IIqH")  # bytes of key and value, checksum, time, bytes of the key
-
-
-class Line(NamedTuple):
-    """A formatted log record."""
-
-    value: bytes
-    key: bytes
-    timestamp_ms: int
+_RETRY_S = 1.0
+# Lines for another destination are reported when no process has sent them for this long.
+_STRANDED_S = 3600.0
 
 
 class Spool:
-    """The lines of one process. Used by one thread. Raises OSError if the disk fails."""
+    """One thread at a time may append, while another thread scans, reads and confirms.
 
-    def __init__(self, folder: Path, bytes_max: int) -> None:
+    Disk errors are reported to ``trouble``, and never raised.
+    """
+
+    def __init__(
+        self, directory: Path, destination: Destination, bytes_max: int, trouble: Trouble
+    ) -> None:
+        self.directory = directory
+        self._destination = destination
         self._bytes_max = bytes_max
-        self._folder = folder / f"{os.getpid()}-{uuid4().hex[:8]}"
-        # Sizes of the files by number, in order.
-        self._files: dict[int, int] = {}
-        self._newest: IO[bytes] | None = None
-        folder.mkdir(parents=True, exist_ok=True)
-        with _alone(folder):
-            self._folder.mkdir()
-            self._lock = _lock(self._folder)
-            for other in sorted(folder.iterdir(), key=lambda one: one.stat().st_mtime):
-                if other != self._folder and other.is_dir():
-                    self._take_over(other)
+        # The newest file is not deleted even when it is delivered, so it must be a small part.
+        self._file_bytes = min(_FILE_BYTES, bytes_max // 8)
+        self._trouble = trouble
+        # This process's folders, oldest first. A new one begins after a write has failed.
+        self._own: deque[SpoolFolder] = deque()
+        self._writing: SpoolFolder | None = None
+        self._write_at_s = 0.0
+        # Folders of exited processes with their sizes, oldest first. Only one is locked at a time,
+        # because a cron job can leave more of them than a process may open.
+        self._abandoned: deque[tuple[Path, int]] = deque()
+        self._abandoned_bytes = 0
+        self._adopted: SpoolFolder | None = None
+        self._reading: SpoolFolder | None = None
+        self._stranded: set[Path] = set()
 
-    def __bool__(self) -> bool:
-        """True if there are lines."""
-        return bool(self._files)
+    @property
+    def has_abandoned_lines(self) -> bool:
+        """True while lines of other processes remain to be sent."""
+        return self._adopted is not None or bool(self._abandoned)
 
-    def append(self, lines: Iterable[Line]) -> int:
-        """Add lines; returns how many there was no room for."""
-        left_out = 0
-        room = self._bytes_max - sum(self._files.values())
-        for line in lines:
-            data = _encode(line)
-            if len(data) > room:
-                left_out += 1
-                continue
-            room -= len(data)
-            number = max(self._files, default=_FIRST)
-            if self._newest is None or self._files[number] >= _FILE_BYTES:
-                self._end_newest()
-                number += 1
-                self._newest = self._path(number).open("ab")
-                self._files[number] = 0
-            self._newest.write(data)
-            self._files[number] += len(data)
-        if self._newest is not None:
-            self._newest.flush()
-        return left_out
-
-    def put_first(self, lines: Iterable[Line]) -> None:
-        """Add lines that come before all others."""
-        data = b"".join(map(_encode, lines))
-        if data:
-            number = min(self._files, default=_FIRST) - 1
-            self._path(number).write_bytes(data)
-            self._files = {number: len(data), **self._files}
-
-    def first(self) -> list[Line]:
-        """The lines of the first file."""
-        number = min(self._files)
-        if number == max(self._files):
-            self._end_newest()
-        return list(_decode(self._path(number).read_bytes()))
-
-    def remove_first(self) -> None:
-        """The lines of the first file were delivered."""
-        number = min(self._files)
-        del self._files[number]
-        self._path(number).unlink(missing_ok=True)
-
-    def close(self) -> None:
-        """Leave what there is to the next process."""
-        self._end_newest()
-        with _alone(self._folder.parent):
-            self._lock.close()
-            if not self._files:
-                _remove(self._folder)
-
-    def _end_newest(self) -> None:
-        newest, self._newest = self._newest, None  # first: a full disk lets the close fail
-        if newest is not None:
-            newest.close()
-
-    def _path(self, number: int) -> Path:
-        return self._folder / f"{number}.spool"
-
-    def _take_over(self, other: Path) -> None:
-        with suppress(OSError), _lock(other):  # its process runs
-            for path in sorted(other.glob("*.spool"), key=lambda one: int(one.stem)):
-                number = max(self._files, default=_FIRST) + 1
-                path.rename(self._path(number))
-                self._files[number] = self._path(number).stat().st_size
-            _remove(other)
-
-
-@contextmanager
-def _alone(folder: Path) -> Iterator[None]:
-    """Other processes that begin or end wait meanwhile."""
-    if fcntl is None:
-        yield
-        return
-    place = os.open(folder, os.O_RDONLY)
-    try:
-        fcntl.flock(place, fcntl.LOCK_EX)
-        yield
-    finally:
-        os.close(place)
-
-
-def _lock(folder: Path) -> IO[bytes]:
-    file = (folder / "lock").open("wb")
-    if fcntl is not None:
+    def append(self, line: Line) -> bool:
+        """Write a line. Returns False if the spool is full or the disk fails."""
+        entry = encode_entry(line)
+        used = self._abandoned_bytes + sum(folder.size for folder in tuple(self._own))
+        if used + len(entry) > self._bytes_max or Real.monotonic() < self._write_at_s:
+            return False
+        folder = self._writing
         try:
-            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except OSError:
-            file.close()
+            if folder is None:
+                folder = self._writing = SpoolFolder.create(self.directory, self._destination)
+                self._own.append(folder)
+            folder.append(entry, self._file_bytes)
+        except (OSError, ValueError) as error:  # ValueError: the reader has closed the folder
+            self._end_writing()
+            self._write_at_s = Real.monotonic() + _RETRY_S
+            self._report(error)
+            return False
+        except BaseException:  # such as KeyboardInterrupt, in the middle of an entry
+            self._end_writing()
             raise
-    return file
+        return True
+
+    def scan(self) -> None:
+        """Look for folders that exited processes have left for this destination."""
+        known = {folder.path for folder in (*tuple(self._own), self._adopted) if folder is not None}
+        try:
+            with os.scandir(self.directory) as entries:
+                paths = [
+                    Path(entry.path)
+                    for entry in entries
+                    if FOLDER_NAME.fullmatch(entry.name) and entry.is_dir(follow_symlinks=False)
+                ]
+        except FileNotFoundError:
+            return
+        except OSError as error:
+            self._report(error)
+            return
+        found: list[tuple[int, Path, int]] = []
+        for path in set(paths) - known:
+            # Another process may remove the folder meanwhile, or it belongs to another user.
+            with suppress(OSError):
+                if self._is_adoptable(path):
+                    size = sum(file_sizes(path).values())
+                    found.append((_last_write_ns(path), path, size))
+        self._abandoned = deque((path, size) for _, path, size in sorted(found))
+        self._count_abandoned_bytes()
+
+    def read(self) -> list[Line]:
+        """Return the oldest undelivered lines. Confirm all of them before the next call."""
+        while (folder := self._adopted or self._adopt_next()) is not None:
+            lines = self._read(folder)
+            if lines:
+                return lines
+            self._adopted = None
+            _release(folder)
+            self._count_abandoned_bytes()
+        while self._own:
+            folder = self._own[0]
+            lines = self._read(folder)
+            if lines is not None and (lines or not folder.is_finished):
+                return lines
+            _release(self._own.popleft())
+        return []
+
+    def confirm(self, count: int) -> None:
+        """Record that the first ``count`` lines that were read need not be sent again."""
+        assert self._reading is not None
+        try:
+            self._reading.confirm(count)
+        except OSError as error:
+            self._report(error)
+
+    def close(self) -> bool:
+        """Delete delivered lines and leave the others to the next process. True if any remain."""
+        self._end_writing()
+        remaining = bool(self._abandoned)
+        for folder in (self._adopted, *self._own):
+            if folder is not None:
+                remaining |= bool(self._read(folder))
+                _release(folder)
+        return remaining
+
+    def _end_writing(self) -> None:
+        folder, self._writing = self._writing, None
+        if folder is not None:
+            folder.end_writing()
+
+    def _is_adoptable(self, path: Path) -> bool:
+        destination = destination_of(path)
+        if destination is None:
+            return is_from_version_0_2(path) and not is_in_use(path)
+        if destination.matches(self._destination):
+            return not is_in_use(path)
+        is_old = time.time() - _last_write_ns(path) / 1e9 > _STRANDED_S
+        if is_old and path not in self._stranded and file_sizes(path) and not is_in_use(path):
+            self._stranded.add(path)
+            self._trouble.note("stranded", f"{path} waits for a handler for {destination}")
+        return False
+
+    def _adopt_next(self) -> SpoolFolder | None:
+        while self._abandoned and self._adopted is None:
+            path, _ = self._abandoned.popleft()
+            try:
+                if self._is_adoptable(path):  # another process may have adopted it since the scan
+                    self._adopted = SpoolFolder.adopt(path, self._destination)
+            except FileNotFoundError:
+                pass
+            except OSError as error:
+                self._report(error)
+            self._count_abandoned_bytes()
+        return self._adopted
+
+    def _count_abandoned_bytes(self) -> None:
+        adopted_bytes = 0 if self._adopted is None else self._adopted.size
+        self._abandoned_bytes = adopted_bytes + sum(size for _, size in self._abandoned)
+
+    def _read(self, folder: SpoolFolder) -> list[Line] | None:
+        """Return None if the disk fails. Once the folder is released, a later scan retries it."""
+        self._reading = folder
+        try:
+            return folder.read()
+        except OSError as error:
+            self._report(error)
+            return None
+        finally:
+            if folder is self._adopted:
+                self._count_abandoned_bytes()
+            if folder.unreadable:
+                folder.unreadable = 0
+                self._trouble.note("corrupt", f"skipped corrupt or deleted lines in {folder.path}")
+
+    def _report(self, error: Exception) -> None:
+        self._trouble.note("disk", f"cannot use the spool {self.directory}: {error}")
 
 
-def _remove(folder: Path) -> None:
-    with suppress(OSError):
-        (folder / "lock").unlink(missing_ok=True)
-        folder.rmdir()
+def _release(folder: SpoolFolder) -> None:
+    if folder.is_finished:
+        folder.remove()
+    else:
+        folder.close()
 
 
-def _encode(line: Line) -> bytes:
-    body = line.key + line.value
-    return _HEAD.pack(len(body), zlib.crc32(body), line.timestamp_ms, len(line.key)) + body
-
-
-def _decode(data: bytes) -> Iterator[Line]:
-    at = 0
-    while at + _HEAD.size <= len(data):
-        size, checksum, timestamp_ms, key_size = _HEAD.unpack_from(data, at)
-        at += _HEAD.size
-        body = data[at : at + size]
-        if len(body) < size or zlib.crc32(body) != checksum:
-            return  # the process ended while it wrote this
-        yield Line(body[key_size:], body[:key_size], timestamp_ms)
-        at += size
+def _last_write_ns(path: Path) -> int:
+    """Return when a line was last written. Adopting a folder does not change this time."""
+    return max((file.lstat().st_mtime_ns for file in path.glob("*.spool")), default=0)

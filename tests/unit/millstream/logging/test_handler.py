@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 import structlog
 
-from millstream import Consumer, InvalidConfigError
+from millstream import Admin, Consumer, InvalidConfigError, NewTopic
 from millstream.logging import JsonFormatter, MillstreamHandler
 from millstream.testing import Cluster
 
@@ -175,6 +175,76 @@ def test_lines_of_a_program_that_met_no_broker_are_sent_by_the_next(
 def test_without_a_spool_lost_lines_are_told(cluster: Cluster) -> None:
     cluster.kill(1)
     assert "log lines that were not delivered: 51" in _run(cluster, "", "", flush_s=1)
+
+
+def test_lines_in_memory_outlive_a_close_during_an_outage(cluster, logger, capsys):
+    handler = MillstreamHandler(bootstrap_servers=cluster.bootstrap_servers, flush_timeout=0.1)
+    logger.addHandler(handler)
+    cluster.kill(1)
+    logger.info("before")
+    handler.close()  # as dictConfig does
+    assert "log lines that were not delivered: 1; retrying" in capsys.readouterr().err
+    logger.info("after")
+    cluster.restart(1)
+    assert [line["message"] for line in _read(cluster, 2)] == ["before", "after"]
+
+
+def test_an_outage_is_reported_on_stderr_once(cluster, logger, capsys):
+    logger.addHandler(handler := MillstreamHandler(bootstrap_servers=cluster.bootstrap_servers))
+    logger.info("before")
+    assert len(_read(cluster, 1)) == 1
+    cluster.kill(1)
+    errors = ""
+    while "cannot deliver" not in errors:
+        logger.info("during")
+        time.sleep(0.1)
+        errors += capsys.readouterr().err
+    time.sleep(0.5)
+    cluster.restart(1)
+    handler.flush()
+    errors += capsys.readouterr().err
+    assert (
+        errors.count(f"cannot deliver log lines to topic 'logs' at {cluster.bootstrap_servers}")
+        == 1
+    )
+
+
+@pytest.mark.parametrize("topic_limit", [1_048_576, 2_000])
+def test_a_line_that_is_too_large_for_the_producer_or_the_topic_is_shortened(
+    cluster, logger, topic_limit
+):
+    with Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
+        admin.create_topics([NewTopic("logs", configs={"max.message.bytes": str(topic_limit)})])
+    logger.addHandler(MillstreamHandler(bootstrap_servers=cluster.bootstrap_servers))
+    logger.info("small")
+    logger.error("huge", extra={"body": "x" * 20_000_000})
+    logger.info("small")
+    huge, *others = sorted(_read(cluster, 3), key=lambda line: line["message"])
+    assert [line["message"] for line in (huge, *others)] == ["huge", "small", "small"]
+    assert "x[...shortened...]x" in huge["body"]
+
+
+def test_lines_arrive_after_their_topic_was_deleted(cluster, logger):
+    logger.addHandler(handler := MillstreamHandler(bootstrap_servers=cluster.bootstrap_servers))
+    logger.info("before")
+    assert len(_read(cluster, 1)) == 1
+    handler.flush()
+    with Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
+        admin.delete_topics(["logs"])
+    logger.info("after")
+    assert [line["message"] for line in _read(cluster, 1)] == ["after"]
+
+
+def test_a_failing_formatter_and_a_rejected_line_are_not_silent(cluster, logger, capsys):
+    logger.addHandler(handler := MillstreamHandler(bootstrap_servers=cluster.bootstrap_servers))
+    handler.setFormatter(logging.Formatter("%(request_id)s %(message)s"))
+    logger.info("without a request")
+    logger.handle(logging.makeLogRecord({"levelno": 20, "created": -5.0, "request_id": 1}))
+    messages = [line["message"] for line in _read(cluster, 2)]
+    assert messages == ["without a request", "1 log lines are missing here"]
+    errors = capsys.readouterr().err
+    assert "request_id" in errors
+    assert "topic 'logs' rejected a log line" in errors
 
 
 def test_mistakes_are_told_at_once_and_odd_records_are_formatted() -> None:

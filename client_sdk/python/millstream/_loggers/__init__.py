@@ -21,3 +21,8 @@ def _is_enabled_for(logger: logging.Logger, level: int) -> bool:
     if logger.disabled or logger.manager.disable >= level:
         return False
     return level >= logger.getEffectiveLevel()
+
+
+# These libraries and the transport also log on the SDK's threads: hpack does for every new header.
+for _name in ("asyncio", "hpack.hpack", "hpack.table", "millstream.transport.client_call"):
+    get_logger(_name)

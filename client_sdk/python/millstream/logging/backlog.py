@@ -1,0 +1,144 @@
+"""The log lines that no broker has acknowledged yet, in order.
+
+Lines are in the spool if there is one. They are in memory if there is none, if it is full, or if
+its disk fails. A line waits in memory only behind the spooled lines, which preserves the order.
+"""
+
+import threading
+from collections import deque
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from millstream.logging.line import Line
+from millstream.logging.spool import Spool
+
+_TAKE_BYTES = 4 * 1024 * 1024
+# A signal handler can interrupt a log call that holds the lock, and then wait for the shipper.
+_LOCK_WAIT_S = 0.2
+
+
+class Backlog:
+    """Any thread or signal handler may call ``put``. One thread takes and confirms lines."""
+
+    def __init__(self, memory_bytes: int, spool: Spool | None) -> None:
+        self._memory_bytes = memory_bytes
+        self._spool = spool
+        # Reentrant, because a signal handler or a finalizer may log in the middle of a log call.
+        self._lock = threading.RLock()
+        self._spooling = False
+        self._sealed = False
+        self._waiting: deque[Line] = deque()
+        # Lines that were taken from memory and are not confirmed yet.
+        self._taken: deque[Line] = deque()
+        # Memory in use is the difference. Each side changes only one of the two.
+        self._added_bytes = 0
+        self._confirmed_bytes = 0
+        self._spooled = 0
+        self._taken_are_own = True
+        # Counts of this process's lines.
+        self.accepted = 0
+        self.confirmed = 0
+        self.dropped = 0
+
+    @property
+    def in_memory(self) -> int:
+        """The number of lines that would be lost if the process exited now."""
+        return len(self._waiting) + len(self._taken)
+
+    def put(self, line: Line) -> bool:
+        """Add a line, or count it as dropped if there is no space. Returns False once sealed."""
+        with self._lock:
+            if self._sealed:
+                return False
+            self._spool_waiting_lines()
+            if not self._waiting and self._append_to_spool(line):
+                self.accepted += 1
+                self._spool_waiting_lines()  # what a signal handler logged meanwhile
+            elif self._added_bytes - self._confirmed_bytes + len(line.value) > self._memory_bytes:
+                self.dropped += 1
+            else:
+                self._added_bytes += len(line.value)
+                self._waiting.append(line)
+                self.accepted += 1
+            return True
+
+    def take(self) -> list[Line] | None:
+        """Return the oldest lines, or None if the caller must try again.
+
+        Confirm all of them before the next call.
+        """
+        spool = self._spool
+        if spool is None:
+            return self._take_from_memory()
+        spooled = self._spooled
+        lines = spool.read()
+        self._taken_are_own = not spool.has_abandoned_lines
+        if lines or (not self._waiting and spooled == self._spooled):
+            return lines
+        with self._try_lock() as locked:
+            if not locked or spooled != self._spooled:
+                return None  # older lines have reached the spool since it was read
+            self._spooling = True  # a finalizer that logs now must not move the waiting lines
+            try:
+                return self._take_from_memory()
+            finally:
+                self._spooling = False
+
+    def confirm(self, count: int) -> None:
+        """Forget the first ``count`` lines that were taken."""
+        if self._taken:
+            self._confirmed_bytes += sum(len(self._taken.popleft().value) for _ in range(count))
+        elif self._spool is not None:
+            self._spool.confirm(count)
+        if self._taken_are_own:
+            self.confirmed += count
+
+    def seal(self) -> None:
+        """Accept no more lines."""
+        with self._try_lock():
+            self._sealed = True
+
+    def save(self) -> None:
+        """Move the lines in memory to the spool, as far as it has space. Call ``seal`` first."""
+        self._waiting.extendleft(reversed(self._taken))
+        self._taken.clear()
+        self._spool_waiting_lines()
+
+    def _take_from_memory(self) -> list[Line]:
+        size = 0
+        while self._waiting and size < _TAKE_BYTES:
+            self._taken.append(self._waiting[0])
+            size += len(self._waiting.popleft().value)
+        return list(self._taken)
+
+    def _spool_waiting_lines(self) -> None:
+        if self._spool is None or self._spooling or not self._waiting:
+            return
+        self._spooling = True
+        try:
+            while self._waiting and self._spool.append(self._waiting[0]):
+                self._spooled += 1
+                size = len(self._waiting.popleft().value)
+                self._added_bytes -= size
+        finally:
+            self._spooling = False
+
+    def _append_to_spool(self, line: Line) -> bool:
+        if self._spool is None or self._spooling:
+            return False
+        self._spooling = True
+        try:
+            appended = self._spool.append(line)
+            self._spooled += appended
+            return appended
+        finally:
+            self._spooling = False
+
+    @contextmanager
+    def _try_lock(self) -> Iterator[bool]:
+        locked = self._lock.acquire(timeout=_LOCK_WAIT_S)
+        try:
+            yield locked
+        finally:
+            if locked:
+                self._lock.release()

@@ -1,0 +1,179 @@
+"""Sends log lines with a producer, and retries each until it is acknowledged or found invalid."""
+
+import codecs
+import threading
+from collections import deque
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import Any
+
+from millstream._client.clock import Real
+from millstream._client.loop_thread import LoopThread
+from millstream._errors import (
+    BufferFullError,
+    CorruptBatchError,
+    InvalidRequestError,
+    MillstreamError,
+    RecordTooLargeError,
+    TimedOutError,
+)
+from millstream._producer.at_exit import forget_exit
+from millstream._producer.receipt import Receipt
+from millstream._producer.sync_producer import Producer
+from millstream.logging.line import Line
+from millstream.logging.shortening import shorten
+from millstream.logging.trouble import Trouble
+from millstream.record import CODEC_NUMBERS, UnsupportedCodecError
+from millstream.record.compression import require_codec
+
+# The longest wait for a connection or for metadata.
+BLOCK_S = 1.0
+_RECEIPT_WAIT_S = 0.1
+_FOREVER_MS = 2**31 - 1
+_SHORTENED_BYTES_MIN = 128
+
+
+def import_codecs(compression_type: str) -> None:
+    """Import now what the producer's threads would import on first use.
+
+    A child that is forked during an import inherits half a module, and can never deliver a line.
+    """
+    codecs.lookup("idna")  # for host names
+    with suppress(UnsupportedCodecError):  # the producer reports it
+        require_codec(CODEC_NUMBERS[compression_type])
+
+
+class Delivery:
+    """Delivers one list of lines at a time. Used by one thread."""
+
+    def __init__(self, topic: str, options: Mapping[str, Any], trouble: Trouble) -> None:
+        self._topic = topic
+        self._options = {
+            "delivery_timeout_ms": _FOREVER_MS,
+            **options,
+            "default_api_timeout_ms": int(BLOCK_S * 1000),
+            "max_block_ms": int(BLOCK_S * 1000),
+        }
+        self._trouble = trouble
+        self._loop = _new_loop()
+        self._producer: Producer | None = None
+        # Each line is in one of these queues, with its index in the list.
+        self._unsent: deque[tuple[int, Line]] = deque()
+        self._sent: deque[tuple[int, Line, Receipt]] = deque()
+        self._retries: deque[tuple[int, Line]] = deque()
+        self._count = 0
+        self._settled = 0
+        # Why the last call of ``advance`` left lines undelivered.
+        self.error: MillstreamError | None = None
+        # The number of lines that can never be delivered.
+        self.rejected = 0
+
+    @property
+    def is_busy(self) -> bool:
+        """True until all lines of the list are settled."""
+        return self._settled < self._count
+
+    @property
+    def has_failed(self) -> bool:
+        """True if the next call of ``advance`` retries after an error."""
+        return self.error is not None and not self._sent
+
+    def start(self) -> None:
+        """Start the producer's thread. Raises RuntimeError if Python cannot start threads."""
+        self._loop.start()
+
+    def is_thread(self, thread: threading.Thread) -> bool:
+        """True for the producer's thread."""
+        return self._loop.is_thread(thread)
+
+    def begin(self, lines: list[Line]) -> None:
+        """Begin the next list."""
+        self._unsent.extend(enumerate(lines))
+        self._count, self._settled = len(lines), 0
+
+    def advance(self) -> int:
+        """Send and wait briefly. Returns how many more lines at the list's start are settled."""
+        if not self._sent:
+            self.error = None
+            self._send()
+        self._collect()
+        if not self._sent:
+            self._unsent = deque(sorted((*self._retries, *self._unsent)))
+            self._retries.clear()
+            if not self._unsent:
+                self.error = None
+            elif self.error is not None and self._producer is not None:
+                self.close()  # the producer may have failed fatally, so replace it
+                self._loop = _new_loop()
+        queues = (self._retries, self._sent, self._unsent)
+        before = self._settled
+        self._settled = min((queue[0][0] for queue in queues if queue), default=self._count)
+        return self._settled - before
+
+    def close(self) -> None:
+        """Abandon the unacknowledged lines, and stop the producer's thread."""
+        producer, self._producer = self._producer, None
+        if producer is not None:
+            with suppress(MillstreamError):  # it has failed fatally
+                producer.purge()
+            producer.close(0)
+        self._loop.stop()
+
+    def _send(self) -> None:
+        try:
+            if self._producer is None:
+                self._producer = Producer(thread=self._loop, **self._options)
+                forget_exit(self._producer)
+            # An error that concerns the topic is raised here, and is not blamed on a line.
+            self._producer.partitions_for(self._topic)
+            send = self._producer.send
+            while self._unsent:
+                index, line = self._unsent[0]
+                try:
+                    receipt = send(
+                        self._topic, line.value, line.key or None, timestamp_ms=line.timestamp_ms
+                    )
+                except (RecordTooLargeError, InvalidRequestError) as error:
+                    self._unsent.popleft()
+                    if (retry := self._line_to_retry(line, error)) is not None:
+                        self._unsent.appendleft((index, retry))
+                else:
+                    self._unsent.popleft()
+                    self._sent.append((index, line, receipt))
+        except BufferFullError:
+            pass
+        except MillstreamError as error:
+            self.error = error
+
+    def _collect(self) -> None:
+        deadline_s = Real.monotonic() + _RECEIPT_WAIT_S
+        while self._sent:
+            index, line, receipt = self._sent[0]
+            try:
+                error = receipt.exception(max(0.0, deadline_s - Real.monotonic()))
+            except TimedOutError as late:
+                self.error = late
+                return
+            self._sent.popleft()
+            if error is not None and (retry := self._line_to_retry(line, error)) is not None:
+                self._retries.append((index, retry))
+
+    def _line_to_retry(self, line: Line, error: MillstreamError) -> Line | None:
+        """Return what to send instead of a line that has failed, or None to drop it."""
+        if isinstance(error, RecordTooLargeError):
+            # The topic's max.message.bytes is unknown here, so halve the line until it fits.
+            value = shorten(line.value, max(_SHORTENED_BYTES_MIN, len(line.value) // 2))
+            if len(value) < len(line.value):
+                return line._replace(value=value)
+        elif not isinstance(error, InvalidRequestError | CorruptBatchError):
+            self.error = error
+            return line
+        self.rejected += 1
+        self._trouble.note("rejected", f"topic {self._topic!r} rejected a log line: {error}")
+        return None
+
+
+def _new_loop() -> LoopThread:
+    loop = LoopThread()
+    loop.may_rest = False  # at exit, the handler is closed later than the SDK's other clients
+    return loop

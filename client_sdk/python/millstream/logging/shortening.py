@@ -1,0 +1,60 @@
+"""Shortens a formatted log line that is too large for one record."""
+
+import json
+from itertools import islice
+from typing import Any
+
+from millstream.logging.strict_json import encode, unused_name
+
+_MARK = "[...shortened...]"
+# These fields remain when other fields have to be left out.
+_ESSENTIAL = frozenset({"time", "level", "logger", "message", "event", "exception", "stack"})
+# A string of this length is never shortened, so the time and the level stay intact.
+_CHARACTERS_MIN = 48
+_CHARACTERS_PER_ITEM = 64
+_DEPTH_MAX = 8
+
+
+def shorten(line: bytes, bytes_max: int) -> bytes:
+    """Reduce a line to ``bytes_max`` bytes, or as far as possible if that is too few.
+
+    A JSON object stays a JSON object: its longest strings lose their middle, and its longest
+    arrays and objects lose their end. Any other line loses its middle.
+    """
+    if len(line) <= bytes_max:
+        return line
+    try:
+        fields = json.loads(line)
+    except (ValueError, RecursionError):
+        fields = None
+    if not isinstance(fields, dict):
+        half = max(1, (bytes_max - len(_MARK)) // 2)
+        return (line[:half] + _MARK.encode() + line[-half:]).decode(errors="ignore").encode()
+    characters = bytes_max
+    while True:
+        characters = max(_CHARACTERS_MIN, characters // 2)
+        line = encode(_shorten_value(fields, characters, 0)).encode()
+        if len(line) <= bytes_max or characters == _CHARACTERS_MIN:
+            return line
+
+
+def _shorten_value(value: Any, characters: int, depth: int) -> Any:
+    if isinstance(value, str):
+        half = (characters - len(_MARK)) // 2
+        return value if len(value) <= characters else value[:half] + _MARK + value[-half:]
+    if not isinstance(value, dict | list):
+        return value
+    if depth >= _DEPTH_MAX:
+        return _MARK
+    items_max = characters // _CHARACTERS_PER_ITEM
+    if isinstance(value, list):
+        items = [_shorten_value(item, characters, depth + 1) for item in islice(value, items_max)]
+        return [*items, _MARK] if len(value) > items_max else items
+    kept: dict[str, Any] = {}
+    for number, (name, item) in enumerate(value.items()):
+        if number < items_max or (depth == 0 and name in _ESSENTIAL):
+            short_name = unused_name(_shorten_value(name, characters, depth), kept)
+            kept[short_name] = _shorten_value(item, characters, depth + 1)
+    if len(kept) < len(value):
+        kept[_MARK] = f"{len(value) - len(kept)} more fields"
+    return kept

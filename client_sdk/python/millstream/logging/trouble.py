@@ -1,0 +1,63 @@
+"""Reports the handler's own problems on stderr, once and then rarely."""
+
+import logging
+import sys
+from collections.abc import Iterator
+from contextlib import suppress
+
+from millstream._client.clock import Real
+from millstream._loggers import get_logger
+
+_log = get_logger("millstream.logging")
+_REPEAT_S = 60.0
+
+
+class Trouble:
+    """Collects problems from any thread, for the shipper's thread to report.
+
+    A log call must not report them itself, because it would call other handlers from inside one.
+    """
+
+    def __init__(self) -> None:
+        self._pending: dict[str, str] = {}
+        self._repeat_at_s: dict[str, float] = {}
+
+    def note(self, kind: str, text: str) -> None:
+        """Note a problem, unless one of the same kind was noted in the last minute."""
+        now_s = Real.monotonic()
+        if now_s >= self._repeat_at_s.get(kind, now_s):
+            self._repeat_at_s[kind] = now_s + _REPEAT_S
+            self._pending[kind] = text
+
+    def report(self) -> None:
+        """Log the noted problems for the other handlers, and make sure that they reach stderr."""
+        for kind in tuple(self._pending):
+            text = self._pending.pop(kind)
+            if not (_log.isEnabledFor(logging.WARNING) and any(map(_prints_warnings, _handlers()))):
+                write_to_stderr(text)
+            with suppress(Exception):  # another handler's failure must not stop this one
+                if _log.hasHandlers():
+                    _log.warning("%s", text)
+
+
+def write_to_stderr(text: str) -> None:
+    """Write one line. A daemon's stderr may be closed or None."""
+    with suppress(OSError, ValueError, AttributeError, RuntimeError):
+        sys.stderr.write(f"millstream.logging: {text}\n")
+        sys.stderr.flush()
+
+
+def _handlers() -> Iterator[logging.Handler]:
+    logger: logging.Logger | None = _log
+    while logger is not None:
+        yield from tuple(logger.handlers)
+        logger = logger.parent if logger.propagate else None
+
+
+def _prints_warnings(handler: logging.Handler) -> bool:
+    return (
+        isinstance(handler, logging.StreamHandler)
+        and handler.stream is sys.stderr
+        and handler.level <= logging.WARNING
+        and not handler.filters
+    )

@@ -1,0 +1,253 @@
+"""Programs that reconfigure logging, start workers or are killed deliver every line."""
+
+import json
+import signal
+import subprocess
+import sys
+import textwrap
+import uuid
+
+import pytest
+
+from millstream import Consumer, Producer
+from millstream.testing import Cluster
+
+_START = """
+import atexit, logging, logging.config, multiprocessing, os, signal, sys, threading, time
+from millstream.logging import MillstreamHandler
+topic, address, spool, method = sys.argv[1:]
+handler = MillstreamHandler(topic, bootstrap_servers=address, spool=spool or None, flush_timeout=30)
+logging.basicConfig(level=logging.INFO, handlers=[handler])
+context = multiprocessing.get_context(method)
+"""
+
+
+class Program:
+    """Runs code after the usual setup of logging, and reads its topic."""
+
+    def __init__(self, cluster, folder):
+        self._address = cluster.bootstrap_servers
+        self._folder = folder
+        self._topic = f"logs-{uuid.uuid4().hex}"
+
+    def start(self, code, *, spool=False, method="fork", before=""):
+        path = self._folder / "program.py"
+        path.write_text(before + _START + textwrap.dedent(code))
+        arguments = [self._topic, self._address, self._folder / "spool" if spool else "", method]
+        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
+        return subprocess.Popen([sys.executable, path, *arguments], text=True, **pipes)
+
+    def run(self, code, **options):
+        with self.start(code, **options) as process:
+            try:
+                output, errors = process.communicate(timeout=120)
+            finally:
+                process.kill()
+        assert process.returncode == 0, errors
+        assert "Traceback" not in errors
+        return output
+
+    def messages(self):
+        with Producer(bootstrap_servers=self._address) as producer:
+            producer.send_and_wait(self._topic, b"end")
+        options = {"bootstrap_servers": self._address, "auto_offset_reset": "earliest"}
+        with Consumer(self._topic, **options) as consumer:
+            values = iter(lambda: consumer.poll(30).value, b"end")
+            return [json.loads(value)["message"] for value in values]
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with Cluster(config={"num.partitions": 1}) as running:
+        yield running
+
+
+@pytest.fixture
+def program(cluster, tmp_path):
+    return Program(cluster, tmp_path)
+
+
+@pytest.mark.parametrize("spool", [False, True])
+def test_the_handler_keeps_working_after_logging_is_reconfigured_or_shut_down(program, spool):
+    code = r"""
+        import io
+        logging.root.setLevel(logging.DEBUG)  # the SDK's libraries now log on its threads
+        logging.info("0")
+        logging.config.dictConfig({"version": 1})
+        logging.info("1")
+        ini = "[loggers]\nkeys=root\n[handlers]\nkeys=\n[formatters]\nkeys=\n"
+        logging.config.fileConfig(io.StringIO(ini + "[logger_root]\nhandlers=\n"))
+        logging.root.addHandler(handler)
+        logging.info("2")
+        logging.basicConfig(handlers=[handler], force=True)
+        logging.info("3")
+        logging.shutdown()
+        logging.info("4")
+    """
+    program.run(code, spool=spool)
+    assert program.messages() == list("01234")
+
+
+@pytest.mark.skipif(sys.version_info >= (3, 12), reason="Python may start no threads at exit")
+def test_a_line_that_is_logged_after_logging_has_shut_down_at_exit_is_delivered(program):
+    before = "import atexit\natexit.register(lambda: logging.info('last'))"
+    program.run("logging.info('first')", before=before)
+    assert program.messages() == ["first", "last"]
+
+
+@pytest.mark.parametrize("method", ["fork", "forkserver", "spawn"])
+def test_workers_deliver_their_lines_however_they_end(program, method):
+    code = """
+        from concurrent.futures import ProcessPoolExecutor
+
+        def log_from_a_thread_that_outlives_the_worker():
+            def late():
+                threading.main_thread().join()
+                logging.info("late thread")
+            threading.Thread(target=late).start()
+            logging.info("process")
+
+        if __name__ == "__main__":
+            logging.info("parent")
+            worker = context.Process(target=log_from_a_thread_that_outlives_the_worker)
+            worker.start()
+            with ProcessPoolExecutor(1, context) as executor:
+                executor.submit(logging.info, "executor").result()
+            with context.Pool(2) as pool:  # terminates its workers
+                pool.map(logging.info, ["pool"] * 20)
+            worker.join()
+    """
+    program.run(code, method=method)
+    expected = ["executor", "late thread", "parent", *["pool"] * 20, "process"]
+    assert sorted(program.messages()) == expected
+
+
+def test_terminate_still_ends_a_worker_and_the_workers_own_signal_handler_stays(program):
+    code = """
+        import hashlib, re
+
+        def work(prepare, block, ready):
+            prepare()
+            logging.info("working")
+            ready.send(None)
+            block()
+
+        def handle_sigterm():
+            signal.signal(signal.SIGTERM, lambda *_: sys.exit(7))
+
+        for prepare, block in [
+            (int, lambda: time.sleep(600)),
+            (int, lambda: re.match("(a+)+b", "a" * 100)),  # holds the GIL
+            (int, lambda: hashlib.pbkdf2_hmac("sha512", b"", b"", 2**31 - 1)),  # ignores signals
+            (handle_sigterm, lambda: [time.sleep(0.1) for _ in range(6000)]),
+        ]:
+            here, there = context.Pipe()
+            worker = context.Process(target=work, args=(prepare, block, there), daemon=True)
+            worker.start()
+            here.recv()
+            time.sleep(0.1)
+            worker.terminate()
+            worker.join(60)
+            print(worker.exitcode)
+            worker.kill()
+    """
+    sleeping, matching, hashing, handling = map(int, program.run(code).split())
+    assert {sleeping, matching, hashing} <= {-signal.SIGTERM, -signal.SIGKILL}
+    assert handling == 7
+    assert program.messages() == ["working"] * 4
+
+
+def test_the_handlers_threads_import_nothing_that_a_fork_could_interrupt(program):
+    code = """
+        address = address.replace("127.0.0.1", "localhost")
+        options = {"bootstrap_servers": address, "flush_timeout": 30}
+        logging.basicConfig(force=True, handlers=[
+            MillstreamHandler(topic, **options, compression_type=name)
+            for name in ("none", "gzip", "snappy", "lz4", "zstd")
+        ])
+        before = set(sys.modules)
+        logging.info("first" * 100)
+        logging.shutdown()
+        print(*set(sys.modules) - before)
+    """
+    assert program.run(code).split() == []
+    assert len(program.messages()) == 5
+
+
+def test_the_parent_delivers_what_a_child_left_in_the_spool_before_os_exit(program):
+    code = """
+        if os.fork() == 0:
+            logging.info("child")
+            os._exit(0)
+        os.wait()
+    """
+    program.run(code, spool=True)
+    assert set(program.messages()) == {"child"}
+
+
+def test_threads_and_signal_handlers_lose_no_line_even_while_the_handler_closes(program):
+    code = """
+        def count(name):
+            for number in range(1000):
+                logging.info("%s %d", name, number)
+
+        signals = []
+        def on_signal(*_):
+            signals.append(None)
+            logging.info("signal")
+
+        signal.signal(signal.SIGALRM, on_signal)
+        signal.setitimer(signal.ITIMER_REAL, 0.005, 0.005)
+        thread = threading.Thread(target=count, args=("thread",))
+        thread.start()
+        count("main")
+        thread.join()
+        signal.setitimer(signal.ITIMER_REAL, 0)
+        thread = threading.Thread(target=count, args=("closing",))
+        thread.start()
+        while thread.is_alive():
+            handler.close()
+        print(len(signals))
+    """
+    signals = int(program.run(code, spool=True))
+    messages = program.messages()
+    assert messages.count("signal") == signals
+    main, thread, closing = (
+        [int(text.split()[1]) for text in messages if text.startswith(name)]
+        for name in ("main", "thread", "closing")
+    )
+    assert main == thread == sorted(closing) == list(range(1000))
+
+
+@pytest.mark.parametrize("connected", [False, True])
+def test_spooled_lines_survive_kill_9(tmp_path, connected):
+    code = """
+        for text in sys.stdin:
+            if text == "flush\\n":
+                handler.flush()
+            else:
+                for number in range(int(text), int(text) + 500):
+                    logging.info("%d", number, extra={"padding": "x" * 3000})
+            print(flush=True)
+    """
+    with Cluster(config={"num.partitions": 1}) as cluster:
+        program = Program(cluster, tmp_path)
+        with program.start(code, spool=True) as process:
+
+            def command(text):
+                print(text, file=process.stdin, flush=True)
+                assert process.stdout.readline() == "\n"
+
+            try:
+                if connected:
+                    command(-500)
+                    command("flush")
+                cluster.kill(1)
+                command(0)
+            finally:
+                process.kill()
+        assert process.returncode == -signal.SIGKILL
+        cluster.restart(1)
+        program.run("", spool=True)
+        assert not any(tmp_path.glob("spool/*"))
+        assert program.messages() == [str(n) for n in range(-500 if connected else 0, 500)]

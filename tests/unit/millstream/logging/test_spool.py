@@ -1,0 +1,200 @@
+"""The spool and the backlog without a broker: ownership of files, order, limits and corruption."""
+
+import os
+import shutil
+
+import pytest
+
+from millstream.logging.backlog import Backlog
+from millstream.logging.destination import Destination
+from millstream.logging.line import Line
+from millstream.logging.spool import Spool
+from millstream.logging.trouble import Trouble
+
+LOGS = Destination("logs", ("127.0.0.1:9092",))
+# Written by version 0.2.0.
+FOLDER_OF_0_2 = {
+    "lock": b"",
+    "1000000000.spool": b"\x18\x00\x00\x00;\xd5|@\x00\xbc&\xa1\xa2\x01\x00\x00\x04\x00"
+    b'host{"message": "first"}',
+    "1000000001.spool": b"\x19\x00\x00\x00i\x8e\x0c\xa5\x01\xbc&\xa1\xa2\x01\x00\x00\x04\x00"
+    b'host{"message": "second"}',
+}
+# The files that later versions add. The first line was delivered.
+MARKED_FOLDER = {
+    **FOLDER_OF_0_2,
+    "millstream-spool.json": b'{"topic": "logs", "bootstrap_servers": ["127.0.0.1:9092"]}\n',
+    "delivered": b"\x00\xca\x9a;\x00\x00\x00\x00*\x00\x00\x00\x00\x00\x00\x00",
+}
+FIRST = Line(b'{"message": "first"}', b"host", 1798000000000)
+SECOND = Line(b'{"message": "second"}', b"host", 1798000000001)
+
+
+def _lines(*numbers):
+    return [Line(b"%0100d" % number, b"host", 1 + number) for number in numbers]
+
+
+def _open(path, destination=LOGS, bytes_max=1_000_000, trouble=None):
+    spool = Spool(path, destination, bytes_max, trouble or Trouble())
+    spool.scan()
+    return spool
+
+
+def _leave(path, lines, destination=LOGS):
+    spool = _open(path, destination)
+    assert all(map(spool.append, lines))
+    assert spool.close()
+
+
+def _drain(path, destination=LOGS, trouble=None):
+    spool = _open(path, destination, trouble=trouble)
+    found = []
+    while lines := spool.read():
+        found += lines
+        spool.confirm(len(lines))
+    assert not spool.close()
+    return found
+
+
+def _take_all(backlog):
+    found = []
+    while lines := backlog.take():
+        found += lines
+        backlog.confirm(len(lines))
+    return found
+
+
+def _write(folder, files):
+    folder.mkdir(parents=True)
+    for name, data in files.items():
+        (folder / name).write_bytes(data)
+
+
+def _contents(path):
+    return {one: one.is_file() and one.read_bytes() for one in path.rglob("*")}
+
+
+@pytest.mark.parametrize(
+    ("files", "expected"), [(FOLDER_OF_0_2, [FIRST, SECOND]), (MARKED_FOLDER, [SECOND])]
+)
+def test_every_stored_format_is_delivered_and_then_deleted(tmp_path, files, expected):
+    _write(tmp_path / "491-72e086a2", files)
+    assert _drain(tmp_path) == expected
+    assert not list(tmp_path.iterdir())
+
+
+def test_a_folder_of_a_running_process_of_version_0_2_is_left_alone(tmp_path):
+    fcntl = pytest.importorskip("fcntl")
+    _write(tmp_path / "491-72e086a2", FOLDER_OF_0_2)
+    with (tmp_path / "491-72e086a2/lock").open("wb") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        assert _drain(tmp_path) == []
+
+
+def test_files_of_other_programs_and_symbolic_links_are_never_touched(tmp_path):
+    spool = tmp_path / "spool"
+    _write(spool / "empty", {})
+    _write(spool / "database", {"lock": b"4711", "table": b"rows"})
+    _write(spool / "backup", MARKED_FOLDER)
+    _write(spool / "2026-12240000", {"lock": b"", "1000000001.spool": b"mail for somebody else"})
+    _write(spool / "2026-12250000", {})
+    _write(tmp_path / "elsewhere", MARKED_FOLDER)
+    (spool / "1-0000000a").symlink_to(tmp_path / "elsewhere")
+    (spool / "1-0000000b").symlink_to(tmp_path / "missing")
+    (spool / "1-0000000c").write_text("a file")
+    before = _contents(tmp_path)
+    _leave(spool, _lines(1))
+    assert _drain(spool) == _lines(1)
+    assert _contents(tmp_path) == before
+
+
+def test_foreign_files_inside_a_spool_folder_remain(tmp_path):
+    folder = tmp_path / "spool/491-72e086a2"
+    _write(folder, {**MARKED_FOLDER, "notes.spool": b"notes"})
+    _write(tmp_path / "elsewhere", FOLDER_OF_0_2)
+    (folder / "1000000002.spool").symlink_to(tmp_path / "elsewhere/1000000000.spool")
+    assert _drain(tmp_path / "spool") == [SECOND]
+    assert sorted(os.listdir(folder)) == ["1000000002.spool", "notes.spool"]
+    assert len(os.listdir(tmp_path / "elsewhere")) == 3
+
+
+def test_lines_go_only_to_their_own_topic_and_cluster(tmp_path):
+    audit, other = Destination("audit", LOGS.bootstrap_servers), Destination("logs", ("b:9092",))
+    for number, destination in enumerate((LOGS, audit, other)):
+        _leave(tmp_path, _lines(number), destination)
+    assert _drain(tmp_path, other) == _lines(2)
+    assert _drain(tmp_path, Destination("logs", ("added:9092", "localhost:9092"))) == _lines(0)
+    assert _drain(tmp_path, audit) == _lines(1)
+
+
+def test_old_lines_for_another_destination_are_reported(tmp_path, capsys):
+    _leave(tmp_path, _lines(1), Destination("audit", ("b:9092",)))
+    os.utime(next(tmp_path.glob("*/*.spool")), (0, 0))
+    trouble = Trouble()
+    assert _drain(tmp_path, trouble=trouble) == []
+    trouble.report()
+    assert "waits for a handler for topic 'audit' at b:9092" in capsys.readouterr().err
+
+
+def test_lines_of_a_running_process_are_not_adopted_and_delivered_ones_are_not_repeated(tmp_path):
+    running = _open(tmp_path)
+    assert all(map(running.append, _lines(1, 2, 3)))
+    assert running.read() == _lines(1, 2, 3)
+    running.confirm(2)
+    assert _drain(tmp_path) == []
+    running.close()
+    assert _drain(tmp_path) == _lines(3)
+
+
+@pytest.mark.parametrize("tail", [b"\x68\x00\x00", bytes(500)])
+def test_corruption_costs_only_the_affected_line_and_is_reported(tmp_path, capsys, tail):
+    _leave(tmp_path, _lines(1, 2, 3))
+    file = next(tmp_path.glob("*/*.spool"))
+    file.write_bytes(file.read_bytes().replace(b"0002", b"0009") + tail)
+    trouble = Trouble()
+    assert _drain(tmp_path, trouble=trouble) == _lines(1, 3)
+    trouble.report()
+    assert "skipped corrupt" in capsys.readouterr().err
+
+
+def test_a_full_spool_overflows_into_memory_in_order_and_then_counts(tmp_path):
+    spool = _open(tmp_path, bytes_max=1_220)
+    backlog = Backlog(500, spool)
+    for line in _lines(*range(20)):
+        backlog.put(line)
+    assert (backlog.in_memory, backlog.dropped) == (5, 5)
+    assert _take_all(backlog) == _lines(*range(15))
+    for line in _lines(*range(100)):  # delivered lines free their space
+        backlog.put(line)
+        assert backlog.in_memory == 0
+        assert _take_all(backlog) == [line]
+    spool.close()
+
+
+def test_lines_of_exited_processes_count_towards_the_limit(tmp_path):
+    _leave(tmp_path, _lines(*range(10)))
+    spool = _open(tmp_path, bytes_max=1_300)
+    assert not spool.append(*_lines(10))
+    spool.close()
+
+
+def test_lines_wait_in_memory_if_the_spool_cannot_be_written(tmp_path, capsys):
+    (tmp_path / "file").touch()
+    trouble = Trouble()
+    backlog = Backlog(1_000, _open(tmp_path / "file/spool", trouble=trouble))
+    for line in _lines(1, 2):
+        backlog.put(line)
+    assert _take_all(backlog) == _lines(1, 2)
+    trouble.report()
+    assert capsys.readouterr().err.count("cannot use the spool") == 1
+
+
+def test_delivery_continues_if_the_spool_is_deleted_while_in_use(tmp_path):
+    spool = _open(tmp_path / "spool", bytes_max=4_000)
+    backlog = Backlog(1_000, spool)
+    for number, line in enumerate(_lines(*range(20))):
+        backlog.put(line)
+        assert _take_all(backlog) == [line]
+        if number == 1:
+            shutil.rmtree(tmp_path / "spool")
+    spool.close()
