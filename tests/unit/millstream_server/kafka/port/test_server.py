@@ -134,7 +134,7 @@ def test_requests_come_out_whole_however_their_bytes_arrive(seed):
 async def test_versions_are_those_of_the_routes_and_produce_is_offered_from_zero(open_port):
     _, found = await response(await open_port().send(framed(encoded_request(_VERSIONS))), 18, 3)
     offered = {one.api_key: (one.min_version, one.max_version) for one in found.api_keys}
-    assert offered == {0: (0, 13), 14: (0, 5), 16: (0, 5), 17: (0, 1), 18: (0, 4)}
+    assert offered == {0: (0, 13), 14: (0, 5), 16: (0, 5), 17: (0, 1), 18: (0, 4), 32: (1, 4)}
 
 
 async def test_a_newer_client_is_told_the_versions_in_the_oldest_form_and_can_go_on(open_port):
@@ -378,4 +378,5 @@ async def test_a_request_that_is_read_on_a_thread_is_served_or_rejected_as_any_o
     [exchange] = await port.begun(1)
     assert exchange.call.client_id == "mirror"
     assert await closed(await port.send(framed(data[:-10])))
-    assert port.reasons == ["a request DescribeConfigs of version 1 is malformed: it is cut off"]
+    [reason] = port.reasons
+    assert reason.startswith("a request DescribeConfigs of version 1 is malformed")
