@@ -6,16 +6,50 @@ process. So each look-up has a daemon thread of its own; they are rare.
 
 import asyncio
 import contextlib
+import os
 import socket
-from threading import Thread
+import time
+from threading import RLock, Thread
 from typing import Any
 
 # (family, socket address), in the order in which to try them.
 Addresses = list[tuple[int, Any]]
 
+# A child that is forked during a lookup can inherit a lock of the C library, and then never
+# resolves a name. So a fork waits for running lookups. The wait is limited, because a lookup that
+# takes longer is waiting for a name server, and holds no such lock.
+_FORK_WAIT_MS = 250
+_fork_gate = RLock()
+_running: set[object] = set()
+
+
+def _before_fork() -> None:
+    _fork_gate.acquire()
+    for _ in range(_FORK_WAIT_MS):
+        if not _running:
+            break
+        time.sleep(0.001)
+
+
+def _after_fork_in_child() -> None:
+    _running.clear()
+    _fork_gate.release()
+
+
+if hasattr(os, "register_at_fork"):  # not on Windows
+    os.register_at_fork(
+        before=_before_fork, after_in_parent=_fork_gate.release, after_in_child=_after_fork_in_child
+    )
+
 
 def _look_up(host: str, port: int, flags: int = 0) -> Addresses:
-    found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=flags)
+    lookup = object()
+    try:
+        with _fork_gate:
+            _running.add(lookup)
+        found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=flags)
+    finally:
+        _running.discard(lookup)
     return list(dict.fromkeys((family, place) for family, _, _, _, place in found))
 
 
