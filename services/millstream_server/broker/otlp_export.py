@@ -21,7 +21,7 @@ from opentelemetry.proto.resource.v1.resource_pb2 import Resource
 from millstream.transport.client_tasks import give_way, time_is_up
 from millstream.v1.broker_service_pb2 import PublishRecord
 from millstream.v1.record_pb2 import Header
-from millstream_metadata.topic_config import settings
+from millstream_metadata.topic_config import TopicSettings, settings
 from millstream_server.broker.limits import ByteBudget
 from millstream_server.broker.otlp.log_records import attributes_of, fields_of, line_of
 from millstream_server.broker.otlp.repair import TOO_DEEP, decode
@@ -33,6 +33,7 @@ from millstream_server.broker.replicas.config import BrokerConfig
 from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.validation import check_record_size
 from millstream_server.runtime.errors import ServiceError
+from millstream_server.runtime.ports import Clock
 from millstream_server.runtime.requests import MESSAGE_BYTES_MAX
 
 EXPORT = otlp.DESCRIPTOR.services_by_name["LogsService"].methods_by_name["Export"]
@@ -52,9 +53,10 @@ _Result = TypeVar("_Result")
 class LogExports:
     """Serves `Export`."""
 
-    def __init__(self, config: BrokerConfig, publishing: Publishing) -> None:
+    def __init__(self, config: BrokerConfig, publishing: Publishing, clock: Clock) -> None:
         self._config = config
         self._publishing = publishing
+        self._clock = clock
         self._budget = ByteBudget(config.inflight_bytes_max, "broker")
 
     async def export(self, request: bytes) -> otlp.ExportLogsServiceResponse:
@@ -66,7 +68,8 @@ class LogExports:
         except Refusal as refusal:
             raise unavailable(refusal) from None
         try:
-            return await _Export(self._config, self._publishing).run(memoryview(request))
+            export = _Export(self._config, self._publishing, self._clock)
+            return await export.run(memoryview(request))
         finally:
             self._budget.give_back(len(request))
 
@@ -95,15 +98,16 @@ class _Target:
     key: bytes | None
     headers: list[Header]
     shared_bytes: int
-    record_bytes_max: int
+    settings: TopicSettings
 
 
 class _Export:
     """One export in progress."""
 
-    def __init__(self, config: BrokerConfig, publishing: Publishing) -> None:
+    def __init__(self, config: BrokerConfig, publishing: Publishing, clock: Clock) -> None:
         self._config = config
         self._publishing = publishing
+        self._clock = clock
         self._delivery = Delivery(config, publishing)
         self._pruned = False
 
@@ -194,7 +198,7 @@ class _Export:
             key,
             [Header(name=name, value=value) for name, value in attributes.items()],
             len(key or b"") + sum(sizes),
-            settings(topic.configs, self._config.topic_defaults).max_message_bytes,
+            settings(topic.configs, self._config.topic_defaults),
         )
 
     async def _add_scope(self, target: _Target, scope: _Group) -> None:
@@ -207,7 +211,7 @@ class _Export:
         for member in scope.members():
             try:
                 value, timestamp_ms = await self._convert(LogRecord, member, to_line)
-                check_record_size(target.shared_bytes + len(value), target.record_bytes_max)
+                self._check(target, value, timestamp_ms)
             except Refusal as refusal:
                 self._delivery.reject(1, refusal)
                 continue
@@ -219,28 +223,38 @@ class _Export:
             )
             await self._delivery.add(target.topic, target.partition, record)
 
+    def _check(self, target: _Target, value: bytes, timestamp_ms: int | None) -> None:
+        """Raises Refusal for a record that the leader would reject together with its portion."""
+        check_record_size(target.shared_bytes + len(value), target.settings.max_message_bytes)
+        bounds = target.settings.timestamp_bounds
+        if bounds is None or timestamp_ms is None:
+            return
+        if violation := bounds.violation(timestamp_ms, self._clock.wall_ms()):
+            raise Refusal("INVALID_REQUEST", violation)
+
     async def _convert(
         self, message_type: type[_Message], data: memoryview, convert: Callable[[_Message], _Result]
     ) -> _Result:
         """Decode a message and convert it. Raises Refusal."""
-
-        def converted() -> _Result:
-            try:
-                message, pruned = decode(message_type, data)
-            except ValueError as error:
-                problem = f"a {message_type.__name__} cannot be decoded: {error}"
-                raise Refusal("INVALID_REQUEST", problem) from None
-            self._pruned |= pruned
-            return convert(message)
-
         if len(data) <= _ON_LOOP_BYTES_MAX:
             if time_is_up():
                 await give_way()
-            return converted()
+            return self._converted(message_type, data, convert)
         if len(data) > MESSAGE_BYTES_MAX:  # the parser would hold the GIL for too long
             raise Refusal(
                 "RECORD_TOO_LARGE",
                 f"a {message_type.__name__} has {len(data)} bytes, at most {MESSAGE_BYTES_MAX} "
                 "are accepted",
             )
-        return await asyncio.to_thread(converted)
+        return await asyncio.to_thread(self._converted, message_type, data, convert)
+
+    def _converted(
+        self, message_type: type[_Message], data: memoryview, convert: Callable[[_Message], _Result]
+    ) -> _Result:
+        try:
+            message, pruned = decode(message_type, data)
+        except ValueError as error:
+            problem = f"a {message_type.__name__} cannot be decoded: {error}"
+            raise Refusal("INVALID_REQUEST", problem) from None
+        self._pruned |= pruned
+        return convert(message)

@@ -15,7 +15,7 @@ from millstream.transport.client_tasks import start_subtask
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_metadata.image import TopicState
 from millstream_server.broker.appender import Appender
-from millstream_server.broker.peers import Peers
+from millstream_server.broker.peers import Peers, unless_fenced
 from millstream_server.broker.replicas.appends import Append
 from millstream_server.broker.replicas.config import BrokerConfig
 from millstream_server.broker.replicas.refusal import Refusal
@@ -202,7 +202,8 @@ class Publishing:
         )
         stub = self._peers.stub(self._routing.image, leader)
         try:
-            return await stub.Publish(forwarded, timeout=self._config.forward_timeout_ms / 1000)
+            call = stub.Publish(forwarded, timeout=self._config.forward_timeout_ms / 1000)
+            return await unless_fenced(call, leader, lambda: self._routing.image)
         except grpc.RpcError as error:
             raise error_of(error) from None
 

@@ -73,7 +73,8 @@ class BrokerServicer:
 
     def add_to(self, server: grpc.aio.Server) -> list[str]:
         """Add the services to a server; returns their full names."""
-        exports = LogExports(self._replicas.context.config, self._publishing)
+        context = self._replicas.context
+        exports = LogExports(context.config, self._publishing, context.clock)
         services = {
             SERVICE_NAME: self._handlers(),
             EXPORT.containing_service.full_name: {

@@ -9,6 +9,7 @@ import math
 from base64 import b64encode
 from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime
+from functools import lru_cache
 
 from opentelemetry.proto.common.v1.common_pb2 import AnyValue, InstrumentationScope, KeyValue
 from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord
@@ -69,11 +70,17 @@ def _time(time_ns: int) -> str:
     if not time_ns:
         return ""
     seconds, rest_ns = divmod(time_ns, 1_000_000_000)
-    return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%S}.{rest_ns:09}Z"
+    return f"{_second(seconds)}.{rest_ns:09}Z"
+
+
+@lru_cache(maxsize=256)  # the records of an export are from a few seconds
+def _second(seconds: int) -> str:
+    return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%S}"
 
 
 def _object(pairs: Iterable[KeyValue]) -> dict[str, object]:
-    return {one.key: _plain(one.value) for one in pairs}
+    # Iterating over an empty repeated field takes much longer than testing it.
+    return {one.key: _plain(one.value) for one in pairs} if pairs else {}
 
 
 def _plain(value: AnyValue) -> object:

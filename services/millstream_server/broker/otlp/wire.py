@@ -7,7 +7,6 @@ module, an export is decoded one log record at a time.
 from collections.abc import Iterator
 
 _VARINT, _FIXED_64, _LENGTH_DELIMITED, _FIXED_32 = 0, 1, 2, 5
-_VARINT_BYTES_MAX = 10
 
 
 def delimited_tag(number: int) -> int:
@@ -19,7 +18,11 @@ def fields(data: memoryview) -> Iterator[tuple[int, int, int]]:
     """The tag of each field, and where its value begins and ends. Raises ValueError."""
     at, size = 0, len(data)
     while at < size:
-        tag, at = _varint(data, at)
+        tag = data[at]
+        if tag < 0x80:
+            at += 1
+        else:
+            tag, at = _varint(data, at)
         wire_type = tag & 7
         if wire_type == _LENGTH_DELIMITED:
             length, at = _varint(data, at)
@@ -41,7 +44,9 @@ def fields(data: memoryview) -> Iterator[tuple[int, int, int]]:
 def _varint(data: memoryview, at: int) -> tuple[int, int]:
     """A number and the position after it. Some encoders pad lengths, so any form is accepted."""
     value = shift = 0
-    for byte in data[at : at + _VARINT_BYTES_MAX]:
+    size = len(data)
+    while at < size and shift < 64:
+        byte = data[at]
         value |= (byte & 0x7F) << shift
         at += 1
         if byte < 0x80:

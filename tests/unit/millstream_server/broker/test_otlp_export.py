@@ -142,6 +142,14 @@ async def test_a_record_above_the_request_limit_is_rejected_alone(start_broker):
     assert await messages(broker, 2) == ["1", "y" * 40_000]
 
 
+async def test_a_record_outside_the_timestamp_bounds_is_rejected_alone(broker):
+    await broker.lead(TOPIC, message_timestamp_before_max_ms="3600000")
+    answer = await export(broker, logs(line("1"), line("old", time_unix_nano=10**18), line("2")))
+    assert answer.rejected_log_records == 1
+    assert "message.timestamp.before.max.ms" in answer.error_message
+    assert await messages(broker, 2) == ["1", "2"]
+
+
 async def test_a_portion_that_is_rejected_is_split_and_keeps_its_order(start_broker):
     broker = await start_broker(config=with_config(publish_records_max=3))
     await broker.lead(TOPIC)
