@@ -28,8 +28,8 @@ _CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 _ACKS = ("all", "-1", "1", "0")
 # Most unfinished sends. With more, the command waits for the oldest one, to limit memory.
 _PENDING_MAX = 20_000
-# With -J, the topic's max.message.bytes is the limit: a backup may hold any record of a topic.
-_SAVED_RECORD_BYTES_MAX = 15 * 1024 * 1024
+# The most that a topic can allow, so that the topic's max.message.bytes is the only limit.
+_RECORD_BYTES_MAX = 15 * 1024 * 1024
 # So many invalid lines are reported as they are read.
 _NOTED_FAILURES_MAX = 10
 
@@ -103,8 +103,8 @@ def produce(
 
     json_reader = JsonReader()
     config: dict[str, object] = {"acks": acks, "compression.type": codec}
-    if from_json and "message.max.bytes" not in invocation.properties:
-        config["max.request.size"] = _SAVED_RECORD_BYTES_MAX
+    if "message.max.bytes" not in invocation.properties:
+        config["max.request.size"] = _RECORD_BYTES_MAX
     with (
         _open(file) as opened,
         _progress(invocation, topic, opened) as progress,

@@ -8,7 +8,7 @@ from types import FrameType
 
 from millstream_server.runtime.memory import collect_garbage_rarely
 
-_LIBRARIES = ("typer", "rich", "yaml", "cramjam")
+_LIBRARIES = ("typer", "rich", "yaml", "cramjam", "structlog")
 
 
 def main() -> int:
