@@ -17,7 +17,8 @@ from tests.campaigns.rolling_restart import PARTITIONS, TOPIC, Load, lost_record
 
 ROOT = Path(__file__).resolve().parents[2]
 SOURCES = ("client_sdk/python", "services", "metadata_raft")
-RELEASE = "f6c3630"
+# Version 0.2.0. The upgrade from 0.1.0 is tested in tests/cluster/test_upgrade.py.
+RELEASE = "27fb9a8"
 
 pytestmark = pytest.mark.slow
 
