@@ -22,7 +22,7 @@ class ConfigKey:
     maximum: int = INT64_MAX
     # Allowed words; empty for integers.
     words: tuple[str, ...] = ()
-    # True if the value may have several words, separated by commas.
+    # True if the value is a list of words, which may be empty, separated by commas.
     several: bool = False
     # True for a number from 0 to 1.
     is_part: bool = False
@@ -50,13 +50,15 @@ class ConfigKey:
         return number
 
     def _parse_words(self, text: str) -> str:
+        if self.several and not text.strip():
+            return ""
         chosen = [word.strip() for word in text.split(",")] if self.several else [text.strip()]
         for word in chosen:
             if word not in self.words:
                 near = get_close_matches(word, self.words, 1)
                 hint = f"; did you mean {near[0]}?" if near else ""
                 raise self._refusal(text, f"is not one of {', '.join(self.words)}{hint}")
-        return ",".join(sorted(set(chosen)))
+        return ",".join(dict.fromkeys(chosen))
 
     def _parse_part(self, text: str) -> float:
         try:

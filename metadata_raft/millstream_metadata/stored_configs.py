@@ -19,6 +19,8 @@ _RELEASED_LIMITS = {
     "segment.bytes": (64 * 1024, INT32_MAX),
     "segment.ms": (1000, INT64_MAX),
 }
+# Has the effect of an empty cleanup.policy.
+_KEEP_EVERYTHING = {"cleanup.policy": "delete", "retention.bytes": "-1", "retention.ms": "-1"}
 
 
 def is_internal(name: str) -> bool:
@@ -28,25 +30,32 @@ def is_internal(name: str) -> bool:
 
 def to_stored(configs: Mapping[str, str]) -> dict[str, str]:
     """The stored form of validated settings."""
-    stored = dict(configs)
-    for name in _RELEASED_LIMITS.keys() & configs.keys():
-        stored[name] = _within_released_limits(name, configs[name])
-        if stored[name] != configs[name]:
-            stored[_EXACT + name] = configs[name]
-    return stored
+    substitutes = _substitutes(configs)
+    exact = {_EXACT + name: configs[name] for name in substitutes if name in configs}
+    return {**configs, **substitutes, **exact}
 
 
 def as_set(stored: Mapping[str, str]) -> dict[str, str]:
     """The settings as users set them."""
     configs = {name: value for name, value in stored.items() if not is_internal(name)}
-    for name in _RELEASED_LIMITS:
-        exact = stored.get(_EXACT + name)
-        # A controller of 0.2.0 leaves the exact value behind when it changes the setting.
-        if exact is not None and configs.get(name) == _within_released_limits(name, exact):
-            configs[name] = exact
+    # A controller of 0.2.0 leaves the exact value behind when it changes a setting. So an exact
+    # value counts only while its substitutes are in place.
+    for name in (*_RELEASED_LIMITS, "cleanup.policy"):
+        if _EXACT + name not in stored:
+            continue
+        substitutes = _substitutes({name: stored[_EXACT + name]})
+        if substitutes.items() <= configs.items():
+            for replaced in substitutes:
+                del configs[replaced]
+                if _EXACT + replaced in stored:
+                    configs[replaced] = stored[_EXACT + replaced]
     return configs
 
 
-def _within_released_limits(name: str, value: str) -> str:
-    low, high = _RELEASED_LIMITS[name]
-    return str(min(max(int(value), low), high))
+def _substitutes(configs: Mapping[str, str]) -> dict[str, str]:
+    """What 0.2.0 gets instead of the values that it cannot parse."""
+    substitutes = dict(_KEEP_EVERYTHING) if configs.get("cleanup.policy") == "" else {}
+    for name, (low, high) in _RELEASED_LIMITS.items():
+        if name in configs and not low <= int(configs[name]) <= high:
+            substitutes[name] = str(min(max(int(configs[name]), low), high))
+    return substitutes

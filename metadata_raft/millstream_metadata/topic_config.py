@@ -43,7 +43,7 @@ _KEYS = (
         "cleanup.policy",
         "delete",
         "What happens to old records: delete drops whole segments by age and size; compact keeps "
-        "the newest record of each key, and all records without a key.",
+        "the newest record of each key, and all records without a key. Empty: all are kept.",
         words=("compact", "delete"),
         several=True,
     ),

@@ -107,7 +107,7 @@ def test_a_partition_that_does_not_exist(client: PlainClient) -> None:
 def test_a_produce_request_that_makes_no_sense(client: PlainClient) -> None:
     assert client.refused_produce() == "INVALID_REQUEST"
     assert client.refused_produce(GOOD, acks=77) == "INVALID_REQUEST"
-    assert client.refused_produce(*[encode([bytes(MIB)])] * 9) == "REQUEST_TOO_LARGE"
+    assert client.refused_produce(*[encode([bytes(MIB)])] * 15) == "REQUEST_TOO_LARGE"
 
 
 def test_sequences_of_producers(client: PlainClient) -> None:
@@ -156,7 +156,7 @@ def test_plain_records(client: PlainClient) -> None:
     assert publish(partition=9) == "UNKNOWN_PARTITION"
     assert publish(acks=77) == "INVALID_REQUEST"
     assert publish(records=[broker.PublishRecord(value=bytes(MIB + 1))]) == "RECORD_TOO_LARGE"
-    assert publish(records=[broker.PublishRecord(value=bytes(MIB))] * 9) == "REQUEST_TOO_LARGE"
+    assert publish(records=[broker.PublishRecord(value=bytes(MIB))] * 15) == "REQUEST_TOO_LARGE"
 
     def subscribe(**fields: Any) -> str:
         fields = {"topic": "target", "start": EARLIEST, "stop": LATEST, **fields}

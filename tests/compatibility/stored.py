@@ -8,6 +8,7 @@ What was stored is JSON, with bytes in base64::
 """
 
 import base64
+import time
 from collections.abc import Iterator
 from typing import Any
 
@@ -27,6 +28,7 @@ TOPICS = {
     },
     "cached": {"flush.mode": "page_cache"},
 }
+_RETYPED = "retyped"
 _READ_BY_GROUP = ["plain", "lz4"]
 _FIRST_MS = 1_760_000_000_000
 
@@ -47,6 +49,7 @@ def store(address: str) -> Stored:
         admin.wait_for_topics(list(TOPICS))
         for name in TOPICS:
             stored["topics"][name] = _produce(address, name)
+        stored["topics"][_RETYPED] = _produce_retyped(admin, address)
         _commit_some(address)
         stored["groups"][GROUP] = sorted(
             [at.topic, at.partition, found.offset]
@@ -82,6 +85,27 @@ def _produce(address: str, topic: str) -> list[list[Any]]:
         producer.flush()
     placed = [(receipt.result(10).partition, receipt.result(10).offset) for receipt in receipts]
     return sorted([*place, *row] for place, row in zip(placed, rows, strict=True))
+
+
+def _produce_retyped(admin: Admin, address: str) -> list[list[Any]]:
+    """Records of both timestamp types, in a topic with settings that 0.2.0 does not accept."""
+    configs = {"cleanup.policy": "", "max.message.bytes": "10485760", "preallocate": "true"}
+    admin.create_topics([NewTopic(_RETYPED, PARTITIONS, configs=configs)])
+    rows = []
+    for kind in ("CreateTime", "LogAppendTime", "CreateTime"):
+        admin.alter_configs({_RETYPED: {"message.timestamp.type": kind}})
+        time.sleep(1)  # until the broker has the new setting
+        with Producer(bootstrap_servers=address) as producer:
+            for time_ms, key, value, headers in records_for(_RETYPED, 10):
+                sent = producer.send(
+                    _RETYPED, value, key=key, headers=headers, timestamp_ms=time_ms
+                )
+                at = sent.result(10)
+                assert (at.timestamp_ms == time_ms) == (kind == "CreateTime")
+                rows.append(
+                    [at.partition, at.offset, *as_json(at.timestamp_ms, key, value, headers)]
+                )
+    return sorted(rows)
 
 
 def _commit_some(address: str) -> None:

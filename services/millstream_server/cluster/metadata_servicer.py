@@ -10,6 +10,7 @@ from millstream.v1 import metadata_service_pb2 as public
 from millstream.v1 import metadata_service_pb2_grpc as public_grpc
 from millstream_metadata import topic_config
 from millstream_metadata.image import Image
+from millstream_metadata.stored_configs import as_set
 from millstream_server.cluster import replica_listing
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.coordinators import check_group_id, coordinator_of, ensure_shards
@@ -151,9 +152,10 @@ class MetadataServicer(public_grpc.MetadataServiceServicer):
         defaults = self._config.topic_configs
         factor = len(topic.partitions[0].counted)
         values = topic_config.effective(topic.configs, defaults, replication_factor=factor)
+        chosen = as_set(topic.configs)
         for key, value in values.items():
             source = public.CONFIG_SOURCE_DEFAULT
-            if key in topic.configs:
+            if key in chosen:
                 source = public.CONFIG_SOURCE_TOPIC
             elif key in defaults:
                 source = public.CONFIG_SOURCE_CLUSTER

@@ -21,6 +21,7 @@ from millstream.record import (
     verify_batch,
 )
 from millstream_server.runtime.ports import File
+from millstream_server.storage.append_times import AppendTimes
 from millstream_server.storage.appends import StagedAppend, StagedBatch
 from millstream_server.storage.compacted_mark import (
     NOT_COMPACTED,
@@ -58,7 +59,6 @@ from millstream_server.storage.points import LogPoints, Points
 from millstream_server.storage.producer_snapshot import ProducerSnapshots
 from millstream_server.storage.producers import ProducerTable
 from millstream_server.storage.retention import (
-    FutureAppends,
     SegmentFacts,
     excess_bytes_max,
     last_append_ms,
@@ -151,8 +151,7 @@ class LogFiles:
         self.unflushed_bytes = 0
         # The shortening of the oldest segment that is in progress.
         self.trim: SegmentTrim | None = None
-        self._future_appends = FutureAppends()
-        self._warned_of_clock = False
+        self._times = AppendTimes(path, lambda: range(self.start_offset, self.written_end_offset))
         self._parts = parts
         # True once the directory is known to have the format for Kafka's batches.
         self._takes_kafka = False
@@ -575,12 +574,12 @@ class LogFiles:
             active.append_timestamp_ms, active.max_timestamp_ms, config, now_ms
         )
         expired = config.retention_ms is not None and appended_ms < now_ms - config.retention_ms
-        return expired or now_ms - self._first_append_ms(active, now_ms) >= config.segment_ms
+        return expired or now_ms - self._times.first_ms(active, config, now_ms) >= config.segment_ms
 
     def _facts(self, closed: Sequence[Segment], number: int, now_ms: int) -> SegmentFacts:
         segment = closed[number]
         appended_ms = self._read_for_retention(
-            segment, partial(self._last_append_ms, closed, number, now_ms)
+            segment, partial(self._times.last_ms, closed, number, self.config, now_ms)
         )
         return SegmentFacts(
             segment.tail.next_offset, segment.size, segment.max_timestamp_ms, appended_ms
@@ -594,42 +593,6 @@ class LogFiles:
             raise self._damaged(segment, segment.base_offset, str(error)) from error
         except OSError as error:
             raise self._refused("applying retention to a segment", error) from error
-
-    def _last_append_ms(self, closed: Sequence[Segment], number: int, now_ms: int) -> int:
-        """The time of the last append to a closed segment. If the stored time is in the future, the
-        segment is at least as old as the segments after it. Raises DamageError, OSError."""
-        segment = closed[number]
-        segment.load_times(segment.tail.next_offset)
-        if segment.append_timestamp_ms <= now_ms:
-            return segment.append_timestamp_ms
-        seen_ms = self._first_seen_ms(
-            segment.tail.next_offset - 1, segment.append_timestamp_ms, now_ms
-        )
-        for later in closed[number + 1 : number + _RETAINED_AT_ONCE]:
-            later.load_times(later.tail.next_offset)
-            if later.size and later.append_timestamp_ms <= now_ms:
-                times = (later.append_timestamp_ms, later.max_timestamp_ms)
-                return min(seen_ms, last_append_ms(*times, self.config, now_ms))
-        return seen_ms
-
-    def _first_append_ms(self, segment: Segment, now_ms: int) -> int:
-        """The time of the first append to a segment, never in the future. Raises DamageError,
-        OSError."""
-        first_ms = segment.load_first_append_ms()
-        if first_ms <= now_ms:
-            return first_ms
-        return self._first_seen_ms(segment.base_offset, first_ms, now_ms)
-
-    def _first_seen_ms(self, offset: int, append_ms: int, now_ms: int) -> int:
-        if append_ms > now_ms + self.config.timestamp_ahead_ms_max and not self._warned_of_clock:
-            self._warned_of_clock = True
-            _log.warning(
-                "a log has append times in the future: a broker's clock is or was wrong",
-                path=self.path,
-                append_timestamp_ms=append_ms,
-            )
-        offsets = range(self.start_offset, self.written_end_offset)
-        return self._future_appends.first_seen_ms(offset, offsets, now_ms)
 
     def _trim_oldest(self, end_offset: int) -> None:
         """Take the next step in shortening the oldest segment, if that is due. The new start is
@@ -764,7 +727,7 @@ class LogFiles:
             try:
                 if config.compaction_lag_ms:
                     appended_ms = last_append_ms(
-                        self._last_append_ms(closed, number, now_ms),
+                        self._times.last_ms(closed, number, config, now_ms),
                         segment.max_timestamp_ms,
                         config,
                         now_ms,
@@ -798,7 +761,7 @@ class LogFiles:
             or segment.tail.next_offset <= self.compacted.end_offset
         ):
             return False
-        return self._first_append_ms(segment, now_ms) <= now_ms - lag_ms
+        return self._times.first_ms(segment, self.config, now_ms) <= now_ms - lag_ms
 
     def compaction(self, plan: CompactionPlan, now_ms: int, keys_max: int) -> Compaction:
         """The compaction of a plan. Nothing is done yet."""
@@ -962,7 +925,7 @@ class LogFiles:
 
     def _reset_end(self, end_offset: int, producers: ProducerTable) -> None:
         self.generation += 1
-        self._future_appends = FutureAppends()
+        self._times.forget()
         self.written_end_offset = end_offset
         self.synced_end_offset = min(self.synced_end_offset, end_offset)
         self._producers = producers

@@ -27,27 +27,6 @@ def excess_bytes_max(retention_bytes: int) -> int:
     return max(retention_bytes // _SEGMENTS_KEPT, _SEGMENT_BYTES_MIN)
 
 
-class FutureAppends:
-    """Substitutes for append times that are in the future, because a leader's clock was ahead.
-
-    A record was appended no later than retention or compaction first saw it. These times are kept
-    in memory only, so a restart makes them later.
-    """
-
-    def __init__(self) -> None:
-        # (log end offset, wall time), ascending. Replaced as a whole: two threads use it.
-        self._seen: tuple[tuple[int, int], ...] = ()
-
-    def first_seen_ms(self, offset: int, log_offsets: range, now_ms: int) -> int:
-        """When the record at an offset was first seen; ``log_offsets`` are in the log now."""
-        seen = [(end, ms) for end, ms in self._seen if end > log_offsets.start and ms <= now_ms]
-        for end_offset, seen_ms in seen:
-            if offset < end_offset:
-                return seen_ms
-        self._seen = (*seen, (log_offsets.stop, now_ms))
-        return now_ms
-
-
 def last_append_ms(
     append_timestamp_ms: int, max_timestamp_ms: int, config: LogConfig, now_ms: int
 ) -> int:

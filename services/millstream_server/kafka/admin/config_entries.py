@@ -9,6 +9,7 @@ from millstream_metadata.config_key import ConfigKey
 from millstream_metadata.decide_topics import default_factor
 from millstream_metadata.image import Image
 from millstream_metadata.inert_configs import INERT_KEYS
+from millstream_metadata.stored_configs import as_set
 from millstream_server.cluster.config import ClusterConfig, NodeSetting
 from millstream_server.kafka.protocol.messages.describe_configs import (
     DescribeConfigsResourceResult as Entry,
@@ -60,13 +61,13 @@ def topic_entries(
         _INERT_DEFAULTS | topic_config.effective(own, shared, replication_factor=factor)
         for own, shared in (({}, {}), ({}, defaults), (configs, defaults))
     )
-    entries = []
+    entries, chosen = [], as_set(configs)
     for name, value in of_topic.items():
-        if name in _REMOVED and name not in configs:
+        if name in _REMOVED and name not in chosen:
             continue
         # The first one counts. Tools show all that is not a default as somebody's choice.
         values = []
-        if name in configs:
+        if name in chosen:
             values.append(Synonym(name=name, value=value, source=_Source.TOPIC))
         if of_cluster[name] != built_in[name]:
             values.append(Synonym(name=name, value=of_cluster[name], source=_Source.NODE))

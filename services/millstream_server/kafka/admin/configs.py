@@ -118,7 +118,10 @@ class Configs:
         values = topic_config.effective(topic.configs, self._config.topic_configs)
         now = _words(values.get(key.name, key.default))
         given = _words(asked.value)
-        return ",".join(sorted(now | given if operation == _APPEND else now - given))
+        if operation == _APPEND:
+            return ",".join(dict.fromkeys(now + given))
+        removed = set(given)
+        return ",".join(word for word in now if word not in removed)
 
     async def _replace(
         self, request: whole.AlterConfigsRequest, call: Call
@@ -140,8 +143,8 @@ class Configs:
         return whole.AlterConfigsResponse(responses=results)
 
 
-def _words(text: str) -> set[str]:
-    return {word.strip() for word in text.split(",")} - {""}
+def _words(text: str) -> list[str]:
+    return [word for part in text.split(",") if (word := part.strip())]
 
 
 def _check_kind(kind: int) -> None:

@@ -139,7 +139,7 @@ async def test_bad_publishes_get_their_reason(
     assert await reason(records=[record(b"v" * (1 << 20) + b"v")], partition=0) == (
         "RECORD_TOO_LARGE"
     )
-    too_large = [record(bytes(1 << 20))] * 9
+    too_large = [record(bytes(1 << 20))] * 15
     assert await reason(records=too_large, partition=0) == "REQUEST_TOO_LARGE"
     assert await reason(records=[record(timestamp_ms=-1)], partition=0) == "INVALID_REQUEST"
     assert await reason(base_sequence=1) == "INVALID_REQUEST"

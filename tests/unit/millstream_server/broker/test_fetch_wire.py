@@ -187,3 +187,12 @@ def test_credit_allows_one_large_batch_only_when_nothing_is_outstanding() -> Non
     assert not credit.allows(1)
     credit.grant(101)
     assert credit.allows(500)
+
+
+def test_a_batch_above_8_mib_does_not_wait_for_credit_that_the_peer_returns_late() -> None:
+    credit = Credit()
+    credit.grant(10 << 20)
+    credit.spend(1 << 20)
+    assert credit.allows(15 << 20)
+    credit.spend(15 << 20)
+    assert not credit.allows(1)

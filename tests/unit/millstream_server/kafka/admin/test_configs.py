@@ -65,7 +65,7 @@ def test_a_node_shows_its_settings_and_takes_no_others(admin):
 def test_single_keys_are_changed(admin, coordinator):
     admin.create("keys", configs={"segment.ms": "5000"})
     alter(admin, "keys", (APPEND, "cleanup.policy", "compact"), (SET, "retention.ms", "7"))
-    assert coordinator.own_configs("keys")["cleanup.policy"] == "compact,delete"
+    assert coordinator.own_configs("keys")["cleanup.policy"] == "delete,compact"
     alter(admin, "keys", (SUBTRACT, "cleanup.policy", "delete"))
     alter(admin, "keys", (DELETE, "segment.ms", None), (DELETE, "flush.ms", None))
     assert alter(admin, "keys", (SET, "retention.ms", "8"), validate_only=True) == "none"
@@ -78,7 +78,7 @@ def test_single_keys_are_changed(admin, coordinator):
         ((SET, "segment.ms", "soon"), "invalid_config"),
         ((SET, "remote.storage.enable", "maybe"), "invalid_config"),
         ((APPEND, "segment.ms", "5000"), "invalid_config"),
-        ((SUBTRACT, "cleanup.policy", "delete"), "invalid_config"),
+        ((APPEND, "cleanup.policy", "drop"), "invalid_config"),
         ((SET, "segment.ms", None), "invalid_request"),
         ((DELETE, "retention.ms", None), "invalid_request"),
         ((7, "segment.ms", "5000"), "invalid_request"),
