@@ -29,8 +29,8 @@ _KINDS = ("groups", "kafka", "kafka-groups")
 _COMPACTING = (0, 7, 8)
 _WITH_GROUPS = (11, 19)
 _WITH_SCENES = (2, 17)
-# One schedule of every kind but scenes, with and without compaction.
-_WITH_KAFKA = (7, 10, 13, 16, 19)
+# Random faults with compaction, leader moves, power cuts, random faults, and groups.
+_WITH_KAFKA = (7, 13, 15, 16, 19)
 
 
 @dataclass

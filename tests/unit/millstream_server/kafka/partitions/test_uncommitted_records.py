@@ -11,16 +11,19 @@ from types import SimpleNamespace
 import pytest
 from kio.schema.errors import ErrorCode
 
+from millstream.record.batch import ATTRIBUTE_CONTROL
 from millstream.transport.time_budget import TimeBudget
 from millstream.v1 import broker_service_pb2 as pb
+from millstream_server.broker.replicas.appends import Append
 from millstream_server.broker.replicas.replica import Replica
+from millstream_server.broker.validation import parse_batches
 from millstream_server.kafka.partitions.routes import partition_routes
 from millstream_server.kafka.port.exchange import Exchange
 from millstream_server.kafka.port.routes import Routes
 from millstream_server.kafka.protocol.route import Call
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request
 from tests.fakes.cluster import FakeMetadata
-from tests.fakes.kafka_batches import Sent, kafka_batch, read_by_kafka
+from tests.fakes.kafka_batches import Sent, kafka_batch, kafka_batches_in, read_by_kafka
 from tests.fakes.kafka_client import decoded_response, encoded_request
 from tests.fakes.kafka_partitions import Requests, results
 from tests.fakes.scripted_follower import ScriptedFollower
@@ -125,6 +128,26 @@ async def test_a_fetch_returns_only_records_below_the_high_watermark(leader, pat
             result = await leader.ask(request)
             assert offsets(result) == expected
             assert result.high_watermark == result.last_stable_offset == 2
+
+
+async def test_a_fetch_skips_batches_without_records_only_up_to_the_high_watermark(leader):
+    for _ in range(3):
+        # Past the checks, because clients may not send control batches.
+        append = Append(
+            leader.topic.topic_id,
+            0,
+            (),
+            acks=pb.ACKS_LEADER,
+            timeout_ms=0,
+            received_at_s=0,
+            done=lambda *_: None,
+        )
+        append.batches = parse_batches([batch_of(b"fence", attributes=ATTRIBUTE_CONTROL)])
+        leader.node.replica("logs").append(append)
+    await leader.append(1)
+    await leader.commit(2)
+    result = await leader.ask(leader.topic.fetch(0, each_max=1))
+    assert [batch.next_offset for batch in kafka_batches_in([result.records])] == [2]
 
 
 async def test_a_waiting_fetch_returns_when_records_are_committed_and_only_with_those(leader):
