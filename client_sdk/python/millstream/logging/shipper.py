@@ -22,6 +22,8 @@ from millstream.logging.trouble import Trouble, write_to_stderr
 
 _RETRY_S = 0.25
 _SCAN_S = 5.0
+# A program that logs steadily sends one batch in this time, instead of a request for each line.
+_GATHER_S = 0.02
 # A delay that is shorter than this is not reported, because a failover takes about as long.
 _STALL_S = 3.0
 
@@ -43,6 +45,7 @@ class _State(Enum):
     """The result of one step of the shipper's thread."""
 
     BUSY = auto()
+    DELIVERED = auto()
     IDLE = auto()
     FAILED = auto()
 
@@ -80,6 +83,7 @@ class Shipper:
         self._is_finished = False
         self._scan_at_s = 0.0
         self._progress_at_s = 0.0
+        self._gather_until_s = 0.0
         # The number of accepted lines when the backlog was last found empty. It exceeds the number
         # of confirmed lines if a spool file was unreadable.
         self._drained_up_to = 0
@@ -184,7 +188,9 @@ class Shipper:
             state = self._step()
             self._release_flushes()
             if state is _State.FAILED:
-                self._back_off()
+                self._pause(_RETRY_S)
+            elif state is _State.DELIVERED and not self._flushes:
+                self._pause(self._gather_until_s - Real.monotonic())
             elif state is _State.IDLE and self._stop_when_idle:
                 self.stop(_STALL_S)
             elif state is _State.IDLE and self._stop_at_s is None:
@@ -196,7 +202,7 @@ class Shipper:
             if state is _State.IDLE:
                 break
             if state is _State.FAILED and not self._is_safe_in_outage():
-                self._back_off()
+                self._pause(_RETRY_S)
         self._finish()
 
     def _step(self) -> _State:
@@ -217,19 +223,22 @@ class Shipper:
                 return _State.BUSY if lines is None else _State.IDLE
             delivery.begin(lines)
             self._progress_at_s = Real.monotonic()
+            self._gather_until_s = self._progress_at_s + _GATHER_S
         if settled := delivery.advance():
             self._progress_at_s = Real.monotonic()
             self._confirm(settled)
+        if not delivery.is_busy:
+            return _State.DELIVERED
         error = delivery.error
         if error is not None and (self._is_stalled() or not error.retriable):
             text = f"cannot deliver log lines to {self._config.destination}, retrying: {error}"
             self._trouble.note("delivery", text)
         return _State.FAILED if delivery.has_failed else _State.BUSY
 
-    def _back_off(self) -> None:
-        """Pause after a failure. A call of ``stop`` ends the pause, and a new line does not."""
+    def _pause(self, seconds: float) -> None:
+        """Wait. A call of ``stop`` ends the pause, and a new line does not."""
         with suppress(Empty):
-            self._stops.get(timeout=_RETRY_S)
+            self._stops.get(timeout=max(0.0, seconds))
 
     def _next_lines(self) -> list[Line] | None:
         spool = self._spool
