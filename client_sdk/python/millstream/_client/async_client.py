@@ -390,7 +390,9 @@ class AsyncClient:
         limit_ms = self.config.default_api_timeout_ms if timeout_ms is None else timeout_ms
         deadline_ms = self.now_ms() + limit_ms
         lookup = TopicLookup(self.cluster, name)
-        if await self.wait_until(lookup.known_or_missing, limit_ms) is lookup.MISSING:
+        # A watch of all topics does not report which ones are missing.
+        unlisted = self.watch.filter.all_topics
+        if unlisted or await self.wait_until(lookup.known_or_missing, limit_ms) is lookup.MISSING:
             left_ms = max(1, deadline_ms - self.now_ms())
             try:
                 await self.call(

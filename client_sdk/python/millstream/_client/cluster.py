@@ -169,7 +169,7 @@ class ClusterCache:
         self.nodes: dict[int, NodeInfo] = {}
         self.topics: dict[str, TopicInfo] = {}
         self.topics_by_id: dict[bytes, TopicInfo] = {}
-        # Topics that were asked for and do not exist, with the metadata version that said so.
+        # Watched topics that do not exist or were deleted, with the metadata version that said so.
         self.missing: dict[str, int] = {}
         self._topic_versions: dict[str, int] = {}
         self._node_versions: dict[int, int] = {}
@@ -260,6 +260,7 @@ class ClusterCache:
             topic = self.topics_by_id.get(topic_id)
             if topic is not None and self._topic_versions.get(topic.name, 0) <= version:
                 removed.append(self._drop(topic, version))
+                self.missing[topic.name] = version
         return removed
 
     def _apply_topics(

@@ -72,6 +72,7 @@ def test_missing_and_removed_topics_are_told() -> None:
     assert "t" not in cache.missing
     change = cache.apply(_message(3, removed_topic_ids=[ID]))
     assert [topic.name for topic in change.removed_topics] == ["t"]
+    assert "t" in cache.missing, "a later send has to look the topic up instead of waiting for it"
     with pytest.raises(UnknownTopicError):
         cache.topic("t")
 
