@@ -56,7 +56,7 @@ if TYPE_CHECKING:
     from millstream._producer.receipt import AsyncReceipt, AsyncReceipts, Receipt, Receipts
     from millstream._producer.sync_producer import Producer
 
-__version__ = "0.2.0.dev0"
+__version__ = "0.3.0.dev0"
 
 # The module of each name. A test compares this with `__all__` and the imports above.
 _MODULES = {
