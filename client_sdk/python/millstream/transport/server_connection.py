@@ -48,6 +48,10 @@ _GREETING_S = 10.0
 # After the first GOAWAY, streams that are on their way get so long.
 _LAST_STREAMS_S = 5.0
 _LAST_PING = b"goawaydo"
+# A client whose message is still arriving is pinged this often. Its own keepalive ping waits behind
+# that message, and grpc-java does not count a window update as a sign of life.
+_PROGRESS_INTERVAL_S = 5.0
+_PROGRESS_PING = b"progress"
 # A connection that is closed gets so long to send what is waiting.
 _CLOSING_S = 5.0
 # After the status a client gets so long to end its side of a stream.
@@ -89,6 +93,7 @@ class ServerConnection(Connection, Accepted):
         self._intake: Intake
         # True once the connection has carried a call that the time budget does not apply to.
         self._unlimited = False
+        self._progress_s = self._received_s
         self._answer_web = answer_web
         self._web_tasks: set[asyncio.Task[None]] = set()
         self._streams_max = streams_max
@@ -157,6 +162,11 @@ class ServerConnection(Connection, Accepted):
         elif view:
             self._reader.kept = b""  # the view begins with these bytes
             self._intake.received(view)
+        if not self.window.growing:
+            self._progress_s = self._received_s
+        elif self._received_s - self._progress_s >= _PROGRESS_INTERVAL_S:
+            self._progress_s = self._received_s
+            self.outbox.control(frame(PING, 0, 0, _PROGRESS_PING))
 
     def _parse_step(self, view: memoryview) -> bytes:
         return b"" if self.ended else self._parse(view, _FRAMES_PER_STEP)

@@ -244,3 +244,13 @@ async def test_a_dead_peer_is_given_up_and_one_that_answers_stays() -> None:
         assert not answering.ended
     await until(lambda: not server._connections)
     await server.stop(None)
+
+
+async def test_a_client_is_pinged_while_its_message_is_still_arriving(
+    port: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(server_connection, "_PROGRESS_INTERVAL_S", 0)
+    async with RawClient(port) as client:
+        client.greet()
+        client.writer.write(BEGUN + frame(DATA, 0, 1, prefix(1_000) + bytes(10)))
+        assert await client.reader.readuntil(frame(PING, 0, 0, b"progress"))
