@@ -27,6 +27,8 @@ class Decoded(NamedTuple):
     next_offset: int
     # True if a record at or after the stop time was met.
     stopped: bool
+    # The offsets at the end of the run that hold no record, if there are any.
+    gap: pb.SubscribedGap | None = None
 
 
 class Window(NamedTuple):
@@ -43,14 +45,14 @@ def decode_run(data: bytes, window: Window, *, text: bool, log_append_time: bool
     """Decode framed batches. Raises ValueError (of ``millstream.record``) if they are damaged."""
     records: list[pb.SubscribedRecord] = []
     next_offset = window.start_offset
-    decoded_bytes = 0
+    leader_epoch = decoded_bytes = 0
     for frame in iterate_frames(data):
         batch = data[frame.batch_start : frame.end]
         header = parse_header(batch)
         verify_batch(batch, header)
         if decoded_bytes > _BYTES_MAX:
             break
-        next_offset = header.next_offset
+        next_offset, leader_epoch = header.next_offset, header.leader_epoch
         if header.attributes & ATTRIBUTE_CONTROL or next_offset <= window.start_offset:
             continue
         payload = uncompressed(batch, header)
@@ -67,7 +69,14 @@ def decode_run(data: bytes, window: Window, *, text: bool, log_append_time: bool
             if window.stop_timestamp_ms is not None and time >= window.stop_timestamp_ms:
                 return Decoded(records, offset, True)
             records.append(_record(window.partition, offset, time, header, columns, index, text))
-    return Decoded(records, next_offset, False)
+    gap_start = records[-1].offset + 1 if records else window.start_offset
+    gap_end = min(next_offset, window.stop_offset)
+    if gap_end <= gap_start:
+        return Decoded(records, next_offset, False)
+    gap = pb.SubscribedGap(
+        partition=window.partition, next_offset=gap_end, leader_epoch=leader_epoch
+    )
+    return Decoded(records, next_offset, False, gap)
 
 
 def _offsets(header: BatchHeader, columns: Columns) -> Iterator[tuple[int, int]]:

@@ -16,6 +16,8 @@ from millstream_server.broker.replicas.replica import Replica
 from millstream_server.storage.errors import StorageError
 
 _NO_STOP = (1 << 63) - 1
+# What a reader yields: records, or a gap if the request asks for those.
+Read = list[pb.SubscribedRecord] | pb.SubscribedGap
 
 
 class _Position:
@@ -59,7 +61,7 @@ class LocalReading:
         self._refusal = refusal
         self._wake.set()
 
-    async def batches(self) -> AsyncIterator[list[pb.SubscribedRecord]]:
+    async def batches(self) -> AsyncIterator[Read]:
         """The records of one run after the other, after an empty list once all positions are known;
         ends when every partition is at its stop.
 
@@ -85,6 +87,8 @@ class LocalReading:
                         position.stop_offset = decoded.next_offset
                     if decoded.records:
                         yield decoded.records
+                    if decoded.gap is not None and self._request.report_gaps:
+                        yield decoded.gap
                 if idle:
                     await self._wake.wait()
         finally:
@@ -129,7 +133,6 @@ class LocalReading:
             window,
             self._context.config.subscribe_message_bytes,
             self._request.text,
-            replica.settings.log_append_time,
         )
         began_s = context.loop_time()
         try:
@@ -154,8 +157,9 @@ def _check_history(replica: Replica, offset: int, last_epoch: int) -> None:
 
 
 def _read_and_decode(
-    replica: Replica, window: Window, bytes_max: int, text: bool, log_append_time: bool
+    replica: Replica, window: Window, bytes_max: int, text: bool
 ) -> tuple[int, Decoded]:
     run = replica.read(window.start_offset, bytes_max, window.stop_offset, verified=True)
+    log_append_time = run.has_append_time(replica.settings)
     decoded = decode_run(run.data, window, text=text, log_append_time=log_append_time)
     return len(run.data), decoded

@@ -13,7 +13,7 @@ import grpc
 from millstream.transport.client_tasks import start_subtask
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_metadata.image import TopicState
-from millstream_server.broker.local_reading import LocalReading
+from millstream_server.broker.local_reading import LocalReading, Read
 from millstream_server.broker.newest import newest
 from millstream_server.broker.offsets import settle_position
 from millstream_server.broker.peers import Peers
@@ -28,7 +28,7 @@ _NEWEST_MAX = 10_000
 _NEWEST_BYTES_MAX = 64 * 1024 * 1024
 # Tag and length of a record in its message, at most.
 _RECORD_FRAME_BYTES = 5
-_Source = AsyncIterator[list[pb.SubscribedRecord]]
+_Source = AsyncIterator[Read]
 
 
 class Subscribing:
@@ -67,6 +67,9 @@ class Subscribing:
         left = request.max_records
         async with contextlib.aclosing(self._read(topic, numbers, request)) as merged:
             async for records in merged:
+                if isinstance(records, pb.SubscribedGap):
+                    yield pb.SubscribeResponse(gap=records)
+                    continue
                 if request.forwarded and not records:
                     yield pb.SubscribeResponse()  # the forwarding broker sees that reading began
                 for piece in self._pieces(records):
@@ -97,6 +100,7 @@ class Subscribing:
         size = 0
         async with contextlib.aclosing(self._read(topic, numbers, ends)) as merged:
             async for records in merged:
+                assert isinstance(records, list), "no gaps were requested"
                 for record in records:
                     found.setdefault(record.partition, []).append(record)
                     size += record.ByteSize()
@@ -110,12 +114,10 @@ class Subscribing:
 
     async def _read(
         self, topic: TopicState, numbers: Iterable[int], request: pb.SubscribeRequest
-    ) -> AsyncGenerator[list[pb.SubscribedRecord], None]:
+    ) -> AsyncGenerator[Read, None]:
         """Records of these partitions as they come, local or from other leaders; an empty list
         when some have begun. Ends when all have ended, fails when one fails."""
-        queue: asyncio.Queue[list[pb.SubscribedRecord] | BaseException | None] = asyncio.Queue(
-            _QUEUED_MESSAGES_MAX
-        )
+        queue: asyncio.Queue[Read | BaseException | None] = asyncio.Queue(_QUEUED_MESSAGES_MAX)
         end_ms = self._context.clock.monotonic_ms() + self._context.config.leader_wait_ms
         tasks: set[asyncio.Task[None]] = set()
 
@@ -188,7 +190,7 @@ class Subscribing:
         call = self._peers.stub(self._routing.image, leader).Subscribe(forwarded)
         try:
             async for response in call:
-                yield list(response.records)
+                yield response.gap if response.HasField("gap") else list(response.records)
         except grpc.RpcError as error:
             raise error_of(error) from None
         finally:

@@ -876,7 +876,8 @@ type FetchedPartition struct {
 	LeaderEpoch uint32 `protobuf:"varint,8,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
 	// On LOG_TRUNCATED: end offset of the reader's `last_epoch` in this log.
 	TruncatedOffset *uint64 `protobuf:"varint,9,opt,name=truncated_offset,json=truncatedOffset,proto3,oneof" json:"truncated_offset,omitempty"`
-	// True if the topic's timestamps are those of the append (message.timestamp.type=LogAppendTime).
+	// True if the timestamps of this entry's records are the append times of their batches (message.timestamp.type=LogAppendTime
+	// when they were appended). It can differ between entries of one partition.
 	LogAppendTime bool `protobuf:"varint,10,opt,name=log_append_time,json=logAppendTime,proto3" json:"log_append_time,omitempty"`
 	// Whether to try again. Unset without an error.
 	Retry RetryAdvice `protobuf:"varint,11,opt,name=retry,proto3,enum=millstream.v1.RetryAdvice" json:"retry,omitempty"`
@@ -1457,7 +1458,9 @@ type SubscribeRequest struct {
 	TopicId []byte `protobuf:"bytes,9,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	// Leader epoch of the last record read before `start`: a log that no longer has that record, after an unclean election, is refused
 	// as LOG_TRUNCATED. Needs one partition, and an offset as `start`. Unset: not checked.
-	LastEpoch     *uint32 `protobuf:"varint,10,opt,name=last_epoch,json=lastEpoch,proto3,oneof" json:"last_epoch,omitempty"`
+	LastEpoch *uint32 `protobuf:"varint,10,opt,name=last_epoch,json=lastEpoch,proto3,oneof" json:"last_epoch,omitempty"`
+	// Also send messages with `SubscribeResponse.gap`. Brokers up to version 0.2.0 ignore this.
+	ReportGaps    bool `protobuf:"varint,1000,opt,name=report_gaps,json=reportGaps,proto3" json:"report_gaps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1560,6 +1563,13 @@ func (x *SubscribeRequest) GetLastEpoch() uint32 {
 		return *x.LastEpoch
 	}
 	return 0
+}
+
+func (x *SubscribeRequest) GetReportGaps() bool {
+	if x != nil {
+		return x.ReportGaps
+	}
+	return false
 }
 
 // A position in a log.
@@ -1722,7 +1732,9 @@ func (*Position_Time) isPosition_Kind() {}
 type SubscribeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The records.
-	Records       []*SubscribedRecord `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
+	Records []*SubscribedRecord `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
+	// Set in a message without records, and only with `SubscribeRequest.report_gaps`.
+	Gap           *SubscribedGap `protobuf:"bytes,2,opt,name=gap,proto3" json:"gap,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1764,6 +1776,78 @@ func (x *SubscribeResponse) GetRecords() []*SubscribedRecord {
 	return nil
 }
 
+func (x *SubscribeResponse) GetGap() *SubscribedGap {
+	if x != nil {
+		return x.Gap
+	}
+	return nil
+}
+
+// Offsets after the last record sent of a partition that hold no record, for example after compaction. A consumer that has
+// processed that record may commit the end of the gap, so that its lag reaches zero.
+type SubscribedGap struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Number of the partition.
+	Partition uint32 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	// First offset after the gap.
+	NextOffset uint64 `protobuf:"varint,2,opt,name=next_offset,json=nextOffset,proto3" json:"next_offset,omitempty"`
+	// Leader epoch of the offset before `next_offset`, for `SubscribeRequest.last_epoch`.
+	LeaderEpoch   uint32 `protobuf:"varint,3,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SubscribedGap) Reset() {
+	*x = SubscribedGap{}
+	mi := &file_millstream_v1_broker_service_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SubscribedGap) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SubscribedGap) ProtoMessage() {}
+
+func (x *SubscribedGap) ProtoReflect() protoreflect.Message {
+	mi := &file_millstream_v1_broker_service_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SubscribedGap.ProtoReflect.Descriptor instead.
+func (*SubscribedGap) Descriptor() ([]byte, []int) {
+	return file_millstream_v1_broker_service_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *SubscribedGap) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *SubscribedGap) GetNextOffset() uint64 {
+	if x != nil {
+		return x.NextOffset
+	}
+	return 0
+}
+
+func (x *SubscribedGap) GetLeaderEpoch() uint32 {
+	if x != nil {
+		return x.LeaderEpoch
+	}
+	return 0
+}
+
 // A decoded record.
 type SubscribedRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1797,7 +1881,7 @@ type SubscribedRecord struct {
 
 func (x *SubscribedRecord) Reset() {
 	*x = SubscribedRecord{}
-	mi := &file_millstream_v1_broker_service_proto_msgTypes[17]
+	mi := &file_millstream_v1_broker_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1809,7 +1893,7 @@ func (x *SubscribedRecord) String() string {
 func (*SubscribedRecord) ProtoMessage() {}
 
 func (x *SubscribedRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_broker_service_proto_msgTypes[17]
+	mi := &file_millstream_v1_broker_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1822,7 +1906,7 @@ func (x *SubscribedRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubscribedRecord.ProtoReflect.Descriptor instead.
 func (*SubscribedRecord) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_broker_service_proto_rawDescGZIP(), []int{17}
+	return file_millstream_v1_broker_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SubscribedRecord) GetPartition() uint32 {
@@ -1959,7 +2043,7 @@ type ListOffsetsRequest struct {
 
 func (x *ListOffsetsRequest) Reset() {
 	*x = ListOffsetsRequest{}
-	mi := &file_millstream_v1_broker_service_proto_msgTypes[18]
+	mi := &file_millstream_v1_broker_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1971,7 +2055,7 @@ func (x *ListOffsetsRequest) String() string {
 func (*ListOffsetsRequest) ProtoMessage() {}
 
 func (x *ListOffsetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_broker_service_proto_msgTypes[18]
+	mi := &file_millstream_v1_broker_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1984,7 +2068,7 @@ func (x *ListOffsetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOffsetsRequest.ProtoReflect.Descriptor instead.
 func (*ListOffsetsRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_broker_service_proto_rawDescGZIP(), []int{18}
+	return file_millstream_v1_broker_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ListOffsetsRequest) GetQueries() []*OffsetQuery {
@@ -2018,7 +2102,7 @@ type OffsetQuery struct {
 
 func (x *OffsetQuery) Reset() {
 	*x = OffsetQuery{}
-	mi := &file_millstream_v1_broker_service_proto_msgTypes[19]
+	mi := &file_millstream_v1_broker_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2030,7 +2114,7 @@ func (x *OffsetQuery) String() string {
 func (*OffsetQuery) ProtoMessage() {}
 
 func (x *OffsetQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_broker_service_proto_msgTypes[19]
+	mi := &file_millstream_v1_broker_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2043,7 +2127,7 @@ func (x *OffsetQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OffsetQuery.ProtoReflect.Descriptor instead.
 func (*OffsetQuery) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_broker_service_proto_rawDescGZIP(), []int{19}
+	return file_millstream_v1_broker_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *OffsetQuery) GetTopic() string {
@@ -2085,7 +2169,7 @@ type ListOffsetsResponse struct {
 
 func (x *ListOffsetsResponse) Reset() {
 	*x = ListOffsetsResponse{}
-	mi := &file_millstream_v1_broker_service_proto_msgTypes[20]
+	mi := &file_millstream_v1_broker_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2097,7 +2181,7 @@ func (x *ListOffsetsResponse) String() string {
 func (*ListOffsetsResponse) ProtoMessage() {}
 
 func (x *ListOffsetsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_broker_service_proto_msgTypes[20]
+	mi := &file_millstream_v1_broker_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2110,7 +2194,7 @@ func (x *ListOffsetsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOffsetsResponse.ProtoReflect.Descriptor instead.
 func (*ListOffsetsResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_broker_service_proto_rawDescGZIP(), []int{20}
+	return file_millstream_v1_broker_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ListOffsetsResponse) GetAnswers() []*OffsetAnswer {
@@ -2147,7 +2231,7 @@ type OffsetAnswer struct {
 
 func (x *OffsetAnswer) Reset() {
 	*x = OffsetAnswer{}
-	mi := &file_millstream_v1_broker_service_proto_msgTypes[21]
+	mi := &file_millstream_v1_broker_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2159,7 +2243,7 @@ func (x *OffsetAnswer) String() string {
 func (*OffsetAnswer) ProtoMessage() {}
 
 func (x *OffsetAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_broker_service_proto_msgTypes[21]
+	mi := &file_millstream_v1_broker_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2172,7 +2256,7 @@ func (x *OffsetAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OffsetAnswer.ProtoReflect.Descriptor instead.
 func (*OffsetAnswer) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_broker_service_proto_rawDescGZIP(), []int{21}
+	return file_millstream_v1_broker_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *OffsetAnswer) GetTopic() string {
@@ -2251,7 +2335,7 @@ type DeleteRecordsRequest struct {
 
 func (x *DeleteRecordsRequest) Reset() {
 	*x = DeleteRecordsRequest{}
-	mi := &file_millstream_v1_broker_service_proto_msgTypes[22]
+	mi := &file_millstream_v1_broker_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2263,7 +2347,7 @@ func (x *DeleteRecordsRequest) String() string {
 func (*DeleteRecordsRequest) ProtoMessage() {}
 
 func (x *DeleteRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_broker_service_proto_msgTypes[22]
+	mi := &file_millstream_v1_broker_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2276,7 +2360,7 @@ func (x *DeleteRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRecordsRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_broker_service_proto_rawDescGZIP(), []int{22}
+	return file_millstream_v1_broker_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *DeleteRecordsRequest) GetDeletions() []*RecordDeletion {
@@ -2308,7 +2392,7 @@ type RecordDeletion struct {
 
 func (x *RecordDeletion) Reset() {
 	*x = RecordDeletion{}
-	mi := &file_millstream_v1_broker_service_proto_msgTypes[23]
+	mi := &file_millstream_v1_broker_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2320,7 +2404,7 @@ func (x *RecordDeletion) String() string {
 func (*RecordDeletion) ProtoMessage() {}
 
 func (x *RecordDeletion) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_broker_service_proto_msgTypes[23]
+	mi := &file_millstream_v1_broker_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2333,7 +2417,7 @@ func (x *RecordDeletion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordDeletion.ProtoReflect.Descriptor instead.
 func (*RecordDeletion) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_broker_service_proto_rawDescGZIP(), []int{23}
+	return file_millstream_v1_broker_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *RecordDeletion) GetTopic() string {
@@ -2368,7 +2452,7 @@ type DeleteRecordsResponse struct {
 
 func (x *DeleteRecordsResponse) Reset() {
 	*x = DeleteRecordsResponse{}
-	mi := &file_millstream_v1_broker_service_proto_msgTypes[24]
+	mi := &file_millstream_v1_broker_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2380,7 +2464,7 @@ func (x *DeleteRecordsResponse) String() string {
 func (*DeleteRecordsResponse) ProtoMessage() {}
 
 func (x *DeleteRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_broker_service_proto_msgTypes[24]
+	mi := &file_millstream_v1_broker_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2393,7 +2477,7 @@ func (x *DeleteRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRecordsResponse.ProtoReflect.Descriptor instead.
 func (*DeleteRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_broker_service_proto_rawDescGZIP(), []int{24}
+	return file_millstream_v1_broker_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *DeleteRecordsResponse) GetResults() []*RecordDeletionResult {
@@ -2424,7 +2508,7 @@ type RecordDeletionResult struct {
 
 func (x *RecordDeletionResult) Reset() {
 	*x = RecordDeletionResult{}
-	mi := &file_millstream_v1_broker_service_proto_msgTypes[25]
+	mi := &file_millstream_v1_broker_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2436,7 +2520,7 @@ func (x *RecordDeletionResult) String() string {
 func (*RecordDeletionResult) ProtoMessage() {}
 
 func (x *RecordDeletionResult) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_broker_service_proto_msgTypes[25]
+	mi := &file_millstream_v1_broker_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2449,7 +2533,7 @@ func (x *RecordDeletionResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordDeletionResult.ProtoReflect.Descriptor instead.
 func (*RecordDeletionResult) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_broker_service_proto_rawDescGZIP(), []int{25}
+	return file_millstream_v1_broker_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RecordDeletionResult) GetTopic() string {
@@ -2505,7 +2589,7 @@ type DescribeLogDirsRequest struct {
 
 func (x *DescribeLogDirsRequest) Reset() {
 	*x = DescribeLogDirsRequest{}
-	mi := &file_millstream_v1_broker_service_proto_msgTypes[26]
+	mi := &file_millstream_v1_broker_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2517,7 +2601,7 @@ func (x *DescribeLogDirsRequest) String() string {
 func (*DescribeLogDirsRequest) ProtoMessage() {}
 
 func (x *DescribeLogDirsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_broker_service_proto_msgTypes[26]
+	mi := &file_millstream_v1_broker_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2530,7 +2614,7 @@ func (x *DescribeLogDirsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeLogDirsRequest.ProtoReflect.Descriptor instead.
 func (*DescribeLogDirsRequest) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_broker_service_proto_rawDescGZIP(), []int{26}
+	return file_millstream_v1_broker_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *DescribeLogDirsRequest) GetTopics() []string {
@@ -2553,7 +2637,7 @@ type DescribeLogDirsResponse struct {
 
 func (x *DescribeLogDirsResponse) Reset() {
 	*x = DescribeLogDirsResponse{}
-	mi := &file_millstream_v1_broker_service_proto_msgTypes[27]
+	mi := &file_millstream_v1_broker_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2565,7 +2649,7 @@ func (x *DescribeLogDirsResponse) String() string {
 func (*DescribeLogDirsResponse) ProtoMessage() {}
 
 func (x *DescribeLogDirsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_broker_service_proto_msgTypes[27]
+	mi := &file_millstream_v1_broker_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2578,7 +2662,7 @@ func (x *DescribeLogDirsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeLogDirsResponse.ProtoReflect.Descriptor instead.
 func (*DescribeLogDirsResponse) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_broker_service_proto_rawDescGZIP(), []int{27}
+	return file_millstream_v1_broker_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *DescribeLogDirsResponse) GetNodeId() uint32 {
@@ -2616,7 +2700,7 @@ type LogDir struct {
 
 func (x *LogDir) Reset() {
 	*x = LogDir{}
-	mi := &file_millstream_v1_broker_service_proto_msgTypes[28]
+	mi := &file_millstream_v1_broker_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2628,7 +2712,7 @@ func (x *LogDir) String() string {
 func (*LogDir) ProtoMessage() {}
 
 func (x *LogDir) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_broker_service_proto_msgTypes[28]
+	mi := &file_millstream_v1_broker_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2641,7 +2725,7 @@ func (x *LogDir) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogDir.ProtoReflect.Descriptor instead.
 func (*LogDir) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_broker_service_proto_rawDescGZIP(), []int{28}
+	return file_millstream_v1_broker_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *LogDir) GetPath() string {
@@ -2713,7 +2797,7 @@ type LogDirPartition struct {
 
 func (x *LogDirPartition) Reset() {
 	*x = LogDirPartition{}
-	mi := &file_millstream_v1_broker_service_proto_msgTypes[29]
+	mi := &file_millstream_v1_broker_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2725,7 +2809,7 @@ func (x *LogDirPartition) String() string {
 func (*LogDirPartition) ProtoMessage() {}
 
 func (x *LogDirPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_millstream_v1_broker_service_proto_msgTypes[29]
+	mi := &file_millstream_v1_broker_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2738,7 +2822,7 @@ func (x *LogDirPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogDirPartition.ProtoReflect.Descriptor instead.
 func (*LogDirPartition) Descriptor() ([]byte, []int) {
-	return file_millstream_v1_broker_service_proto_rawDescGZIP(), []int{29}
+	return file_millstream_v1_broker_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *LogDirPartition) GetTopic() string {
@@ -2940,7 +3024,7 @@ const file_millstream_v1_broker_service_proto_rawDesc = "" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x1b\n" +
 	"\x06offset\x18\x02 \x01(\x04H\x00R\x06offset\x88\x01\x01\x12!\n" +
 	"\ftimestamp_ms\x18\x03 \x01(\x03R\vtimestampMsB\t\n" +
-	"\a_offset\"\xdd\x02\n" +
+	"\a_offset\"\xff\x02\n" +
 	"\x10SubscribeRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1e\n" +
 	"\n" +
@@ -2956,7 +3040,9 @@ const file_millstream_v1_broker_service_proto_rawDesc = "" +
 	"\btopic_id\x18\t \x01(\fR\atopicId\x12\"\n" +
 	"\n" +
 	"last_epoch\x18\n" +
-	" \x01(\rH\x00R\tlastEpoch\x88\x01\x01B\r\n" +
+	" \x01(\rH\x00R\tlastEpoch\x88\x01\x01\x12 \n" +
+	"\vreport_gaps\x18\xe8\a \x01(\bR\n" +
+	"reportGapsB\r\n" +
 	"\v_last_epoch\"\xb5\x01\n" +
 	"\bPosition\x12\x18\n" +
 	"\x06offset\x18\x01 \x01(\x04H\x00R\x06offset\x12#\n" +
@@ -2965,9 +3051,15 @@ const file_millstream_v1_broker_service_proto_rawDesc = "" +
 	"\x06latest\x18\x04 \x01(\bH\x00R\x06latest\x12\x14\n" +
 	"\x04last\x18\x05 \x01(\x04H\x00R\x04last\x12\x14\n" +
 	"\x04time\x18\x06 \x01(\tH\x00R\x04timeB\x06\n" +
-	"\x04kind\"N\n" +
+	"\x04kind\"~\n" +
 	"\x11SubscribeResponse\x129\n" +
-	"\arecords\x18\x01 \x03(\v2\x1f.millstream.v1.SubscribedRecordR\arecords\"\xc3\x02\n" +
+	"\arecords\x18\x01 \x03(\v2\x1f.millstream.v1.SubscribedRecordR\arecords\x12.\n" +
+	"\x03gap\x18\x02 \x01(\v2\x1c.millstream.v1.SubscribedGapR\x03gap\"q\n" +
+	"\rSubscribedGap\x12\x1c\n" +
+	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x1f\n" +
+	"\vnext_offset\x18\x02 \x01(\x04R\n" +
+	"nextOffset\x12!\n" +
+	"\fleader_epoch\x18\x03 \x01(\rR\vleaderEpoch\"\xc3\x02\n" +
 	"\x10SubscribedRecord\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12!\n" +
@@ -3084,7 +3176,7 @@ func file_millstream_v1_broker_service_proto_rawDescGZIP() []byte {
 }
 
 var file_millstream_v1_broker_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_millstream_v1_broker_service_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_millstream_v1_broker_service_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_millstream_v1_broker_service_proto_goTypes = []any{
 	(Acks)(0),                       // 0: millstream.v1.Acks
 	(Durability)(0),                 // 1: millstream.v1.Durability
@@ -3105,78 +3197,80 @@ var file_millstream_v1_broker_service_proto_goTypes = []any{
 	(*SubscribeRequest)(nil),        // 16: millstream.v1.SubscribeRequest
 	(*Position)(nil),                // 17: millstream.v1.Position
 	(*SubscribeResponse)(nil),       // 18: millstream.v1.SubscribeResponse
-	(*SubscribedRecord)(nil),        // 19: millstream.v1.SubscribedRecord
-	(*ListOffsetsRequest)(nil),      // 20: millstream.v1.ListOffsetsRequest
-	(*OffsetQuery)(nil),             // 21: millstream.v1.OffsetQuery
-	(*ListOffsetsResponse)(nil),     // 22: millstream.v1.ListOffsetsResponse
-	(*OffsetAnswer)(nil),            // 23: millstream.v1.OffsetAnswer
-	(*DeleteRecordsRequest)(nil),    // 24: millstream.v1.DeleteRecordsRequest
-	(*RecordDeletion)(nil),          // 25: millstream.v1.RecordDeletion
-	(*DeleteRecordsResponse)(nil),   // 26: millstream.v1.DeleteRecordsResponse
-	(*RecordDeletionResult)(nil),    // 27: millstream.v1.RecordDeletionResult
-	(*DescribeLogDirsRequest)(nil),  // 28: millstream.v1.DescribeLogDirsRequest
-	(*DescribeLogDirsResponse)(nil), // 29: millstream.v1.DescribeLogDirsResponse
-	(*LogDir)(nil),                  // 30: millstream.v1.LogDir
-	(*LogDirPartition)(nil),         // 31: millstream.v1.LogDirPartition
-	(*RecordBatch)(nil),             // 32: millstream.v1.RecordBatch
-	(ErrorReason)(0),                // 33: millstream.v1.ErrorReason
-	(RetryAdvice)(0),                // 34: millstream.v1.RetryAdvice
-	(*Header)(nil),                  // 35: millstream.v1.Header
+	(*SubscribedGap)(nil),           // 19: millstream.v1.SubscribedGap
+	(*SubscribedRecord)(nil),        // 20: millstream.v1.SubscribedRecord
+	(*ListOffsetsRequest)(nil),      // 21: millstream.v1.ListOffsetsRequest
+	(*OffsetQuery)(nil),             // 22: millstream.v1.OffsetQuery
+	(*ListOffsetsResponse)(nil),     // 23: millstream.v1.ListOffsetsResponse
+	(*OffsetAnswer)(nil),            // 24: millstream.v1.OffsetAnswer
+	(*DeleteRecordsRequest)(nil),    // 25: millstream.v1.DeleteRecordsRequest
+	(*RecordDeletion)(nil),          // 26: millstream.v1.RecordDeletion
+	(*DeleteRecordsResponse)(nil),   // 27: millstream.v1.DeleteRecordsResponse
+	(*RecordDeletionResult)(nil),    // 28: millstream.v1.RecordDeletionResult
+	(*DescribeLogDirsRequest)(nil),  // 29: millstream.v1.DescribeLogDirsRequest
+	(*DescribeLogDirsResponse)(nil), // 30: millstream.v1.DescribeLogDirsResponse
+	(*LogDir)(nil),                  // 31: millstream.v1.LogDir
+	(*LogDirPartition)(nil),         // 32: millstream.v1.LogDirPartition
+	(*RecordBatch)(nil),             // 33: millstream.v1.RecordBatch
+	(ErrorReason)(0),                // 34: millstream.v1.ErrorReason
+	(RetryAdvice)(0),                // 35: millstream.v1.RetryAdvice
+	(*Header)(nil),                  // 36: millstream.v1.Header
 }
 var file_millstream_v1_broker_service_proto_depIdxs = []int32{
 	0,  // 0: millstream.v1.ProduceRequest.acks:type_name -> millstream.v1.Acks
 	3,  // 1: millstream.v1.ProduceRequest.partitions:type_name -> millstream.v1.ProducePartition
-	32, // 2: millstream.v1.ProducePartition.batches:type_name -> millstream.v1.RecordBatch
+	33, // 2: millstream.v1.ProducePartition.batches:type_name -> millstream.v1.RecordBatch
 	5,  // 3: millstream.v1.ProduceResponse.results:type_name -> millstream.v1.ProduceResult
-	33, // 4: millstream.v1.ProduceResult.error:type_name -> millstream.v1.ErrorReason
+	34, // 4: millstream.v1.ProduceResult.error:type_name -> millstream.v1.ErrorReason
 	1,  // 5: millstream.v1.ProduceResult.durability:type_name -> millstream.v1.Durability
-	34, // 6: millstream.v1.ProduceResult.retry:type_name -> millstream.v1.RetryAdvice
+	35, // 6: millstream.v1.ProduceResult.retry:type_name -> millstream.v1.RetryAdvice
 	7,  // 7: millstream.v1.FetchRequest.settings:type_name -> millstream.v1.FetchSettings
 	8,  // 8: millstream.v1.FetchRequest.positions:type_name -> millstream.v1.FetchPosition
 	9,  // 9: millstream.v1.FetchRequest.removals:type_name -> millstream.v1.FetchRemoval
 	11, // 10: millstream.v1.FetchResponse.partitions:type_name -> millstream.v1.FetchedPartition
-	33, // 11: millstream.v1.FetchedPartition.error:type_name -> millstream.v1.ErrorReason
-	34, // 12: millstream.v1.FetchedPartition.retry:type_name -> millstream.v1.RetryAdvice
-	32, // 13: millstream.v1.FetchedPartition.batches:type_name -> millstream.v1.RecordBatch
+	34, // 11: millstream.v1.FetchedPartition.error:type_name -> millstream.v1.ErrorReason
+	35, // 12: millstream.v1.FetchedPartition.retry:type_name -> millstream.v1.RetryAdvice
+	33, // 13: millstream.v1.FetchedPartition.batches:type_name -> millstream.v1.RecordBatch
 	13, // 14: millstream.v1.PublishRequest.records:type_name -> millstream.v1.PublishRecord
 	0,  // 15: millstream.v1.PublishRequest.acks:type_name -> millstream.v1.Acks
-	35, // 16: millstream.v1.PublishRecord.headers:type_name -> millstream.v1.Header
+	36, // 16: millstream.v1.PublishRecord.headers:type_name -> millstream.v1.Header
 	15, // 17: millstream.v1.PublishResponse.records:type_name -> millstream.v1.PublishedRecord
 	1,  // 18: millstream.v1.PublishResponse.durability:type_name -> millstream.v1.Durability
 	17, // 19: millstream.v1.SubscribeRequest.start:type_name -> millstream.v1.Position
 	17, // 20: millstream.v1.SubscribeRequest.stop:type_name -> millstream.v1.Position
-	19, // 21: millstream.v1.SubscribeResponse.records:type_name -> millstream.v1.SubscribedRecord
-	35, // 22: millstream.v1.SubscribedRecord.headers:type_name -> millstream.v1.Header
-	21, // 23: millstream.v1.ListOffsetsRequest.queries:type_name -> millstream.v1.OffsetQuery
-	17, // 24: millstream.v1.OffsetQuery.position:type_name -> millstream.v1.Position
-	23, // 25: millstream.v1.ListOffsetsResponse.answers:type_name -> millstream.v1.OffsetAnswer
-	33, // 26: millstream.v1.OffsetAnswer.error:type_name -> millstream.v1.ErrorReason
-	34, // 27: millstream.v1.OffsetAnswer.retry:type_name -> millstream.v1.RetryAdvice
-	25, // 28: millstream.v1.DeleteRecordsRequest.deletions:type_name -> millstream.v1.RecordDeletion
-	27, // 29: millstream.v1.DeleteRecordsResponse.results:type_name -> millstream.v1.RecordDeletionResult
-	33, // 30: millstream.v1.RecordDeletionResult.error:type_name -> millstream.v1.ErrorReason
-	34, // 31: millstream.v1.RecordDeletionResult.retry:type_name -> millstream.v1.RetryAdvice
-	30, // 32: millstream.v1.DescribeLogDirsResponse.log_dirs:type_name -> millstream.v1.LogDir
-	31, // 33: millstream.v1.LogDir.partitions:type_name -> millstream.v1.LogDirPartition
-	2,  // 34: millstream.v1.BrokerService.Produce:input_type -> millstream.v1.ProduceRequest
-	6,  // 35: millstream.v1.BrokerService.Fetch:input_type -> millstream.v1.FetchRequest
-	12, // 36: millstream.v1.BrokerService.Publish:input_type -> millstream.v1.PublishRequest
-	16, // 37: millstream.v1.BrokerService.Subscribe:input_type -> millstream.v1.SubscribeRequest
-	20, // 38: millstream.v1.BrokerService.ListOffsets:input_type -> millstream.v1.ListOffsetsRequest
-	24, // 39: millstream.v1.BrokerService.DeleteRecords:input_type -> millstream.v1.DeleteRecordsRequest
-	28, // 40: millstream.v1.BrokerService.DescribeLogDirs:input_type -> millstream.v1.DescribeLogDirsRequest
-	4,  // 41: millstream.v1.BrokerService.Produce:output_type -> millstream.v1.ProduceResponse
-	10, // 42: millstream.v1.BrokerService.Fetch:output_type -> millstream.v1.FetchResponse
-	14, // 43: millstream.v1.BrokerService.Publish:output_type -> millstream.v1.PublishResponse
-	18, // 44: millstream.v1.BrokerService.Subscribe:output_type -> millstream.v1.SubscribeResponse
-	22, // 45: millstream.v1.BrokerService.ListOffsets:output_type -> millstream.v1.ListOffsetsResponse
-	26, // 46: millstream.v1.BrokerService.DeleteRecords:output_type -> millstream.v1.DeleteRecordsResponse
-	29, // 47: millstream.v1.BrokerService.DescribeLogDirs:output_type -> millstream.v1.DescribeLogDirsResponse
-	41, // [41:48] is the sub-list for method output_type
-	34, // [34:41] is the sub-list for method input_type
-	34, // [34:34] is the sub-list for extension type_name
-	34, // [34:34] is the sub-list for extension extendee
-	0,  // [0:34] is the sub-list for field type_name
+	20, // 21: millstream.v1.SubscribeResponse.records:type_name -> millstream.v1.SubscribedRecord
+	19, // 22: millstream.v1.SubscribeResponse.gap:type_name -> millstream.v1.SubscribedGap
+	36, // 23: millstream.v1.SubscribedRecord.headers:type_name -> millstream.v1.Header
+	22, // 24: millstream.v1.ListOffsetsRequest.queries:type_name -> millstream.v1.OffsetQuery
+	17, // 25: millstream.v1.OffsetQuery.position:type_name -> millstream.v1.Position
+	24, // 26: millstream.v1.ListOffsetsResponse.answers:type_name -> millstream.v1.OffsetAnswer
+	34, // 27: millstream.v1.OffsetAnswer.error:type_name -> millstream.v1.ErrorReason
+	35, // 28: millstream.v1.OffsetAnswer.retry:type_name -> millstream.v1.RetryAdvice
+	26, // 29: millstream.v1.DeleteRecordsRequest.deletions:type_name -> millstream.v1.RecordDeletion
+	28, // 30: millstream.v1.DeleteRecordsResponse.results:type_name -> millstream.v1.RecordDeletionResult
+	34, // 31: millstream.v1.RecordDeletionResult.error:type_name -> millstream.v1.ErrorReason
+	35, // 32: millstream.v1.RecordDeletionResult.retry:type_name -> millstream.v1.RetryAdvice
+	31, // 33: millstream.v1.DescribeLogDirsResponse.log_dirs:type_name -> millstream.v1.LogDir
+	32, // 34: millstream.v1.LogDir.partitions:type_name -> millstream.v1.LogDirPartition
+	2,  // 35: millstream.v1.BrokerService.Produce:input_type -> millstream.v1.ProduceRequest
+	6,  // 36: millstream.v1.BrokerService.Fetch:input_type -> millstream.v1.FetchRequest
+	12, // 37: millstream.v1.BrokerService.Publish:input_type -> millstream.v1.PublishRequest
+	16, // 38: millstream.v1.BrokerService.Subscribe:input_type -> millstream.v1.SubscribeRequest
+	21, // 39: millstream.v1.BrokerService.ListOffsets:input_type -> millstream.v1.ListOffsetsRequest
+	25, // 40: millstream.v1.BrokerService.DeleteRecords:input_type -> millstream.v1.DeleteRecordsRequest
+	29, // 41: millstream.v1.BrokerService.DescribeLogDirs:input_type -> millstream.v1.DescribeLogDirsRequest
+	4,  // 42: millstream.v1.BrokerService.Produce:output_type -> millstream.v1.ProduceResponse
+	10, // 43: millstream.v1.BrokerService.Fetch:output_type -> millstream.v1.FetchResponse
+	14, // 44: millstream.v1.BrokerService.Publish:output_type -> millstream.v1.PublishResponse
+	18, // 45: millstream.v1.BrokerService.Subscribe:output_type -> millstream.v1.SubscribeResponse
+	23, // 46: millstream.v1.BrokerService.ListOffsets:output_type -> millstream.v1.ListOffsetsResponse
+	27, // 47: millstream.v1.BrokerService.DeleteRecords:output_type -> millstream.v1.DeleteRecordsResponse
+	30, // 48: millstream.v1.BrokerService.DescribeLogDirs:output_type -> millstream.v1.DescribeLogDirsResponse
+	42, // [42:49] is the sub-list for method output_type
+	35, // [35:42] is the sub-list for method input_type
+	35, // [35:35] is the sub-list for extension type_name
+	35, // [35:35] is the sub-list for extension extendee
+	0,  // [0:35] is the sub-list for field type_name
 }
 
 func init() { file_millstream_v1_broker_service_proto_init() }
@@ -3207,21 +3301,21 @@ func file_millstream_v1_broker_service_proto_init() {
 		(*Position_Last)(nil),
 		(*Position_Time)(nil),
 	}
-	file_millstream_v1_broker_service_proto_msgTypes[17].OneofWrappers = []any{
+	file_millstream_v1_broker_service_proto_msgTypes[18].OneofWrappers = []any{
 		(*SubscribedRecord_Key)(nil),
 		(*SubscribedRecord_KeyText)(nil),
 		(*SubscribedRecord_Value)(nil),
 		(*SubscribedRecord_ValueText)(nil),
 	}
-	file_millstream_v1_broker_service_proto_msgTypes[21].OneofWrappers = []any{}
-	file_millstream_v1_broker_service_proto_msgTypes[23].OneofWrappers = []any{}
+	file_millstream_v1_broker_service_proto_msgTypes[22].OneofWrappers = []any{}
+	file_millstream_v1_broker_service_proto_msgTypes[24].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millstream_v1_broker_service_proto_rawDesc), len(file_millstream_v1_broker_service_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   30,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -855,8 +855,10 @@ type WatchClusterRequest struct {
 	// Be told what this node knows even while it is out of touch with the rest of the cluster, and its news may be old. Without it
 	// such a node answers UNAVAILABLE, also in the middle of a watch: another one may know more. For clients that tried all.
 	AcceptOutOfTouch bool `protobuf:"varint,3,opt,name=accept_out_of_touch,json=acceptOutOfTouch,proto3" json:"accept_out_of_touch,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// `WatchClusterResponse.history` of the message with the highest version that the client has received. Empty: none yet.
+	History       []byte `protobuf:"bytes,1000,opt,name=history,proto3" json:"history,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WatchClusterRequest) Reset() {
@@ -910,6 +912,13 @@ func (x *WatchClusterRequest) GetAcceptOutOfTouch() bool {
 	return false
 }
 
+func (x *WatchClusterRequest) GetHistory() []byte {
+	if x != nil {
+		return x.History
+	}
+	return nil
+}
+
 // A change. The first message holds everything, later ones what changed.
 type WatchClusterResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -929,6 +938,12 @@ type WatchClusterResponse struct {
 	RemovedTopicIds [][]byte `protobuf:"bytes,7,rep,name=removed_topic_ids,json=removedTopicIds,proto3" json:"removed_topic_ids,omitempty"`
 	// Names from the filter that do not exist at this version; sent with the first message.
 	MissingTopics []string `protobuf:"bytes,8,rep,name=missing_topics,json=missingTopics,proto3" json:"missing_topics,omitempty"`
+	// An opaque token for the cluster's history up to this version, to be sent with the next watch. Empty: keep the previous one.
+	History []byte `protobuf:"bytes,9,opt,name=history,proto3" json:"history,omitempty"`
+	// True in the first message if the cluster was restored from a backup or emptied since the request's `history`. Versions, epochs
+	// and offsets that the client knows are void: it takes this message whatever its version, and does not commit or read on from its
+	// old positions. Without this flag, a lower version only means that the node lags.
+	Diverged      bool `protobuf:"varint,10,opt,name=diverged,proto3" json:"diverged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1017,6 +1032,20 @@ func (x *WatchClusterResponse) GetMissingTopics() []string {
 		return x.MissingTopics
 	}
 	return nil
+}
+
+func (x *WatchClusterResponse) GetHistory() []byte {
+	if x != nil {
+		return x.History
+	}
+	return nil
+}
+
+func (x *WatchClusterResponse) GetDiverged() bool {
+	if x != nil {
+		return x.Diverged
+	}
+	return false
 }
 
 // Asks for the cluster.
@@ -2258,7 +2287,7 @@ func (x *AllocateProducerIdRequest) GetTransactionalId() string {
 // A producer id.
 type AllocateProducerIdResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The id, never zero.
+	// The id, above zero and below 2^63. Ids are not consecutive.
 	ProducerId uint64 `protobuf:"varint,1,opt,name=producer_id,json=producerId,proto3" json:"producer_id,omitempty"`
 	// Its first epoch.
 	ProducerEpoch uint32 `protobuf:"varint,2,opt,name=producer_epoch,json=producerEpoch,proto3" json:"producer_epoch,omitempty"`
@@ -3840,12 +3869,13 @@ const file_millstream_v1_metadata_service_proto_rawDesc = "" +
 	"\x0fkey_partitioner\x18\x06 \x01(\x0e2\x1d.millstream.v1.KeyPartitionerR\x0ekeyPartitioner\x1a:\n" +
 	"\fConfigsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"{\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x96\x01\n" +
 	"\x13WatchClusterRequest\x12\x16\n" +
 	"\x06topics\x18\x01 \x03(\tR\x06topics\x12\x1d\n" +
 	"\n" +
 	"all_topics\x18\x02 \x01(\bR\tallTopics\x12-\n" +
-	"\x13accept_out_of_touch\x18\x03 \x01(\bR\x10acceptOutOfTouch\"\xc1\x02\n" +
+	"\x13accept_out_of_touch\x18\x03 \x01(\bR\x10acceptOutOfTouch\x12\x19\n" +
+	"\ahistory\x18\xe8\a \x01(\fR\ahistory\"\xf7\x02\n" +
 	"\x14WatchClusterResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x1a\n" +
 	"\bcomplete\x18\x02 \x01(\bR\bcomplete\x12\x1d\n" +
@@ -3855,7 +3885,10 @@ const file_millstream_v1_metadata_service_proto_rawDesc = "" +
 	"\x10removed_node_ids\x18\x05 \x03(\rR\x0eremovedNodeIds\x12,\n" +
 	"\x06topics\x18\x06 \x03(\v2\x14.millstream.v1.TopicR\x06topics\x12*\n" +
 	"\x11removed_topic_ids\x18\a \x03(\fR\x0fremovedTopicIds\x12%\n" +
-	"\x0emissing_topics\x18\b \x03(\tR\rmissingTopics\"\x7f\n" +
+	"\x0emissing_topics\x18\b \x03(\tR\rmissingTopics\x12\x18\n" +
+	"\ahistory\x18\t \x01(\fR\ahistory\x12\x1a\n" +
+	"\bdiverged\x18\n" +
+	" \x01(\bR\bdiverged\"\x7f\n" +
 	"\x16DescribeClusterRequest\x12@\n" +
 	"\vconsistency\x18\x01 \x01(\v2\x1e.millstream.v1.ReadConsistencyR\vconsistency\x12#\n" +
 	"\rinclude_loads\x18\x02 \x01(\bR\fincludeLoads\"\x95\x02\n" +

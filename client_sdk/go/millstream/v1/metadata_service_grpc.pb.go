@@ -73,7 +73,7 @@ type MetadataServiceClient interface {
 	DescribeConfigs(ctx context.Context, in *DescribeConfigsRequest, opts ...grpc.CallOption) (*DescribeConfigsResponse, error)
 	// Sets and unsets configuration keys of a topic, all of them or none. Fails with UNKNOWN_TOPIC or INVALID_CONFIG.
 	AlterConfigs(ctx context.Context, in *AlterConfigsRequest, opts ...grpc.CallOption) (*AlterConfigsResponse, error)
-	// Hands out a producer id that was never handed out before.
+	// Issues a producer id that was never issued before, even if the cluster has been restored from a backup or emptied.
 	AllocateProducerId(ctx context.Context, in *AllocateProducerIdRequest, opts ...grpc.CallOption) (*AllocateProducerIdResponse, error)
 	// Finds the coordinator of a consumer group. Fails with COORDINATOR_LOADING while there is none.
 	FindCoordinator(ctx context.Context, in *FindCoordinatorRequest, opts ...grpc.CallOption) (*FindCoordinatorResponse, error)
@@ -334,7 +334,7 @@ type MetadataServiceServer interface {
 	DescribeConfigs(context.Context, *DescribeConfigsRequest) (*DescribeConfigsResponse, error)
 	// Sets and unsets configuration keys of a topic, all of them or none. Fails with UNKNOWN_TOPIC or INVALID_CONFIG.
 	AlterConfigs(context.Context, *AlterConfigsRequest) (*AlterConfigsResponse, error)
-	// Hands out a producer id that was never handed out before.
+	// Issues a producer id that was never issued before, even if the cluster has been restored from a backup or emptied.
 	AllocateProducerId(context.Context, *AllocateProducerIdRequest) (*AllocateProducerIdResponse, error)
 	// Finds the coordinator of a consumer group. Fails with COORDINATOR_LOADING while there is none.
 	FindCoordinator(context.Context, *FindCoordinatorRequest) (*FindCoordinatorResponse, error)

@@ -133,6 +133,8 @@ type RecordBatch struct {
 	// into this one.
 	ProducerEpoch *uint32 `protobuf:"fixed32,13,opt,name=producer_epoch,json=producerEpoch,proto3,oneof" json:"producer_epoch,omitempty"`
 	// Sequence number of the first record within (producer id, partition), 0 to 2^31 - 1, wrapping to 0.
+	// Readers ignore bit 31: the leader sets it, and computes `crc` again, if the topic's message.timestamp.type is not the one
+	// that the topic began with.
 	BaseSequence *uint32 `protobuf:"fixed32,14,opt,name=base_sequence,json=baseSequence,proto3,oneof" json:"base_sequence,omitempty"`
 	// A serialised `Records`, compressed as `attributes` says.
 	Payload       []byte `protobuf:"bytes,15,opt,name=payload,proto3,oneof" json:"payload,omitempty"`

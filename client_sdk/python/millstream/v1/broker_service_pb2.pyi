@@ -503,7 +503,9 @@ class FetchedPartition(_message.Message):
     truncated_offset: _builtins.int
     """On LOG_TRUNCATED: end offset of the reader's `last_epoch` in this log."""
     log_append_time: _builtins.bool
-    """True if the topic's timestamps are those of the append (message.timestamp.type=LogAppendTime)."""
+    """True if the timestamps of this entry's records are the append times of their batches (message.timestamp.type=LogAppendTime
+    when they were appended). It can differ between entries of one partition.
+    """
     retry: _errors_pb2.RetryAdvice.ValueType
     """Whether to try again. Unset without an error."""
     cost_bytes: _builtins.int
@@ -761,6 +763,7 @@ class SubscribeRequest(_message.Message):
     NEWEST_FIELD_NUMBER: _builtins.int
     TOPIC_ID_FIELD_NUMBER: _builtins.int
     LAST_EPOCH_FIELD_NUMBER: _builtins.int
+    REPORT_GAPS_FIELD_NUMBER: _builtins.int
     topic: _builtins.str
     """Name of the topic."""
     max_records: _builtins.int
@@ -779,6 +782,8 @@ class SubscribeRequest(_message.Message):
     """Leader epoch of the last record read before `start`: a log that no longer has that record, after an unclean election, is refused
     as LOG_TRUNCATED. Needs one partition, and an offset as `start`. Unset: not checked.
     """
+    report_gaps: _builtins.bool
+    """Also send messages with `SubscribeResponse.gap`. Brokers up to version 0.2.0 ignore this."""
     @_builtins.property
     def partitions(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """Numbers of the partitions. Empty: all."""
@@ -806,10 +811,11 @@ class SubscribeRequest(_message.Message):
         newest: _builtins.int = ...,
         topic_id: _builtins.bytes = ...,
         last_epoch: _builtins.int | None = ...,
+        report_gaps: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_last_epoch", b"_last_epoch", "last_epoch", b"last_epoch", "start", b"start", "stop", b"stop"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_last_epoch", b"_last_epoch", "forwarded", b"forwarded", "last_epoch", b"last_epoch", "max_records", b"max_records", "newest", b"newest", "partitions", b"partitions", "start", b"start", "stop", b"stop", "text", b"text", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_last_epoch", b"_last_epoch", "forwarded", b"forwarded", "last_epoch", b"last_epoch", "max_records", b"max_records", "newest", b"newest", "partitions", b"partitions", "report_gaps", b"report_gaps", "start", b"start", "stop", b"stop", "text", b"text", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__last_epoch: _TypeAlias = _typing.Literal["last_epoch"]  # noqa: Y015
     _WhichOneofArgType__last_epoch: _TypeAlias = _typing.Literal["_last_epoch", b"_last_epoch"]  # noqa: Y015
@@ -870,22 +876,60 @@ class SubscribeResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     RECORDS_FIELD_NUMBER: _builtins.int
+    GAP_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def records(self) -> _containers.RepeatedCompositeFieldContainer[Global___SubscribedRecord]:
         """The records."""
+
+    @_builtins.property
+    def gap(self) -> Global___SubscribedGap:
+        """Set in a message without records, and only with `SubscribeRequest.report_gaps`."""
 
     def __init__(
         self,
         *,
         records: _abc.Iterable[Global___SubscribedRecord] | None = ...,
+        gap: Global___SubscribedGap | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["gap", b"gap"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["records", b"records"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["gap", b"gap", "records", b"records"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___SubscribeResponse: _TypeAlias = SubscribeResponse  # noqa: Y015
+
+@_typing.final
+class SubscribedGap(_message.Message):
+    """Offsets after the last record sent of a partition that hold no record, for example after compaction. A consumer that has
+    processed that record may commit the end of the gap, so that its lag reaches zero.
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PARTITION_FIELD_NUMBER: _builtins.int
+    NEXT_OFFSET_FIELD_NUMBER: _builtins.int
+    LEADER_EPOCH_FIELD_NUMBER: _builtins.int
+    partition: _builtins.int
+    """Number of the partition."""
+    next_offset: _builtins.int
+    """First offset after the gap."""
+    leader_epoch: _builtins.int
+    """Leader epoch of the offset before `next_offset`, for `SubscribeRequest.last_epoch`."""
+    def __init__(
+        self,
+        *,
+        partition: _builtins.int = ...,
+        next_offset: _builtins.int = ...,
+        leader_epoch: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["leader_epoch", b"leader_epoch", "next_offset", b"next_offset", "partition", b"partition"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SubscribedGap: _TypeAlias = SubscribedGap  # noqa: Y015
 
 @_typing.final
 class SubscribedRecord(_message.Message):

@@ -33,7 +33,7 @@ class BrokerServiceStub:
     they stand on disk. `Publish` and `Subscribe` are for people and for languages without an SDK: any broker serves
     any partition, plain records in and out.
 
-    Sizes: a `ProduceRequest` or `PublishRequest` has at most 8 MiB (request.max.bytes of the brokers), a record with its key and
+    Sizes: a `ProduceRequest` or `PublishRequest` has at most 15 MiB (request.max.bytes of the brokers), a record with its key and
     headers at most 1 MiB before compression (max.message.bytes of the topic), any message 16 MiB. A message of a `Fetch` stream is
     as large as its largest batch, so let your gRPC library receive 16 MiB there; its default is often 4 MiB.
 
@@ -90,7 +90,7 @@ class BrokerServiceAsyncStub(BrokerServiceStub):
     they stand on disk. `Publish` and `Subscribe` are for people and for languages without an SDK: any broker serves
     any partition, plain records in and out.
 
-    Sizes: a `ProduceRequest` or `PublishRequest` has at most 8 MiB (request.max.bytes of the brokers), a record with its key and
+    Sizes: a `ProduceRequest` or `PublishRequest` has at most 15 MiB (request.max.bytes of the brokers), a record with its key and
     headers at most 1 MiB before compression (max.message.bytes of the topic), any message 16 MiB. A message of a `Fetch` stream is
     as large as its largest batch, so let your gRPC library receive 16 MiB there; its default is often 4 MiB.
 
@@ -143,7 +143,7 @@ class BrokerServiceServicer(metaclass=_abc_1.ABCMeta):
     they stand on disk. `Publish` and `Subscribe` are for people and for languages without an SDK: any broker serves
     any partition, plain records in and out.
 
-    Sizes: a `ProduceRequest` or `PublishRequest` has at most 8 MiB (request.max.bytes of the brokers), a record with its key and
+    Sizes: a `ProduceRequest` or `PublishRequest` has at most 15 MiB (request.max.bytes of the brokers), a record with its key and
     headers at most 1 MiB before compression (max.message.bytes of the topic), any message 16 MiB. A message of a `Fetch` stream is
     as large as its largest batch, so let your gRPC library receive 16 MiB there; its default is often 4 MiB.
 

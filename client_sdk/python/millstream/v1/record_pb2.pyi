@@ -123,7 +123,10 @@ class RecordBatch(_message.Message):
     into this one.
     """
     base_sequence: _builtins.int
-    """Sequence number of the first record within (producer id, partition), 0 to 2^31 - 1, wrapping to 0."""
+    """Sequence number of the first record within (producer id, partition), 0 to 2^31 - 1, wrapping to 0.
+    Readers ignore bit 31: the leader sets it, and computes `crc` again, if the topic's message.timestamp.type is not the one
+    that the topic began with.
+    """
     payload: _builtins.bytes
     """A serialised `Records`, compressed as `attributes` says."""
     def __init__(

@@ -3,19 +3,28 @@
 import pytest
 
 from millstream.record import CorruptBatchError, build_batch, compress, encode_records
-from millstream.record.batch import BROKER_BYTES, broker_head, frame, parse_header
+from millstream.record.batch import (
+    ATTRIBUTE_CONTROL,
+    BROKER_BYTES,
+    broker_head,
+    frame,
+    parse_header,
+)
+from millstream.v1 import broker_service_pb2 as pb
 from millstream_server.broker.decoding import Window, decode_run
 
 _NO_STOP = 1 << 62
 
 
-def stored(payload: bytes, count: int, base_offset: int, codec: int = 0) -> bytes:
+def stored(
+    payload: bytes, count: int, base_offset: int, codec: int = 0, *, control: bool = False
+) -> bytes:
     batch = build_batch(
         compress(codec, payload),
         record_count=count,
         base_timestamp_ms=1000,
         max_timestamp_ms=1000,
-        attributes=codec,
+        attributes=codec | (ATTRIBUTE_CONTROL if control else 0),
     )
     head = broker_head(
         parse_header(batch).crc,
@@ -38,6 +47,16 @@ def test_a_run_is_decoded_whole() -> None:
     data = stored(encode_records([b"a", b"b"]), 2, 0) + stored(encode_records([b"c"]), 1, 2)
     assert read(data) == (3, 3)
     assert read(data, 1) == (2, 3)
+
+
+def test_offsets_without_a_record_at_the_end_of_a_run_are_a_gap() -> None:
+    data = stored(encode_records([b"a"]), 1, 0)
+    assert decode_run(data, Window(0, 0, 9, None), text=False, log_append_time=False).gap is None
+    data += stored(encode_records([b"marker"]), 1, 1, control=True)
+    for start in (0, 1):
+        gap = decode_run(data, Window(7, start, 9, None), text=False, log_append_time=False).gap
+        assert gap == pb.SubscribedGap(partition=7, next_offset=2, leader_epoch=1)
+    assert decode_run(data, Window(0, 0, 1, None), text=False, log_append_time=False).gap is None
 
 
 def test_very_many_records_come_in_several_parts() -> None:

@@ -132,6 +132,8 @@ export type RecordBatch = Message<"millstream.v1.RecordBatch"> & {
 
   /**
    * Sequence number of the first record within (producer id, partition), 0 to 2^31 - 1, wrapping to 0.
+   * Readers ignore bit 31: the leader sets it, and computes `crc` again, if the topic's message.timestamp.type is not the one
+   * that the topic began with.
    *
    * @generated from field: optional fixed32 base_sequence = 14;
    */
