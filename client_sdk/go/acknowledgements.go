@@ -13,6 +13,7 @@ func (r *route) take(key attempt) *pendingBatch {
 	b := r.unanswered[key]
 	if b != nil {
 		delete(r.unanswered, key)
+		r.bytes -= b.bytes
 		b.sent = time.Time{}
 		b.queue.unanswered--
 	}
@@ -73,14 +74,19 @@ func (p *producer) attemptFailed(b *pendingBatch, err *Error) {
 		if slices.ContainsFunc(earlier, func(e *pendingBatch) bool { return !e.needsEpoch }) {
 			return // it is in order once those are stored
 		}
-		if b.maybeStored {
-			p.fail(b, err)
+		// A restored log that rejects the sequence does not hold the batch, whatever the old log did.
+		if v := p.cluster.view.Load(); b.maybeStored && b.restores == v.restores {
+			if v.stale {
+				q.retry.failed(err) // the watch may be about to report a restore
+			} else {
+				p.fail(b, err)
+			}
 			return
 		}
 		b.needsEpoch, p.identity.epochDue = true, true
 		q.retry.failed(err)
 	case err.Reason == "INVALID_PRODUCER_EPOCH":
-		p.identity.fenced = true
+		p.identity.retired = true
 		p.fail(b, err)
 	case err.Reason == "RECORD_TOO_LARGE" && b.records.Count() > 1:
 		q.split(b)
@@ -110,9 +116,13 @@ func (p *producer) fail(b *pendingBatch, err *Error) {
 
 func (p *producer) failAll(err *Error) {
 	for q := range p.active {
-		for q.unanswered == 0 && len(q.batches) > 0 {
-			p.fail(q.batches[0], err)
-		}
+		p.failQueue(q, err)
+	}
+}
+
+func (p *producer) failQueue(q *queue, err *Error) {
+	for q.unanswered == 0 && len(q.batches) > 0 {
+		p.fail(q.batches[0], err)
 	}
 }
 

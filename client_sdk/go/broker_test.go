@@ -32,15 +32,20 @@ type scriptedBroker struct {
 	fetches    chan fetchCall
 	sessions   chan sessionCall
 	producerID atomic.Uint64
+	// For restore.
+	breakWatch, resumeWatch chan struct{}
+	watchBroken             atomic.Bool
 }
 
 func startBroker(t *testing.T, options ...grpc.ServerOption) *scriptedBroker {
 	listener := must(net.Listen("tcp", "127.0.0.1:0"))
 	b := &scriptedBroker{
-		address:  listener.Addr().(*net.TCPAddr),
-		produces: make(chan produceCall, 100),
-		fetches:  make(chan fetchCall, 100),
-		sessions: make(chan sessionCall, 100),
+		address:     listener.Addr().(*net.TCPAddr),
+		produces:    make(chan produceCall, 100),
+		fetches:     make(chan fetchCall, 100),
+		sessions:    make(chan sessionCall, 100),
+		breakWatch:  make(chan struct{}),
+		resumeWatch: make(chan struct{}),
 	}
 	server := grpc.NewServer(options...)
 	pb.RegisterBrokerServiceServer(server, b)
@@ -67,15 +72,31 @@ func (b *scriptedBroker) Produce(call produceCall) error { return handOver(b.pro
 func (b *scriptedBroker) Fetch(call fetchCall) error     { return handOver(b.fetches, call) }
 func (b *scriptedBroker) Session(call sessionCall) error { return handOver(b.sessions, call) }
 
-func (b *scriptedBroker) WatchCluster(_ *pb.WatchClusterRequest, call pb.MetadataService_WatchClusterServer) error {
+func (b *scriptedBroker) WatchCluster(request *pb.WatchClusterRequest, call pb.MetadataService_WatchClusterServer) error {
+	if b.watchBroken.Load() {
+		<-b.resumeWatch
+	}
 	id := uint32(1)
 	err := call.Send(&pb.WatchClusterResponse{
 		Complete: true,
+		History:  []byte("h"),
+		Diverged: b.watchBroken.Load() && string(request.History) == "h",
 		Nodes:    []*pb.Node{{NodeId: id, Host: "127.0.0.1", Port: uint32(b.address.Port), Roles: []pb.NodeRole{pb.NodeRole_NODE_ROLE_BROKER}}},
 		Topics:   []*pb.Topic{{Name: "t", TopicId: testTopicID, Partitions: []*pb.Partition{{LeaderId: &id}, {Partition: 1, LeaderId: &id}}}},
 	})
-	<-call.Context().Done()
+	select {
+	case <-call.Context().Done():
+	case <-b.breakWatch:
+	}
 	return err
+}
+
+// restore breaks the client's watch. The next watch reports a restore once report is called.
+func (b *scriptedBroker) restore(t *testing.T, c *Client) (report func()) {
+	b.watchBroken.Store(true)
+	b.breakWatch <- struct{}{}
+	equal(t, c.cluster.await(t.Context(), func(v *view) bool { return v.stale }), nil)
+	return func() { close(b.resumeWatch) }
 }
 
 func (b *scriptedBroker) AllocateProducerId(context.Context, *pb.AllocateProducerIdRequest) (*pb.AllocateProducerIdResponse, error) {

@@ -108,7 +108,8 @@ func (m *member) stepCommits(clock *alarm) {
 			}
 			m.finishCommit(timeoutError("the commit was not answered in time", cmp.Or(c.retry.last, m.retry.last), nil))
 		default:
-			if m.joined && c.correlationID == 0 && clock.due(c.retry.at) {
+			// While the view is stale, the offsets may belong to logs that a restore has replaced.
+			if m.joined && !m.seen.stale && c.correlationID == 0 && clock.due(c.retry.at) {
 				m.sendCommit(c)
 			}
 			return

@@ -29,6 +29,9 @@ type consumer struct {
 	target map[partitionID]bool
 	// The view that was last searched for the topics.
 	seen *view
+	// The restores of the cluster that were followed.
+	restores int
+	visits   map[TopicPartition]visit
 	// Cursors with pushes, in the order in which they get their turn.
 	ready     []*cursor
 	sources   map[string]*source
@@ -89,6 +92,7 @@ func newConsumer(client *Client) *consumer {
 		turn:    make(chan struct{}, 1),
 		cursors: map[TopicPartition]*cursor{},
 		sources: map[string]*source{},
+		visits:  map[TopicPartition]visit{},
 	}
 	if c.cluster.group != "" {
 		c.member = &member{consumer: c, polled: time.Now()}
@@ -116,13 +120,17 @@ func (c *consumer) start(ctx context.Context) *Error {
 
 func (c *consumer) step(v *view, clock *alarm) {
 	if v != c.seen {
+		c.followRestore(v)
 		c.followTopics(v)
 	}
 	if c.member != nil {
 		c.member.step(clock)
 	}
-	c.lookUpPositions(clock)
-	c.fetch(v, clock)
+	// Nothing starts to be read until the watch has said whether the positions are still valid.
+	if !v.stale {
+		c.lookUpPositions(clock)
+		c.fetch(v, clock)
+	}
 }
 
 // stop makes Poll fail, because going on would skip records.

@@ -122,7 +122,7 @@ func (c *consumer) finishPush(p *cursor) {
 		if p.position.offset < int64(done.head.LogStartOffset) {
 			start = Earliest // skip no more than what was deleted
 		}
-		c.cluster.logger.Warn("millstream: the position is outside the log, going on elsewhere",
+		c.cluster.logger.Warn("millstream: the offset is out of range, so the position is reset and records may be skipped",
 			"partition", p.TopicPartition, "offset", p.position.offset, "at", start)
 		c.startAt(p, start)
 	default:

@@ -13,14 +13,12 @@ const epochMax = 32767
 type identity struct {
 	id    uint64
 	epoch uint32
-	// Another cluster may have given the same id to somebody else.
-	clusterID string
 	// There is a gap in the sequences of a partition.
 	epochDue bool
-	// Somebody has used a later epoch of this id.
-	fenced bool
-	asking bool
-	retry  retry
+	// The id must be replaced: another producer has used a later epoch, or the cluster was restored.
+	retired bool
+	asking  bool
+	retry   retry
 }
 
 func sequenceAfter(sequence uint32, count int) uint32 {
@@ -50,16 +48,16 @@ func (p *producer) beginEpoch() {
 		}
 	}
 	i := &p.identity
-	if i.epoch++; i.epoch > epochMax || i.fenced {
+	if i.epoch++; i.epoch > epochMax || i.retired {
 		i.id = 0
 	}
-	i.epochDue, i.fenced = false, false
+	i.epochDue, i.retired = false, false
 }
 
 // identify reports whether there is a producer id, and asks for one if not.
-func (p *producer) identify(v *view, clock *alarm) bool {
+func (p *producer) identify(clock *alarm) bool {
 	i := &p.identity
-	if i.id != 0 && i.clusterID == v.clusterID {
+	if i.id != 0 {
 		return true
 	}
 	if i.asking || !clock.due(i.retry.at) {
@@ -74,7 +72,7 @@ func (p *producer) identify(v *view, clock *alarm) bool {
 		i.asking = false
 		switch {
 		case err == nil:
-			*i = identity{id: response.ProducerId, epoch: response.ProducerEpoch, clusterID: v.clusterID}
+			*i = identity{id: response.ProducerId, epoch: response.ProducerEpoch}
 		case err.transient():
 			i.retry.failed(err)
 			p.cluster.warnings.log("cannot get a producer id, trying again", err)

@@ -42,7 +42,7 @@ func (c *consumer) askGroup(cursors []*cursor) {
 				return
 			}
 		}
-		c.startAt(p, c.cluster.start)
+		c.startWithoutOffset(p)
 	})
 }
 

@@ -24,6 +24,8 @@ type member struct {
 	polled      time.Time
 	// It does not want to be in the group: Poll is overdue, or has failed for good.
 	away bool
+	// The reason is that Poll is overdue.
+	overdue bool
 	// Why the records of the last Poll cannot be committed.
 	loss *Error
 
@@ -45,8 +47,8 @@ func (m *member) step(clock *alarm) {
 		m.polled = clock.now
 	}
 	if !m.away && clock.due(m.polled.Add(m.cluster.pollInterval)) {
-		m.away = true
-		m.lose(newError("UNKNOWN_MEMBER", "Poll was not called for %v, so the client left its group: poll more often or raise WithMaxPollInterval", m.cluster.pollInterval))
+		m.away, m.overdue = true, true
+		m.lose(newError("UNKNOWN_MEMBER", "Poll was not called for %v (max.poll.interval.ms), so the client left its group and uncommitted records will be delivered again: poll more often or raise WithMaxPollInterval", m.cluster.pollInterval))
 	}
 	m.stepCommits(clock)
 	switch {
@@ -79,7 +81,7 @@ func (m *member) notePoll() {
 	m.checkSession()
 	m.polled, m.loss = time.Now(), nil
 	if m.away {
-		m.away = false
+		m.away, m.overdue = false, false
 		m.wake.ring()
 	}
 }
@@ -143,7 +145,8 @@ func (m *member) join() {
 }
 
 func (m *member) sendLeave() {
-	m.sent[m.send(&pb.SessionRequest{Kind: &pb.SessionRequest_Leave{Leave: &pb.Leave{MemberId: m.id}}})] = time.Now()
+	leave := &pb.Leave{MemberId: m.id, PollIntervalExceeded: m.overdue}
+	m.sent[m.send(&pb.SessionRequest{Kind: &pb.SessionRequest_Leave{Leave: leave}})] = time.Now()
 	m.leaving, m.id, m.epoch = true, "", 0
 }
 

@@ -39,6 +39,7 @@ func WithTLS(config *tls.Config) Option {
 }
 
 // WithRequestTimeout limits the wait for one answer, for [New] and for a commit. The default is 30 s.
+// A request with records gets one more second for each 8 kB that are in flight to its broker.
 func WithRequestTimeout(d time.Duration) Option { return func(s *settings) { s.requestTimeout = d } }
 
 // WithCompression sets the codec of batches: "none" (the default), "lz4", "zstd", "gzip" or "snappy".
@@ -52,7 +53,7 @@ func WithLinger(d time.Duration) Option { return func(s *settings) { s.linger = 
 func WithBatchBytes(n int) Option { return func(s *settings) { s.batchBytes = n } }
 
 // WithMaxRecordBytes limits key, value and headers of a record together. The default is 1 MiB, as
-// is that of a topic's max.message.bytes.
+// is that of a topic's max.message.bytes. The maximum is 15 MiB less 1 KiB.
 func WithMaxRecordBytes(n int) Option { return func(s *settings) { s.recordBytes = n } }
 
 // WithBufferBytes limits the records that are not acknowledged yet; at the limit Send waits. The

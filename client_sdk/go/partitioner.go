@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"hash/crc32"
 	"math/rand/v2"
+	"slices"
 
 	pb "millstream.dev/sdk/go/millstream/v1"
 )
@@ -19,7 +20,9 @@ type topicQueues struct {
 
 // queuesOf returns nil if the topic is not in the view.
 func (p *producer) queuesOf(name string) *topicQueues {
-	v, t := p.cluster.view.Load(), p.topics[name]
+	v := p.cluster.view.Load()
+	p.followRestore(v)
+	t := p.topics[name]
 	if t != nil && t.view == v {
 		return t
 	}
@@ -36,6 +39,10 @@ func (p *producer) queuesOf(name string) *topicQueues {
 		t.queues = append(t.queues, &queue{partitionID: partitionID{TopicPartition{name, n}, string(topic.TopicId)}})
 	}
 	return t
+}
+
+func (t *topicQueues) hasBatches() bool {
+	return slices.ContainsFunc(t.queues, func(q *queue) bool { return len(q.batches) > 0 })
 }
 
 func (t *topicQueues) choose(partition int, key []byte) (*queue, error) {

@@ -39,6 +39,9 @@ type producer struct {
 
 	mu     sync.Mutex
 	topics map[string]*topicQueues
+	// The restores of the cluster that were followed, and the topics that are missing since.
+	restores  int
+	displaced map[string]*topicQueues
 	// The queues that have batches.
 	active        map[*queue]struct{}
 	routes        map[string]*route
@@ -55,11 +58,12 @@ type producer struct {
 
 func newProducer(c *cluster) *producer {
 	p := &producer{
-		cluster: c,
-		wake:    newBell(),
-		topics:  map[string]*topicQueues{},
-		active:  map[*queue]struct{}{},
-		routes:  map[string]*route{},
+		cluster:   c,
+		wake:      newBell(),
+		topics:    map[string]*topicQueues{},
+		displaced: map[string]*topicQueues{},
+		active:    map[*queue]struct{}{},
+		routes:    map[string]*route{},
 	}
 	c.drive(&p.mu, p.wake, p.step)
 	return p

@@ -18,8 +18,12 @@ type pendingBatch struct {
 	sealed bool
 	// Zero until it is first sent, and then the same for a whole epoch (invariant 23).
 	number batch.Producer
+	// How many restores of the cluster were known when it got that number.
+	restores int
 	// Zero unless an answer is awaited.
 	sent time.Time
+	// How long that answer may take.
+	timeout time.Duration
 	// An attempt ended without saying whether it was appended.
 	maybeStored bool
 	// It was not appended, and cannot be under this epoch.
@@ -66,8 +70,11 @@ func (q *queue) remove(b *pendingBatch) {
 	q.batches = q.batches[1:]
 }
 
+// inDoubt reports whether a batch may have been appended under the number that it has now.
 func (q *queue) inDoubt() bool {
-	return slices.ContainsFunc(q.batches, func(b *pendingBatch) bool { return b.maybeStored })
+	return slices.ContainsFunc(q.batches, func(b *pendingBatch) bool {
+		return b.maybeStored && b.number.ID != 0 && !b.needsEpoch
+	})
 }
 
 // split replaces a batch by its halves, so that a record that is too large fails alone. All

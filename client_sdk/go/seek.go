@@ -54,6 +54,9 @@ func (c *consumer) seek(partition TopicPartition, to position, query *pb.Positio
 func (c *consumer) move(p *cursor, to position, query *pb.Position) {
 	c.detach(p)
 	p.position, p.query, p.failure, p.retry = to, query, nil, retry{}
+	if to.known {
+		c.visits[p.TopicPartition] = visit{p.topicID, c.restores}
+	}
 	// Records that are to be read again are not done.
 	if !to.known || to.offset < p.processed.offset {
 		p.processed = to

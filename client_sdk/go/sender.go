@@ -21,6 +21,8 @@ const (
 	requestBytesTarget = 256 << 10
 	// A deposed leader answers at once, unless it hangs.
 	deposedPatience = time.Second
+	// A request gets the time to upload it, and those before it, at this rate of 8 kB/s.
+	uploadTimePerByte = time.Second / 8000
 )
 
 // route is the way of batches to one broker.
@@ -28,6 +30,8 @@ type route struct {
 	stream     *stream
 	retry      retry
 	unanswered map[attempt]*pendingBatch
+	// The size of the unanswered batches.
+	bytes int
 	// The request that the running step fills, and the queue that added to it last.
 	request   *produceRequest
 	lastQueue *queue
@@ -42,13 +46,14 @@ type attempt struct {
 
 // step gives up what is overdue and sends what is ready.
 func (p *producer) step(v *view, clock *alarm) {
+	p.followRestore(v)
 	for q := range p.active {
 		p.expire(q, v, clock)
 	}
 	if p.identity.epochDue {
 		p.beginEpoch()
 	}
-	if len(p.active) == 0 || !p.identify(v, clock) {
+	if len(p.active) == 0 || !p.identify(clock) {
 		return
 	}
 	for q := range p.active {
@@ -62,19 +67,19 @@ func (p *producer) step(v *view, clock *alarm) {
 func (p *producer) expire(q *queue, v *view, clock *alarm) {
 	overdue := func(b *pendingBatch) bool { return clock.due(b.created.Add(p.cluster.deliveryTimeout)) }
 	if q.unanswered > 0 {
-		patience := p.cluster.requestTimeout
+		oldest := q.batches[slices.IndexFunc(q.batches, func(b *pendingBatch) bool { return !b.sent.IsZero() })]
+		patience := oldest.timeout
 		if v.leader(q.partitionID) != q.leader {
 			patience = min(patience, deposedPatience)
 		}
-		oldest := q.batches[slices.IndexFunc(q.batches, func(b *pendingBatch) bool { return !b.sent.IsZero() })]
 		if !clock.due(oldest.sent.Add(patience)) && !overdue(q.batches[0]) {
 			return
 		}
 		p.disconnect(p.routes[q.leader.address], newError("TIMED_OUT", "%s did not answer", q.leader.address))
 		p.wake.ring() // other queues were on that stream too
 	}
-	for len(q.batches) > 0 && !v.has(q.partitionID) {
-		p.fail(q.batches[0], newError("UNKNOWN_TOPIC", "the topic %q was deleted", q.Topic))
+	if !v.has(q.partitionID) && p.displaced[q.Topic] == nil {
+		p.failQueue(q, newError("UNKNOWN_TOPIC", "the topic %q was deleted", q.Topic))
 	}
 	for len(q.batches) > 0 && overdue(q.batches[0]) {
 		message := fmt.Sprintf("%v did not acknowledge the record within %v", q.TopicPartition, p.cluster.deliveryTimeout)
@@ -117,11 +122,12 @@ func (p *producer) dispatch(q *queue, to leader, clock *alarm) {
 				return
 			}
 			p.identity.number(b)
+			b.restores = p.restores
 		}
 		p.put(r, b)
-		b.sent = clock.now
+		b.sent, b.timeout = clock.now, p.cluster.requestTimeout+time.Duration(r.bytes)*uploadTimePerByte
 		q.unanswered++
-		clock.due(b.sent.Add(p.cluster.requestTimeout))
+		clock.due(b.sent.Add(b.timeout))
 	}
 }
 
@@ -167,6 +173,7 @@ func (p *producer) put(r *route, b *pendingBatch) {
 	head := &pb.ProducePartition{TopicId: []byte(q.topicID), Partition: uint32(q.Partition), LeaderEpoch: proto.Uint32(q.leader.epoch)}
 	r.request.partitions = append(r.request.partitions, producePartition{head, b.number, b.records})
 	r.request.bytes += b.bytes
+	r.bytes += b.bytes
 	r.lastQueue = q
 	r.unanswered[attempt{r.request.head.CorrelationId, q.topicID, q.Partition}] = b
 }

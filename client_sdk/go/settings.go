@@ -15,10 +15,12 @@ import (
 )
 
 const (
-	// What brokers take.
+	// The largest request of brokers up to version 0.2.0. Only a single record may exceed it.
 	requestBytesMax = 8 << 20
 	// A request needs some bytes around the records.
-	batchBytesMax = requestBytesMax - 1024
+	batchBytesMax  = requestBytesMax - 1024
+	recordBytesMax = 15<<20 - 1024
+	groupBytesMax  = 32767
 )
 
 // settings are explained by the options that change them.
@@ -75,13 +77,13 @@ func (s *settings) check(addrs []string) *Error {
 		{s.linger >= 0, "WithLinger needs a time that is not negative"},
 		{s.deliveryTimeout > s.linger, "WithDeliveryTimeout needs a longer time than WithLinger"},
 		{s.batchBytes > 0 && s.batchBytes <= batchBytesMax, fmt.Sprint("WithBatchBytes needs 1 to ", batchBytesMax)},
-		{s.recordBytes > 0 && s.recordBytes <= batchBytesMax, fmt.Sprint("WithMaxRecordBytes needs 1 to ", batchBytesMax)},
+		{s.recordBytes > 0 && s.recordBytes <= recordBytesMax, fmt.Sprint("WithMaxRecordBytes needs 1 to ", recordBytesMax)},
 		{s.bufferBytes > 0, "WithBufferBytes needs at least 1"},
 		{s.start == Earliest || s.start == Latest || s.start == Nowhere, "WithStart needs Earliest, Latest or Nowhere"},
 		{s.fetchBytes >= 1024, "WithFetchBytes needs at least 1024"},
 		{s.pollRecords > 0, "WithMaxPollRecords needs at least 1"},
 		{s.group == "" || len(s.topics) > 0, "WithGroup needs WithTopics too"},
-		{len(s.group) <= 255 && utf8.ValidString(s.group), "WithGroup needs at most 255 bytes of valid UTF-8"},
+		{len(s.group) <= groupBytesMax && utf8.ValidString(s.group), fmt.Sprintf("WithGroup needs at most %d bytes of valid UTF-8", groupBytesMax)},
 		{s.autoCommit == 0 || s.autoCommit >= time.Millisecond, "WithAutoCommit needs 0 or at least a millisecond"},
 		{s.sessionTimeout >= time.Second, "WithSessionTimeout needs at least a second"},
 		{s.pollInterval >= time.Second, "WithMaxPollInterval needs at least a second"},

@@ -16,6 +16,12 @@ import (
 type view struct {
 	clusterID string
 	version   uint64
+	// The brokers' token for the history that led to this version.
+	history []byte
+	// How often the cluster was restored from a backup or emptied while this client ran.
+	restores int
+	// The watch is down, so the cluster may have been restored since this view.
+	stale bool
 	// Of the brokers, by node id. Nil until one has answered.
 	addresses map[uint32]string
 	topics    map[string]*pb.Topic
@@ -27,13 +33,20 @@ func (v *view) with(change *pb.WatchClusterResponse) *view {
 	next := &view{
 		clusterID: cmp.Or(change.ClusterId, v.clusterID),
 		version:   change.Version,
+		history:   v.history,
+		restores:  v.restores,
 		addresses: map[uint32]string{},
 		topics:    map[string]*pb.Topic{},
 		outdated:  make(chan struct{}),
 	}
+	if len(change.History) > 0 {
+		next.history = change.History
+	}
 	if !change.Complete {
 		maps.Copy(next.addresses, v.addresses)
 		maps.Copy(next.topics, v.topics)
+	} else if change.Diverged || v.clusterID != "" && v.clusterID != next.clusterID {
+		next.restores++
 	}
 	for _, id := range change.RemovedNodeIds {
 		delete(next.addresses, id)

@@ -25,7 +25,7 @@ func (c *cluster) keepWatching() {
 		ctx, cancel := context.WithCancel(c.life)
 		c.mu.Lock()
 		c.restartWatch = cancel
-		request := &pb.WatchClusterRequest{Topics: c.watched, AcceptOutOfTouch: failures >= len(c.brokers())}
+		request := &pb.WatchClusterRequest{Topics: c.watched, AcceptOutOfTouch: failures >= len(c.brokers()), History: c.view.Load().history}
 		c.mu.Unlock()
 		address, before := c.anyBroker(), c.view.Load()
 		err := callError(address, c.watch(ctx, address, request))
@@ -34,6 +34,8 @@ func (c *cluster) keepWatching() {
 		}
 		if ctx.Err() == nil {
 			c.watchError.Store(err)
+			// A broker's limit of watches must not stop commits.
+			c.markStale(err.Reason != "THROTTLED")
 			c.avoid(address)
 			if failures++; failures >= len(c.brokers()) {
 				c.bootstrapAside.Store(false)
@@ -43,6 +45,15 @@ func (c *cluster) keepWatching() {
 			attempts.sleep(ctx)
 		}
 		cancel()
+	}
+}
+
+func (c *cluster) markStale(stale bool) {
+	if old := c.view.Load(); old.stale != stale {
+		next := *old
+		next.stale, next.outdated = stale, make(chan struct{})
+		c.view.Store(&next)
+		close(old.outdated)
 	}
 }
 
@@ -69,9 +80,11 @@ func (c *cluster) watch(ctx context.Context, address string, request *pb.WatchCl
 		silence.Stop()
 		old := c.view.Load()
 		next := old.with(change)
-		if next.clusterID == old.clusterID && next.version < old.version {
+		if next.restores > old.restores {
+			c.logger.Warn("millstream: " + restored + "; the client drops its metadata and positions")
+		} else if next.version < old.version {
 			// Going back would make new topics look deleted (invariant 3).
-			return errors.New("the broker's metadata is older than the client's")
+			return errors.New("the broker's metadata is older than the client's; if the cluster was restored from a backup, create a new client")
 		}
 		c.watchError.Store(nil)
 		c.view.Store(next)

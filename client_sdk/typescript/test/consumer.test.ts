@@ -87,7 +87,24 @@ test("leaves its group while it does not poll", async (t) => {
   const consumer = fake.consumer({ groupId, maxPollIntervalMs: 1000 });
   await consumer.poll();
   await eventually(() => fake.events.includes("leave"));
+  assert.match(fake.warnings.join(), /max\.poll\.interval\.ms/);
   assert.equal(await polled(consumer), "abc");
+});
+
+test("never commits a position from before a restore", async (t) => {
+  const fake = await FakeBroker.start(t);
+  const consumer = fake.consumer({ groupId });
+  await consumer.poll();
+  fake.silent = true;
+  const commit = assert.rejects(consumer.commit(), { reason: "UNKNOWN_MEMBER" });
+  fake.history = 2;
+  fake.values = [..."xy"];
+  fake.endSession();
+  await commit;
+  assert.match(fake.warnings.join(), /partitions were lost: the cluster was restored/);
+  fake.silent = false;
+  assert.equal(await polled(consumer), "xy");
+  assert.equal(fake.committed, undefined);
 });
 
 test("notices a topic that is made again just as its stream begins", async (t) => {
@@ -104,7 +121,7 @@ test("tells of a reset of its position", async (t) => {
   const consumer = fake.consumer();
   await consumer.seek(first, 9n);
   assert.equal(await polled(consumer), "abc");
-  assert.match(fake.warnings.join(), /going on at 0/);
+  assert.match(fake.warnings.join(), /reset to offset 0/);
 });
 
 test("throws until a seek if it may not reset", async (t) => {

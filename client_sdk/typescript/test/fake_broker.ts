@@ -41,6 +41,8 @@ export class FakeBroker {
   /** What every partition holds for readers. */
   values = ["a", "b", "c"];
   committed: bigint | undefined;
+  /** A client that knows another value is told that the cluster was restored. */
+  history = 1;
   /** True: the coordinator answers nothing. */
   silent = false;
   onPublish: (request: PublishRequest) => unknown = () => {};
@@ -66,6 +68,10 @@ export class FakeBroker {
     return fake;
   }
 
+  get port(): number {
+    return (this.#server.address() as AddressInfo).port;
+  }
+
   producer(options: ProducerOptions = {}): Producer {
     const producer = new Producer({ ...this.#options(), ...options });
     this.#clients.push(producer);
@@ -84,6 +90,10 @@ export class FakeBroker {
     return consumer;
   }
 
+  endSession(): void {
+    this.#session?.end();
+  }
+
   assign(partitions: number[]): void {
     const value = { partitions: [{ topic, topicId: this.topicId, partitions }] };
     this.#session?.write({ kind: { case: "assignment", value } });
@@ -91,7 +101,7 @@ export class FakeBroker {
 
   #options() {
     return {
-      bootstrapServers: `127.0.0.1:${(this.#server.address() as AddressInfo).port}`,
+      bootstrapServers: `127.0.0.1:${this.port}`,
       logger: { warn: (message: string) => this.warnings.push(message) },
     };
   }
@@ -99,6 +109,7 @@ export class FakeBroker {
   #route(router: ConnectRouter): void {
     router.service(MetadataService, {
       describeCluster: () => ({}),
+      watchCluster: ({ history }) => this.#watch(history),
       describeTopics: () => {
         const { topicId, keyPartitioner } = this;
         const partitions = Array.from({ length: this.partitions }, (_, partition) => ({
@@ -137,6 +148,10 @@ export class FakeBroker {
         return answers;
       },
     });
+  }
+
+  async *#watch([seen = this.history]: Uint8Array) {
+    yield { complete: true, history: Uint8Array.of(this.history), diverged: seen !== this.history };
   }
 
   async *#subscribe(start: bigint, signal: AbortSignal) {

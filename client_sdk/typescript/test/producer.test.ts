@@ -52,6 +52,18 @@ test("never sends a batch that may be stored under another epoch", async (t) => 
   assert.deepEqual(numbers(fake), ["1/0/0", "1/0/0", "1/1/0"]);
 });
 
+test("sends a batch in doubt under a new id if a restored log rejects it", async (t) => {
+  const fake = await FakeBroker.start(t);
+  const errors = [broken, refusal("OUT_OF_ORDER_SEQUENCE")];
+  fake.onPublish = () => {
+    fake.history = 2;
+    if (errors.length) throw errors.shift();
+  };
+  await fake.producer().send(record);
+  assert.deepEqual(numbers(fake), ["1/0/0", "1/0/0", "2/0/0"]);
+  assert.match(fake.warnings.join(), /restored from a backup/);
+});
+
 test("takes a new id after the last epoch", async (t) => {
   const fake = await FakeBroker.start(t);
   fake.firstEpoch = 32_767;

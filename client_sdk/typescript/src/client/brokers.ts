@@ -5,6 +5,7 @@ import { ConnectError } from "@connectrpc/connect";
 import { type Node, NodeRole } from "../gen/millstream/v1/metadata_service_pb.js";
 import { Connection } from "./connection.js";
 import { asError } from "./error.js";
+import { uploadMs } from "./keepalive.js";
 import { Lookouts } from "./lookouts.js";
 import { addressesOf, type ClientSettings } from "./options.js";
 import { isTransient } from "./retry.js";
@@ -14,6 +15,7 @@ import { onAbort, throwIfAborted, within } from "./waiting.js";
 
 // A broker takes 1,000 calls on a connection; more would wait behind streams that never end.
 const CALLS_MAX = 500;
+const TIMER_MS_MAX = 2 ** 31 - 1;
 
 /** In place of a node id: whichever broker answers. */
 export const ANY_BROKER = undefined;
@@ -53,17 +55,27 @@ export class Brokers {
     );
   }
 
-  /** One attempt of a call that must be answered within `requestTimeoutMs`. */
-  request<T>(nodeId: number | undefined, signal: AbortSignal, call: Call<T>): Promise<T> {
+  /** One attempt of a call. It may take `requestTimeoutMs`, plus the time to upload records. */
+  request<T>(
+    nodeId: number | undefined,
+    signal: AbortSignal,
+    call: Call<T>,
+    recordBytes = 0,
+  ): Promise<T> {
     return this.stream(nodeId, signal, (connection, outer) => {
       const late = `${connection.address} did not answer within requestTimeoutMs`;
-      return within(this.settings.requestTimeoutMs, late, outer.signal, async (limit) => {
+      // The call shares the link with all records in flight.
+      connection.recordBytes += recordBytes;
+      const timeoutMs = this.settings.requestTimeoutMs + uploadMs(connection.recordBytes);
+      return within(Math.min(timeoutMs, TIMER_MS_MAX), late, outer.signal, async (limit) => {
         try {
           return await call(connection, { signal: limit });
         } catch (caught) {
           if (!limit.aborted || outer.signal.aborted) throw caught;
           this.#drop(connection);
           throw limit.reason;
+        } finally {
+          connection.recordBytes -= recordBytes;
         }
       });
     });

@@ -3,6 +3,7 @@
 import type { Topic } from "../gen/millstream/v1/metadata_service_pb.js";
 import { ANY_BROKER, Brokers } from "./brokers.js";
 import { MillstreamError } from "./error.js";
+import { History, RESTORED } from "./history.js";
 import type { ClientSettings } from "./options.js";
 import { abortable } from "./waiting.js";
 import { Warnings } from "./warnings.js";
@@ -13,6 +14,7 @@ export const REFRESH_MS = 5_000;
 export class Cluster {
   readonly brokers: Brokers;
   readonly warnings: Warnings;
+  readonly history: History;
   readonly #closing = new AbortController();
   /** Aborted when the client has ended. */
   readonly closed: AbortSignal = this.#closing.signal;
@@ -22,9 +24,15 @@ export class Cluster {
   constructor(
     settings: ClientSettings,
     private readonly policy: { createMissing: boolean },
+    onRestore = () => {},
   ) {
     this.brokers = new Brokers(settings);
     this.warnings = new Warnings(settings.logger);
+    this.history = new History(this.brokers, this.closed, () => {
+      this.warnings.tell(`${RESTORED}; the client drops its metadata and positions`);
+      this.#topics.clear();
+      onRestore();
+    });
   }
 
   /** The topic as it was last seen. */
@@ -54,7 +62,8 @@ export class Cluster {
     this.brokers.close();
   }
 
-  #describe(name: string): Promise<Topic> {
+  async #describe(name: string): Promise<Topic> {
+    await this.history.check(this.closed);
     return this.brokers.request(ANY_BROKER, this.closed, async ({ metadata }, options) => {
       this.brokers.learn((await metadata.describeCluster({}, options)).nodes);
       // A broker that lags could deny a new topic, or bring a deleted one back.

@@ -23,7 +23,7 @@ export interface ClientOptions {
   bootstrapServers?: string | readonly string[];
   /** Switches TLS on. Default: plaintext. */
   tls?: TlsOptions;
-  /** How long to wait for the answer to one request. Default: 30 s. */
+  /** The time limit of one request, plus 1 s for each 8 kB of records in flight. Default: 30 s. */
   requestTimeoutMs?: number;
   /** A connection that is silent for this long is pinged. Default: 10 s. */
   keepaliveTimeMs?: number;

@@ -4,7 +4,7 @@ import type { Cluster } from "../client/cluster.js";
 import type { MillstreamError } from "../client/error.js";
 import { Condition } from "../client/waiting.js";
 import type { ConsumerSettings } from "./options.js";
-import { Reader, type ReaderOwner } from "./reader.js";
+import { Reader, type ReaderOwner, type Visit } from "./reader.js";
 import {
   type ConsumerRecord,
   nameOf,
@@ -17,6 +17,7 @@ import {
 export class Assignment implements ReaderOwner {
   readonly changed = new Condition();
   readonly doubted = new Condition();
+  readonly visits = new Map<string, Visit>();
   /** Owned, but the application has not been told. */
   readonly fresh = new Set<Reader>();
   /** Owned, and to be released. */

@@ -3,6 +3,7 @@
 import { setImmediate } from "node:timers/promises";
 import { Cluster } from "../client/cluster.js";
 import { asError, MillstreamError, withFate } from "../client/error.js";
+import { RESTORED } from "../client/history.js";
 import { signalOf, type WaitOptions } from "../client/options.js";
 import { checked } from "../client/validation.js";
 import { abortable, onAbort, throwIfAborted } from "../client/waiting.js";
@@ -35,7 +36,7 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
 
   constructor(options: ConsumerOptions) {
     const settings = consumerSettings(options);
-    this.#cluster = new Cluster(settings, { createMissing: false });
+    this.#cluster = new Cluster(settings, { createMissing: false }, () => this.#dropPositions());
     this.#assignment = new Assignment(settings, this.#cluster);
     this.#topics = new TopicWatch(this.#assignment, this.#closing.signal);
     this.#group = settings.groupId ? new Group(this.#assignment, this.#closing.signal) : undefined;
@@ -183,6 +184,13 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
       this.#checkUsable();
       return find();
     }, signal);
+  }
+
+  /** After a restore of the cluster, the logs may be shorter or hold other records. */
+  #dropPositions(): void {
+    if (this.#group) this.#group.expire(RESTORED);
+    else for (const reader of this.#assignment.readers) reader.seek(undefined);
+    this.#assignment.doubted.notify();
   }
 
   #checkUsable(): void {

@@ -37,11 +37,19 @@ export class Group {
   tick(): void {
     const { settings, cluster } = this.assignment;
     if (!this.#member.left && performance.now() - this.#polledAtMs > settings.maxPollIntervalMs) {
-      cluster.warnings.tell("no poll within maxPollIntervalMs: leaving the group until the next");
+      cluster.warnings.tell(
+        `no poll for ${settings.maxPollIntervalMs} ms (max.poll.interval.ms), so the consumer leaves ` +
+          "its group until the next poll, and uncommitted records will be delivered again: " +
+          "poll more often or raise maxPollIntervalMs",
+      );
       this.assignment.loseAll();
-      void this.#member.leave();
+      void this.#member.leave({ pollIntervalExceeded: true });
     }
     this.#member.tick();
+  }
+
+  expire(why: string): void {
+    this.#member.expire(why);
   }
 
   close(): Promise<void> {

@@ -1,5 +1,6 @@
 /** One membership in a group, from join to leave: heartbeats, assignments and the lease. */
 
+import { asError, type MillstreamError } from "../client/error.js";
 import { backoffMs, isTransient } from "../client/retry.js";
 import { pause, within } from "../client/waiting.js";
 import type {
@@ -58,6 +59,13 @@ export class Member {
     }
   }
 
+  /** Drops all partitions without a commit, and joins again. */
+  expire(why: string): void {
+    if (this.left) return;
+    this.#lose(why);
+    this.#stream.end(why);
+  }
+
   /** One attempt, while connected. */
   async commit(
     offsets: (PartitionId & Position)[],
@@ -69,7 +77,7 @@ export class Member {
   }
 
   /** From now on this member does not touch the assignment. Never throws. */
-  leave(): Promise<void> {
+  leave(reason = { pollIntervalExceeded: false }): Promise<void> {
     const { cluster, changed } = this.assignment;
     this.#leaving ??= within(
       LEAVE_MS,
@@ -82,7 +90,7 @@ export class Member {
           signal,
         );
         const { memberId } = this.#identity;
-        await this.#stream.ask({ case: "leave", value: { memberId } }, signal);
+        await this.#stream.ask({ case: "leave", value: { memberId, ...reason } }, signal);
       },
     )
       .catch(() => {})
@@ -96,8 +104,7 @@ export class Member {
   async #run(): Promise<void> {
     const { cluster, changed } = this.assignment;
     while (!this.#gone.signal.aborted && !cluster.closed.aborted) {
-      this.#join();
-      const error = await this.#stream.run(cluster.brokers, (message) => this.#receive(message));
+      const error = await this.#attend();
       changed.notify();
       const fenced = error.reason === "UNKNOWN_MEMBER" || error.reason === "FENCED_MEMBER_EPOCH";
       if (fenced || !isTransient(error)) {
@@ -110,6 +117,19 @@ export class Member {
       }
       await pause(backoffMs(this.#failures++, error), this.#gone.signal);
     }
+  }
+
+  /** Runs one session stream, and returns why it ended. */
+  async #attend(): Promise<MillstreamError> {
+    const { brokers, history } = this.assignment.cluster;
+    try {
+      // A restored group may know this member, and would accept its offsets of the old logs.
+      if (this.#identity.memberId) await history.check(this.#gone.signal);
+    } catch (caught) {
+      return asError(caught);
+    }
+    this.#join();
+    return this.#stream.run(brokers, (message) => this.#receive(message));
   }
 
   #join(): void {
@@ -181,9 +201,7 @@ export class Member {
 
   #checkLease(): void {
     if (performance.now() < this.#leaseEndMs) return;
-    const why = "no heartbeat was answered within sessionTimeoutMs";
-    this.#lose(why);
-    this.#stream.end(why);
+    this.expire("no heartbeat was answered within sessionTimeoutMs");
   }
 
   #lose(why: string): void {

@@ -2,17 +2,25 @@
 
 import type { Cluster } from "../client/cluster.js";
 import { asError, MillstreamError } from "../client/error.js";
+import { RESTORED } from "../client/history.js";
 import { isTransient, retry } from "../client/retry.js";
 import { Condition, pause, throwIfAborted } from "../client/waiting.js";
+import type { SubscribedGap } from "../gen/millstream/v1/broker_service_pb.js";
 import { fetchCommitted, listOffset, type Position } from "./offsets.js";
 import type { ConsumerSettings } from "./options.js";
-import { ConsumerRecord, nameOf, type PartitionId, type SeekTarget } from "./record.js";
+import { ConsumerRecord, nameOf, type PartitionId, type SeekTarget, sameTopic } from "./record.js";
 import { RecordBuffer } from "./record_buffer.js";
 
 // A lasting failure is thrown again and again; other partitions get their turn in between.
 const FAILURE_PAUSE_MS = 1_000;
 // These are part of every topic's start, or are told by the watch of the topic.
 const EXPECTED = new Set(["UNKNOWN_TOPIC", "OFFSET_NOT_AVAILABLE"]);
+
+/** In which topic, and after how many restores of the cluster, a partition last had a position. */
+export interface Visit {
+  readonly id: PartitionId;
+  readonly restores: number;
+}
 
 export interface ReaderOwner {
   readonly settings: ConsumerSettings;
@@ -23,6 +31,8 @@ export interface ReaderOwner {
   readonly shareBytes: number;
   /** Notified when a topic seems to be gone. */
   readonly doubted: Condition;
+  /** By the name of the partition. Outlives readers. */
+  readonly visits: Map<string, Visit>;
 }
 
 export class Reader {
@@ -70,7 +80,11 @@ export class Reader {
     const messages = this.#buffer.take(max);
     const last = messages.at(-1);
     if (!last) return [];
-    this.delivered = { offset: last.offset + 1n, leaderEpoch: last.leaderEpoch };
+    // What follows an empty buffer may be the end of a gap.
+    this.delivered =
+      !this.#buffer.bytes && typeof this.#next === "bigint"
+        ? { offset: this.#next, leaderEpoch: this.#lastEpoch }
+        : { offset: last.offset + 1n, leaderEpoch: last.leaderEpoch };
     if (this.#buffer.bytes < this.owner.shareBytes) this.#taken.notify();
     return messages.map((message) => new ConsumerRecord(this.id.topic, message));
   }
@@ -87,7 +101,37 @@ export class Reader {
     // The start is committed too: the next owner would find a later "latest", and skip records.
     this.delivered = typeof target === "bigint" ? { offset: target, leaderEpoch } : undefined;
     this.processed = this.delivered;
-    this.owner.changed.notify();
+    const { visits, cluster, changed } = this.owner;
+    if (this.delivered)
+      visits.set(nameOf(this.id), { id: this.id, restores: cluster.history.restores });
+    changed.notify();
+  }
+
+  /** Moves past offsets without records, so that a commit can reach the end of a compacted log. */
+  #skip({ nextOffset, leaderEpoch }: SubscribedGap): void {
+    this.#next = nextOffset;
+    this.#lastEpoch = leaderEpoch;
+    if (this.#buffer.bytes) return;
+    const idle = this.processed === this.delivered;
+    this.delivered = { offset: nextOffset, leaderEpoch };
+    if (idle) this.processed = this.delivered;
+  }
+
+  /** After a restore, starting at the end would skip the records that were written since. */
+  #startWithoutOffset(): SeekTarget {
+    const { settings, visits, cluster } = this.owner;
+    const policy = settings.autoOffsetReset;
+    const last = visits.get(nameOf(this.id));
+    if (policy !== "earliest" && last && last.restores < cluster.history.restores) {
+      if (policy === "latest" && !sameTopic(last.id, this.id)) return "earliest";
+      const message = `${RESTORED}, so the position is no longer valid; seek to continue`;
+      throw new MillstreamError("OFFSET_OUT_OF_RANGE", message);
+    }
+    if (policy !== "none") return policy;
+    throw new MillstreamError(
+      "NO_COMMITTED_OFFSET",
+      'there is no committed offset, and autoOffsetReset is "none"',
+    );
   }
 
   #restart(): void {
@@ -146,7 +190,9 @@ export class Reader {
       );
       throwIfAborted(signal);
       if (error.reason !== "OFFSET_OUT_OF_RANGE" || policy === "none") throw error;
-      cluster.warnings.tell(`${nameOf(this.id)}: ${error.message}; going on at ${reset}`);
+      cluster.warnings.tell(
+        `${nameOf(this.id)}: ${error.message}; the position is reset to offset ${reset}, so records may be skipped`,
+      );
       // The log may have been cut below the committed offset, which then has moved too.
       this.#committedKnown = false;
       this.#moveTo(reset);
@@ -156,6 +202,8 @@ export class Reader {
   /** The offset to subscribe at, once the leader is seen to know this topic id. */
   async #locate(signal: AbortSignal): Promise<bigint> {
     const { cluster, settings } = this.owner;
+    // A broker can serve records without the quorum, so reading does not depend on this check.
+    await cluster.history.check(signal).catch(() => {});
     if (!cluster.known(this.id.topic)) await cluster.lookUp(this.id.topic, signal);
     if (settings.groupId && !this.#committedKnown) {
       const committed = await fetchCommitted(cluster, settings.groupId, this.id, signal);
@@ -165,19 +213,12 @@ export class Reader {
         this.#moveTo(committed.offset, committed.leaderEpoch);
       this.#committedKnown = true;
     }
-    const target = this.#next ?? settings.autoOffsetReset;
-    if (target === "none") {
-      throw new MillstreamError(
-        "NO_COMMITTED_OFFSET",
-        'there is no committed offset, and autoOffsetReset is "none"',
-      );
-    }
-    const found = await listOffset(
-      cluster,
-      this.id,
-      target === "latest" ? target : "earliest",
-      signal,
-    );
+    // Fails if the topic id is gone, which is a reason to wait for its successor, not to give up.
+    const earliest = await listOffset(cluster, this.id, "earliest", signal);
+    throwIfAborted(signal);
+    const target = this.#next ?? this.#startWithoutOffset();
+    const found =
+      target === "latest" ? await listOffset(cluster, this.id, target, signal) : earliest;
     throwIfAborted(signal);
     const offset = typeof target === "bigint" ? target : found;
     if (offset !== this.#next) this.#moveTo(offset);
@@ -188,13 +229,22 @@ export class Reader {
     const { cluster, changed } = this.owner;
     const { topic, topicId, partition } = this.id;
     const start = { kind: { case: "offset", value: offset } } as const;
-    const request = { topic, topicId, partitions: [partition], start, lastEpoch: this.#lastEpoch };
+    const request = {
+      topic,
+      topicId,
+      partitions: [partition],
+      start,
+      lastEpoch: this.#lastEpoch,
+      reportGaps: true,
+    };
     this.#leader = cluster.leader(topic, partition);
     return cluster.brokers.stream(this.#leader, signal, async ({ broker }, options) => {
       let confirmed = false;
       const hasRoom = () => this.#buffer.bytes < this.owner.shareBytes;
       await this.#taken.until(hasRoom, signal);
-      for await (const { records } of broker.subscribe(request, options)) {
+      for await (const { records, gap } of broker.subscribe(request, options)) {
+        throwIfAborted(signal);
+        if (gap) this.#skip(gap);
         const last = records.at(-1);
         if (!last) continue;
         // Older brokers ignore the id, and read the topic that had the name when the stream began.

@@ -9,6 +9,8 @@ const EPOCH_MAX = 32_767;
 export interface Identity {
   readonly producerId: bigint;
   readonly producerEpoch: number;
+  /** How many restores of the cluster were known when the id was allocated. */
+  readonly restores: number;
 }
 
 /**
@@ -22,7 +24,7 @@ export class Identities {
   constructor(private readonly cluster: Cluster) {}
 
   async current(signal: AbortSignal): Promise<Identity> {
-    if (this.#current) return this.#current;
+    if (this.#current?.restores === this.cluster.history.restores) return this.#current;
     this.#allocation ??= this.#allocate().finally(() => {
       this.#allocation = undefined;
     });
@@ -37,13 +39,13 @@ export class Identities {
   }
 
   async #allocate(): Promise<Identity> {
-    const { brokers, closed } = this.cluster;
+    const { brokers, closed, history } = this.cluster;
     const { producerId, producerEpoch } = await brokers.request(
       ANY_BROKER,
       closed,
       ({ metadata }, options) => metadata.allocateProducerId({}, options),
     );
-    this.#current = { producerId, producerEpoch };
+    this.#current = { producerId, producerEpoch, restores: history.restores };
     return this.#current;
   }
 }

@@ -24,7 +24,7 @@ const RULES: Rules<ProducerOptions> = {
   ...CLIENT_RULES,
   lingerMs: integer(0),
   batchSize: integer(1, 4 * MIB),
-  maxRequestSize: integer(1024, 8 * MIB),
+  maxRequestSize: integer(1024, 15 * MIB - 1024),
   bufferMemory: integer(16 * 1024),
   deliveryTimeoutMs: integer(1),
 };

@@ -81,13 +81,13 @@ export class PartitionQueue {
     }
     const wanted = deliveries.filter((one) => !one.aborted);
     if (!wanted.length) return;
-    const messages = wanted.map((one) => one.record.message);
+    const records = wanted.map((one) => one.record);
     try {
       const stored = await within(
         deadlineMs - performance.now(),
         "the record was not acknowledged within deliveryTimeoutMs",
         this.closed,
-        (signal) => this.publisher.publish(messages, signal),
+        (signal) => this.publisher.publish(records, signal),
       );
       for (const [index, one] of wanted.entries())
         one.succeed(this.publisher.partition, stored[index]);

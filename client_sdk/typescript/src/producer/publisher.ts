@@ -2,14 +2,12 @@
 
 import type { Cluster } from "../client/cluster.js";
 import { asError, MillstreamError, withFate } from "../client/error.js";
+import { RESTORED } from "../client/history.js";
 import { retry } from "../client/retry.js";
-import {
-  Acks,
-  type PublishedRecord,
-  type PublishRecord,
-} from "../gen/millstream/v1/broker_service_pb.js";
+import { Acks, type PublishedRecord } from "../gen/millstream/v1/broker_service_pb.js";
 import type { Identities, Identity } from "./identity.js";
 import { checkPartition } from "./partitioner.js";
+import type { PreparedRecord } from "./record.js";
 
 const SEQUENCE_MODULUS = 2 ** 31;
 
@@ -27,7 +25,8 @@ export class Publisher {
   ) {}
 
   /** One at a time: unary calls can overtake each other. Empty if the offsets are not known. */
-  async publish(records: PublishRecord[], signal: AbortSignal): Promise<PublishedRecord[]> {
+  async publish(records: PreparedRecord[], signal: AbortSignal): Promise<PublishedRecord[]> {
+    const { restores } = this.cluster.history;
     this.#unsure = false;
     try {
       const stored = await retry(
@@ -40,19 +39,24 @@ export class Publisher {
     } catch (caught) {
       // Under the same numbers the next batch could be taken for a repeat of this one.
       this.#endEpoch();
-      throw withFate(caught, this.#unsure);
+      const error = withFate(caught, this.#unsure);
+      if (restores === this.cluster.history.restores) throw error;
+      throw new MillstreamError(error.reason, `${RESTORED}: ${error.message}`, error);
     }
   }
 
-  async #attempt(records: PublishRecord[], signal: AbortSignal): Promise<PublishedRecord[]> {
+  async #attempt(records: PreparedRecord[], signal: AbortSignal): Promise<PublishedRecord[]> {
     const { cluster, topic, partition } = this;
+    if (!this.#unsure && this.#predatesRestore) this.#endEpoch();
     this.#identity ??= await this.identities.current(signal);
+    const { producerId, producerEpoch } = this.#identity;
     const request = {
       topic,
       partition,
-      records,
+      records: records.map((one) => one.message),
       acks: Acks.ALL,
-      ...this.#identity,
+      producerId,
+      producerEpoch,
       baseSequence: this.#sequence,
     };
     try {
@@ -60,6 +64,7 @@ export class Publisher {
         cluster.leader(topic, partition),
         signal,
         ({ broker }, options) => broker.publish(request, options),
+        records.reduce((sum, one) => sum + one.bytes, 0),
       );
       return response.records;
     } catch (caught) {
@@ -67,8 +72,14 @@ export class Publisher {
       if (reason === "DUPLICATE_SEQUENCE") return [];
       this.#unsure ||= indeterminate || signal.aborted;
       const forgotten = reason === "UNKNOWN_PRODUCER" || reason === "OUT_OF_ORDER_SEQUENCE";
-      // Under another epoch a batch that may be stored could be stored twice.
-      if (!forgotten || this.#unsure) throw caught;
+      if (!forgotten) throw caught;
+      if (this.#unsure) {
+        // Under another epoch a batch that may be stored could be stored twice. But a restored log
+        // that rejects the sequence does not hold the batch, whatever the old log did.
+        await cluster.history.check(signal);
+        if (!this.#predatesRestore) throw caught;
+        this.#unsure = false;
+      }
       this.#endEpoch();
       throw new MillstreamError(reason, message, { retriable: true });
     }
@@ -85,6 +96,10 @@ export class Publisher {
       this.cluster.refresh(this.topic);
     }
     this.cluster.warnings.retrying("send records", error);
+  }
+
+  get #predatesRestore(): boolean {
+    return this.#identity !== undefined && this.#identity.restores < this.cluster.history.restores;
   }
 
   #endEpoch(): void {

@@ -15,6 +15,8 @@ final class Batch {
 
   final long createdAtMs = EventLoop.nowMs();
   final List<PublishRecord> records = new ArrayList<>();
+  // How many restores of the cluster were known when the batch was created.
+  final int restores;
   long memoryBytes;
   // Takes no more records, and does not linger.
   boolean sealed;
@@ -23,6 +25,10 @@ final class Batch {
   boolean inDoubt;
   private final List<CompletableFuture<Receipt>> futures = new ArrayList<>();
   private int wireBytes;
+
+  Batch(int restores) {
+    this.restores = restores;
+  }
 
   static long memoryOf(PublishRecord record) {
     return record.getSerializedSize() + RECORD_OVERHEAD_BYTES * (1L + record.getHeadersCount());

@@ -1,5 +1,6 @@
 package dev.millstream;
 
+import com.google.protobuf.MessageLite;
 import io.grpc.CallOptions;
 import io.grpc.ConnectivityState;
 import io.grpc.ManagedChannel;
@@ -18,6 +19,8 @@ final class Brokers {
   private static final int MESSAGE_BYTES_MAX = 16 << 20;
   // Fixed, because gRPC would let the unread bytes of each stream grow to 8 MiB.
   private static final int STREAM_WINDOW_BYTES = 1 << 20;
+  // Beyond request.timeout.ms, a request gets the time to upload it at 8 kB/s.
+  private static final int UPLOAD_BYTES_PER_MS_MIN = 8;
 
   final EventLoop loop;
   final ClientConfig config;
@@ -84,7 +87,7 @@ final class Brokers {
     }
   }
 
-  <Q, A> Call<Q, A> call(
+  <Q extends MessageLite, A> Call<Q, A> call(
       String address,
       MethodDescriptor<Q, A> method,
       Q request,
@@ -92,7 +95,9 @@ final class Brokers {
       Call.Callback<MillstreamException> onFailure) {
     CallOptions options = CallOptions.DEFAULT.withExecutor(loop);
     if (method.getType().serverSendsOneMessage()) {
-      options = options.withDeadlineAfter(config.requestTimeoutMs, TimeUnit.MILLISECONDS);
+      long uploadMs = request.getSerializedSize() / UPLOAD_BYTES_PER_MS_MIN;
+      options =
+          options.withDeadlineAfter(config.requestTimeoutMs + uploadMs, TimeUnit.MILLISECONDS);
     }
     ManagedChannel channel = channels.computeIfAbsent(address, this::connect);
     if (channel.getState(false) == ConnectivityState.TRANSIENT_FAILURE) {

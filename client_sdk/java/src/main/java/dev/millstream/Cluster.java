@@ -1,5 +1,6 @@
 package dev.millstream;
 
+import com.google.protobuf.ByteString;
 import dev.millstream.v1.MetadataServiceGrpc;
 import dev.millstream.v1.Node;
 import dev.millstream.v1.NodeRole;
@@ -16,12 +17,14 @@ import java.util.Set;
 
 /** Brokers, topics and leaders, kept up to date by a watch. */
 final class Cluster {
+  static final String RESTORED = "the cluster was restored from a backup or emptied";
   private static final long OUT_OF_TOUCH_MS = 5_000;
 
   private final Brokers brokers;
   private final Backoff backoff;
   private final Lookouts lookouts;
   private final Runnable onChange;
+  private final Runnable onRestore;
   private final Set<String> watched = new HashSet<>();
   private final Map<String, Topic> topics = new HashMap<>();
   private final Map<Integer, String> addresses = new HashMap<>();
@@ -31,10 +34,14 @@ final class Cluster {
   private boolean lastResort;
   private String clusterId = "";
   private long version;
+  // The brokers' token for the history that led to that version.
+  private ByteString history = ByteString.EMPTY;
+  private int restores;
 
-  Cluster(Brokers brokers, Runnable onChange) {
+  Cluster(Brokers brokers, Runnable onChange, Runnable onRestore) {
     this.brokers = brokers;
     this.onChange = onChange;
+    this.onRestore = onRestore;
     backoff = new Backoff(brokers, "watch the cluster");
     lookouts = new Lookouts(brokers, addresses);
   }
@@ -48,6 +55,17 @@ final class Cluster {
   /** Null if it is not known. */
   Topic topic(String name) {
     return topics.get(name);
+  }
+
+  /** How often the cluster was restored from a backup or emptied while this client ran. */
+  int restores() {
+    return restores;
+  }
+
+  /** Whether the watch is down, so that the cluster may have been restored unnoticed. */
+  boolean stale() {
+    // A broker's limit of watches must not stop commits.
+    return backoff.lastError != null && !backoff.lastError.is("THROTTLED");
   }
 
   /** Why the watch is down, if a retry is not likely to help; else null. */
@@ -88,7 +106,10 @@ final class Cluster {
         brokers.recallBootstrap();
       }
       var request =
-          WatchClusterRequest.newBuilder().addAllTopics(watched).setAcceptOutOfTouch(lastResort);
+          WatchClusterRequest.newBuilder()
+              .addAllTopics(watched)
+              .setAcceptOutOfTouch(lastResort)
+              .setHistory(history);
       watch =
           brokers.call(
               brokers.any(),
@@ -110,21 +131,29 @@ final class Cluster {
   }
 
   private void apply(WatchClusterResponse change) {
+    boolean restored = false;
     if (change.getComplete()) {
-      if (change.getClusterId().equals(clusterId) && change.getVersion() < version) {
+      String id = change.getClusterId();
+      restored =
+          change.getDiverged() || !id.isEmpty() && !clusterId.isEmpty() && !id.equals(clusterId);
+      if (!restored && change.getVersion() < version) {
         // Going back would look as if topics had been deleted.
         Call.cancel(watch);
         brokers.avoid(watch.address);
-        backoff.failed(
-            new MillstreamException(
-                "UNAVAILABLE", watch.address + " has old metadata", true, false, 0));
+        String message =
+            watch.address
+                + " has old metadata; after a restore from a backup, create a new client";
+        backoff.failed(new MillstreamException("UNAVAILABLE", message, true, false, 0));
         return;
       }
-      clusterId = change.getClusterId();
+      clusterId = id;
       topics.clear();
       addresses.clear();
     }
     version = change.getVersion();
+    if (!change.getHistory().isEmpty()) {
+      history = change.getHistory();
+    }
     change.getRemovedNodeIdsList().forEach(addresses::remove);
     for (Node node : change.getNodesList()) {
       if (node.getRolesList().contains(NodeRole.NODE_ROLE_BROKER) && !node.getFenced()) {
@@ -142,6 +171,11 @@ final class Cluster {
     answered = true;
     backoff.reset();
     watch.requestNext();
+    if (restored) {
+      restores++;
+      Warnings.always(RESTORED + "; the client drops its metadata and positions");
+      onRestore.run();
+    }
     onChange.run();
   }
 }

@@ -85,10 +85,11 @@ public final class Consumer implements AutoCloseable {
     this.topics = topics;
     this.listener = listener;
     Brokers brokers = new Brokers(loop, config);
-    cluster = new Cluster(brokers, this::topicsChanged);
+    cluster = new Cluster(brokers, this::topicsChanged, this::dropPositions);
     cluster.watch(topics);
     ownership = new Ownership(config, brokers, cluster);
-    session = config.inGroup() ? new GroupSession(config, brokers, topics, ownership) : null;
+    session =
+        config.inGroup() ? new GroupSession(config, brokers, cluster, topics, ownership) : null;
     loop.start("millstream-consumer", this::advance, brokers::close);
   }
 
@@ -299,6 +300,15 @@ public final class Consumer implements AutoCloseable {
       synchronized (loop) {
         ownership.release(leaving, finished && config.autoCommit);
       }
+    }
+  }
+
+  /** After a restore of the cluster, the logs may be shorter or hold other records. */
+  private void dropPositions() {
+    if (session != null) {
+      session.expire(Cluster.RESTORED);
+    } else {
+      ownership.owned().forEach(PartitionReader::dropPosition);
     }
   }
 

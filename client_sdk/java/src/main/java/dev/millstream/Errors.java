@@ -52,6 +52,12 @@ final class Errors {
     return new MillstreamException("TIMED_OUT", message + cause, true, false, 0);
   }
 
+  static MillstreamException afterRestore(MillstreamException cause) {
+    String message = Cluster.RESTORED + ": " + cause.getMessage();
+    return new MillstreamException(
+        cause.reason(), message, cause.retriable(), cause.indeterminate(), cause.retryAfterMs());
+  }
+
   /** The failure of one partition in an answer. */
   static MillstreamException ofResult(int number, String message, RetryAdvice advice) {
     ErrorReason known = ErrorReason.forNumber(number);

@@ -26,6 +26,7 @@ final class GroupSession {
   MillstreamException refusal;
   private final ConsumerConfig config;
   private final Brokers brokers;
+  private final Cluster cluster;
   private final EventLoop loop;
   private final List<String> topics;
   private final Ownership ownership;
@@ -45,9 +46,15 @@ final class GroupSession {
   private long leaveByMs = EventLoop.NEVER;
   private boolean leaveSent;
 
-  GroupSession(ConsumerConfig config, Brokers brokers, List<String> topics, Ownership ownership) {
+  GroupSession(
+      ConsumerConfig config,
+      Brokers brokers,
+      Cluster cluster,
+      List<String> topics,
+      Ownership ownership) {
     this.config = config;
     this.brokers = brokers;
+    this.cluster = cluster;
     this.topics = topics;
     this.ownership = ownership;
     loop = brokers.loop;
@@ -72,11 +79,16 @@ final class GroupSession {
   /** Polls call this too: after a pause of the process they may run before the event loop does. */
   void checkLease() {
     if (EventLoop.nowMs() >= lease.endMs) {
-      lease.endMs = EventLoop.NEVER;
-      ownership.lose(new MillstreamException("UNKNOWN_MEMBER", "the group session timed out"));
-      disconnect();
-      loop.wake();
+      expire("the group session timed out");
     }
+  }
+
+  /** Drops all partitions without a commit, and joins again. */
+  void expire(String why) {
+    lease.endMs = EventLoop.NEVER;
+    ownership.lose(new MillstreamException("UNKNOWN_MEMBER", why));
+    disconnect();
+    loop.wake();
   }
 
   void leaveAndWait() {
@@ -91,7 +103,10 @@ final class GroupSession {
     // Looks again within the interval, so that the end of a poll need not wake the loop.
     if (!stalled && loop.due(Math.min(pollByMs, EventLoop.nowMs() + config.pollIntervalMs))) {
       stalled = true;
-      leave(new MillstreamException("UNKNOWN_MEMBER", "no poll within max.poll.interval.ms"));
+      String message =
+          "no poll within max.poll.interval.ms, so uncommitted records will be delivered again:"
+              + " poll more often, lower max.poll.records or raise the interval";
+      leave(new MillstreamException("UNKNOWN_MEMBER", message));
     }
     if (Call.underWay(stream) && EventLoop.nowMs() >= answerDueMs()) {
       stream.timeOut();
@@ -107,7 +122,10 @@ final class GroupSession {
       sendLeave();
     } else if (joined) {
       sendHeartbeat();
-      sendCommit();
+      // While the watch is down, the offsets may belong to logs that a restore has replaced.
+      if (!cluster.stale()) {
+        sendCommit();
+      }
     }
     loop.wakeAt(Math.min(lease.endMs, answerDueMs()));
   }
@@ -186,7 +204,11 @@ final class GroupSession {
     if (!leaveSent) {
       leaveSent = true;
       boolean comesBack = closed && !config.instanceId.isEmpty();
-      var leave = Leave.newBuilder().setMemberId(memberId).setTemporary(comesBack);
+      var leave =
+          Leave.newBuilder()
+              .setMemberId(memberId)
+              .setTemporary(comesBack)
+              .setPollIntervalExceeded(!closed);
       stream.send(request().setLeave(leave).build());
     }
   }

@@ -30,6 +30,7 @@ final class Ownership {
   // In the order of their turns in a poll.
   private final Set<PartitionReader> inUse = new LinkedHashSet<>();
   private final Map<PartitionReader, Long> releaseByMs = new HashMap<>();
+  private final Map<TopicPartition, PartitionReader.Visit> visits = new HashMap<>();
   private Map<TopicPartition, ByteString> target = Map.of();
   private boolean assignedBefore;
 
@@ -168,7 +169,7 @@ final class Ownership {
     target.forEach(
         (name, topicId) -> {
           if (!readers.containsKey(name)) {
-            var reader = new PartitionReader(name, topicId, config, brokers, cluster);
+            var reader = new PartitionReader(name, topicId, config, brokers, cluster, visits);
             if (assignedBefore && !config.inGroup()) {
               reader.seek(0); // all of it is newer than the consumer; coordinators do the same
             }

@@ -18,6 +18,7 @@ import dev.millstream.v1.TopicPartitions;
 import java.util.ArrayDeque;
 import java.util.Deque;
 import java.util.List;
+import java.util.Map;
 
 /**
  * Reads one partition of one topic id into a bounded buffer.
@@ -27,6 +28,9 @@ import java.util.List;
  * message. Ids never come back: if both succeed, the stream reads the right topic.
  */
 final class PartitionReader {
+  /** In which topic, and after how many restores, a partition last had a position. */
+  record Visit(ByteString topicId, int restores) {}
+
   private static final long UNKNOWN = -1;
   private static final Position EARLIEST = Position.newBuilder().setEarliest(true).build();
   private static final Position LATEST = Position.newBuilder().setLatest(true).build();
@@ -39,6 +43,8 @@ final class PartitionReader {
   private final ConsumerConfig config;
   private final Brokers brokers;
   private final Cluster cluster;
+  // Shared by the readers of a consumer, and outlives them.
+  private final Map<TopicPartition, Visit> visits;
   private final Backoff backoff;
   private final Deque<SubscribedRecord> buffer = new ArrayDeque<>();
   private long bufferedBytes;
@@ -57,12 +63,14 @@ final class PartitionReader {
       ByteString topicId,
       ConsumerConfig config,
       Brokers brokers,
-      Cluster cluster) {
+      Cluster cluster,
+      Map<TopicPartition, Visit> visits) {
     this.name = name;
     this.topicId = topicId;
     this.config = config;
     this.brokers = brokers;
     this.cluster = cluster;
+    this.visits = visits;
     backoff = new Backoff(brokers, "read " + name);
     needsCommitted = config.inGroup();
   }
@@ -97,20 +105,31 @@ final class PartitionReader {
       records.add(Record.of(name.topic(), last));
     }
     if (last != null) {
-      progress.polled = new Progress.Mark(last.getOffset() + 1, last.getLeaderEpoch());
+      // What follows an empty buffer may be the end of a gap.
+      progress.polled =
+          buffer.isEmpty()
+              ? new Progress.Mark(nextOffset, lastEpoch)
+              : new Progress.Mark(last.getOffset() + 1, last.getLeaderEpoch());
       brokers.loop.wake();
     }
   }
 
   void seek(long offset) {
+    dropPosition();
+    nextOffset = offset;
+    progress.moveTo(offset);
+    visits.put(name, new Visit(topicId, cluster.restores()));
+  }
+
+  /** Drops what was read ahead too. Without a seek, auto.offset.reset applies. */
+  void dropPosition() {
     disconnect();
     buffer.clear();
     bufferedBytes = 0;
     failure = null;
     needsCommitted = false;
-    nextOffset = offset;
+    nextOffset = UNKNOWN;
     lastEpoch = null;
-    progress.moveTo(offset);
     backoff.reset();
   }
 
@@ -132,6 +151,9 @@ final class PartitionReader {
     if (Call.underWay(stream) || Call.underWay(lookup) || hasNews() || !backoff.due()) {
       return;
     }
+    if (cluster.stale()) {
+      return; // the watch may be about to report a restore
+    }
     if (needsCommitted) {
       var request =
           FetchOffsetsRequest.newBuilder().setGroupId(config.groupId).addPartitions(toWire());
@@ -143,10 +165,7 @@ final class PartitionReader {
               this::resume,
               this::failed);
     } else if (nextOffset == UNKNOWN) {
-      reset(
-          new MillstreamException(
-              "NO_COMMITTED_OFFSET",
-              name + " has no committed offset, and auto.offset.reset is none"));
+      startWithoutOffset();
     } else {
       // With an epoch the stream judges the offset, since it can tell a cut log from a deleted one.
       Position checked = lastEpoch == null ? next() : EARLIEST;
@@ -170,19 +189,37 @@ final class PartitionReader {
     }
   }
 
-  private void reset(MillstreamException cause) {
-    if (config.offsetReset.equals("none")) {
+  /** After a restore, starting at the end would skip the records that were written since. */
+  private void startWithoutOffset() {
+    Visit last = visits.get(name);
+    String policy = config.offsetReset;
+    if (last == null || last.restores() == cluster.restores() || policy.equals("earliest")) {
+      String message = name + " has no committed offset, and auto.offset.reset is none";
+      reset(policy, new MillstreamException("NO_COMMITTED_OFFSET", message));
+    } else {
+      boolean fromStart = policy.equals("latest") && !last.topicId().equals(topicId);
+      String message =
+          name + ": " + Cluster.RESTORED + ", so the position is no longer valid; seek to continue";
+      reset(
+          fromStart ? "earliest" : "none", new MillstreamException("OFFSET_OUT_OF_RANGE", message));
+    }
+  }
+
+  private void reset(String policy, MillstreamException cause) {
+    if (policy.equals("none")) {
       backoff.failed(cause);
       failure = cause;
       return;
     }
-    boolean toEnd = config.offsetReset.equals("latest");
+    boolean toEnd = policy.equals("latest");
     listOffset(
         cluster.route(name),
         toEnd ? LATEST : EARLIEST,
         offset -> {
           if (nextOffset != UNKNOWN) {
-            Warnings.always(name + " goes on at offset " + offset + ": " + cause.getMessage());
+            Warnings.always(
+                "%s is reset to offset %d, so records may be skipped: %s"
+                    .formatted(name, offset, cause.getMessage()));
           } else if (toEnd && config.autoCommit) {
             // The next owner would find a later end, and skip what came in between.
             progress.toCommit = new Progress.Mark(offset, null);
@@ -225,7 +262,8 @@ final class PartitionReader {
             .setTopic(name.topic())
             .addPartitions(name.partition())
             .setTopicId(topicId)
-            .setStart(next());
+            .setStart(next())
+            .setReportGaps(true);
     if (lastEpoch != null) {
       request.setLastEpoch(lastEpoch);
     }
@@ -254,6 +292,13 @@ final class PartitionReader {
       nextOffset = record.getOffset() + 1;
       lastEpoch = record.getLeaderEpoch();
     }
+    if (message.hasGap()) {
+      nextOffset = message.getGap().getNextOffset();
+      lastEpoch = message.getGap().getLeaderEpoch();
+      if (buffer.isEmpty()) {
+        progress.skipTo(new Progress.Mark(nextOffset, lastEpoch));
+      }
+    }
     paused = Call.underWay(stream);
     backoff.reset();
   }
@@ -275,7 +320,7 @@ final class PartitionReader {
   private void failed(MillstreamException error) {
     disconnect();
     if (error.is("OFFSET_OUT_OF_RANGE")) {
-      reset(error);
+      reset(config.offsetReset, error);
     } else {
       backoff.failed(error);
       failure = error.isFinal() ? error : null;

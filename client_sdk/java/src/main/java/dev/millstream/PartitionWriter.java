@@ -30,6 +30,8 @@ final class PartitionWriter {
   private final Deque<Batch> batches = new ArrayDeque<>();
   private Call<?, ?> call;
   private long producerId;
+  // How many restores of the cluster were known when the writer took that id.
+  private int idRestores;
   private int epoch;
   private int sequence;
 
@@ -51,7 +53,7 @@ final class PartitionWriter {
 
   CompletableFuture<Receipt> add(PublishRecord record) {
     if (batches.isEmpty() || !batches.getLast().takes(record, config.batchBytes)) {
-      batches.add(new Batch());
+      batches.add(new Batch(cluster.restores()));
     }
     Batch batch = batches.getLast();
     CompletableFuture<Receipt> future = batch.add(record, config.batchBytes);
@@ -83,6 +85,10 @@ final class PartitionWriter {
     }
   }
 
+  boolean hasBatches() {
+    return !batches.isEmpty();
+  }
+
   void close() {
     while (!batches.isEmpty()) {
       giveUp(Errors.closed());
@@ -90,13 +96,18 @@ final class PartitionWriter {
   }
 
   private boolean hasId() {
+    if (idRestores < cluster.restores() && !batches.getFirst().inDoubt) {
+      producerId = 0;
+    }
     if (producerId == 0 || epoch > EPOCH_MAX) {
       AllocateProducerIdResponse fresh = ids.otherThan(producerId);
       if (fresh == null) {
         return false;
       }
       producerId = fresh.getProducerId();
+      idRestores = cluster.restores();
       epoch = fresh.getProducerEpoch();
+      sequence = 0;
     }
     return true;
   }
@@ -133,22 +144,30 @@ final class PartitionWriter {
   private void failed(MillstreamException error) {
     Batch batch = batches.getFirst();
     batch.inDoubt |= error.indeterminate();
+    boolean forgotten = error.is("UNKNOWN_PRODUCER", "OUT_OF_ORDER_SEQUENCE");
+    if (forgotten && idRestores < cluster.restores()) {
+      // A restored log that rejects the sequence does not hold the batch, whatever the old log did.
+      batch.inDoubt = false;
+    }
     if (error.is("DUPLICATE_SEQUENCE")) {
       stored(List.of());
-    } else if (error.is("UNKNOWN_PRODUCER", "OUT_OF_ORDER_SEQUENCE") && !batch.inDoubt) {
+    } else if (forgotten && !batch.inDoubt) {
       // A batch in doubt fails instead: under another epoch it could be stored twice.
       nextEpoch();
       backoff.failed(error);
-    } else if (error.isFinal()) {
+    } else if (error.isFinal() && !(forgotten && cluster.stale())) {
+      // While the watch is down, it may be about to report a restore.
       giveUp(error);
     } else {
       backoff.failed(error);
     }
   }
 
-  private void giveUp(MillstreamException error) {
+  private void giveUp(MillstreamException cause) {
     abandonCall();
     Batch batch = batches.remove();
+    MillstreamException error =
+        batch.restores < cluster.restores() ? Errors.afterRestore(cause) : cause;
     if (batch.sent) {
       nextEpoch(); // or the next batch could pass for a repeat of this one
     }

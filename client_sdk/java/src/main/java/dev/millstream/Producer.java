@@ -44,7 +44,7 @@ public final class Producer implements AutoCloseable {
   private Producer(ProducerConfig config) {
     this.config = config;
     brokers = new Brokers(loop, config);
-    cluster = new Cluster(brokers, () -> {});
+    cluster = new Cluster(brokers, () -> {}, this::restored);
     ids = new ProducerIds(brokers);
     buffer = new SendBuffer(loop, config.bufferBytes);
     partitioner = new Partitioner(config.batchBytes);
@@ -152,8 +152,7 @@ public final class Producer implements AutoCloseable {
     if (knows(record)) {
       return cluster.topic(record.topic);
     }
-    TopicLookup lookup =
-        lookups.computeIfAbsent(record.topic, name -> new TopicLookup(brokers, cluster, name));
+    TopicLookup lookup = lookUp(record.topic);
     lookup.wantedUntilMs = deadlineMs;
     loop.wake();
     loop.await(() -> knows(record) || lookup.refused(), deadlineMs);
@@ -169,6 +168,21 @@ public final class Producer implements AutoCloseable {
     }
     throw Errors.timedOut(
         "topic " + record.topic + " was not found within max.block.ms", cluster.refusal());
+  }
+
+  /** Takes a new producer id, and has the topics of waiting records created as for a first send. */
+  private void restored() {
+    ids.discard();
+    writers.forEach(
+        (name, writer) -> {
+          if (writer.hasBatches() && cluster.topic(name.topic()) == null) {
+            lookUp(name.topic()).wantedUntilMs = EventLoop.nowMs() + config.blockMs;
+          }
+        });
+  }
+
+  private TopicLookup lookUp(String topic) {
+    return lookups.computeIfAbsent(topic, name -> new TopicLookup(brokers, cluster, name));
   }
 
   private void advance() {

@@ -2,8 +2,10 @@ package dev.millstream;
 
 /** The keys of a producer. */
 final class ProducerConfig extends ClientConfig {
-  // Leaves room below the 8 MiB that brokers accept in a request.
+  // Leaves room below 8 MiB, the largest request of brokers up to version 0.2.0.
   private static final int BATCH_BYTES_MAX = 7 << 20;
+  // A single record may be larger: later brokers accept requests of 15 MiB.
+  private static final int RECORD_BYTES_MAX = (15 << 20) - 1024;
 
   final int lingerMs;
   final int batchBytes;
@@ -16,7 +18,7 @@ final class ProducerConfig extends ClientConfig {
     super(keys);
     lingerMs = keys.number("linger.ms", 0, 0);
     batchBytes = keys.number("batch.size", 256 << 10, 1, BATCH_BYTES_MAX);
-    recordBytesMax = keys.number("max.request.size", 1 << 20, 1024, BATCH_BYTES_MAX);
+    recordBytesMax = keys.number("max.request.size", 1 << 20, 1024, RECORD_BYTES_MAX);
     bufferBytes = keys.number("buffer.memory", 32 << 20, 16 << 10);
     blockMs = keys.number("max.block.ms", 60_000, 0);
     deliveryTimeoutMs = keys.number("delivery.timeout.ms", 120_000, 1);

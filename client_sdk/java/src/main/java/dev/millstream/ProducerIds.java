@@ -33,6 +33,10 @@ final class ProducerIds {
     return null;
   }
 
+  void discard() {
+    newest = null;
+  }
+
   private void allocated(AllocateProducerIdResponse answer) {
     newest = answer;
     backoff.reset();

@@ -23,6 +23,14 @@ final class Progress {
     }
   }
 
+  /** Moves past offsets without records, so that a commit can reach the end of a compacted log. */
+  void skipTo(Mark gapEnd) {
+    if (processed != null && processed.equals(polled)) {
+      processed = gapEnd;
+    }
+    polled = gapEnd;
+  }
+
   void moveTo(long offset) {
     polled = new Mark(offset, null);
     if (processed != null && processed.offset() > offset) {
