@@ -1,8 +1,9 @@
 """Clusters and drivers for the scenarios, and their table at the end of a run."""
 
 import re
+import time
 import uuid
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
 import pytest
@@ -13,18 +14,20 @@ from cryptography.hazmat.primitives.serialization import (
     load_pem_private_key,
 )
 
-from millstream import Admin, NewTopic
+from millstream import Admin, NewTopic, Producer
 from millstream_server.local_cluster.supervisor import LocalCluster
 from tests.campaigns.embedded import EmbeddedNode
 from tests.cluster.programs import give_up
 from tests.fakes.authority import Authority
-from tests.sdks.driver import DriverPool
+from tests.sdks import raw_log
+from tests.sdks.driver import PATIENCE_S, DriverPool
 from tests.sdks.languages import LANGUAGES, missing
 from tests.sdks.outages import cut_a_log, freeze_a_broker
 from tests.sdks.relay import Relay
+from tests.sdks.restores import empty_the_cluster, restore_a_backup
 from tests.sdks.table import table
 
-_SCENARIO = re.compile(r"sdks/test_scenarios\.py::(\w+)\[(\w+)\]")
+_SCENARIO = re.compile(r"sdks/test_scenarios\.py::(?:\w+::)?(\w+)\[(\w+)\]")
 
 
 def pytest_terminal_summary(terminalreporter):
@@ -97,6 +100,8 @@ def relay(tmp_path_factory):
         advertised_listeners=relay.address,
         auto_create_topics_enable=False,
         offsets_topic_num_partitions=1,
+        log_cleaner_backoff_ms=100,
+        log_retention_check_interval_ms=100,
     )
     relay.start(node.address)
     node.start()
@@ -112,6 +117,50 @@ def stage(pool, relay, language):
         yield stage
     relay.on_request.clear()
     relay.on_response.clear()
+
+
+@pytest.fixture(scope="module")
+def compacted_topic(pool, relay):
+    """Offset 0 holds a record. Compaction has removed those of offsets 1 and 2, the last ones."""
+    configs = {
+        "cleanup.policy": "compact",
+        "segment.ms": "1000",
+        "delete.retention.ms": "100",
+        "min.cleanable.dirty.ratio": "0",
+    }
+    with Stage(pool, relay.address) as stage:
+        topic = stage.topic(configs=configs)
+    with Producer(bootstrap_servers=relay.address) as producer:
+        for key, value in (("kept", "1"), ("deleted", "2"), ("deleted", None)):
+            producer.send_and_wait(topic, value, key=key)
+    deadline_s = time.monotonic() + PATIENCE_S
+    while raw_log.count(relay.address, topic) > 1:
+        assert time.monotonic() < deadline_s, "the topic was not compacted"
+        time.sleep(0.1)
+    return topic
+
+
+@contextmanager
+def _after(replace_data, pool, folder):
+    """Runs a node of its own through a fault. Yields the clients by language, and an Admin."""
+    node = EmbeddedNode(folder, offsets_topic_num_partitions=1)
+    with ExitStack() as stack:
+        node.start()
+        stack.callback(node.kill)
+        stage = stack.enter_context(Stage(pool, node.address))
+        yield replace_data(node, stage, [one for one in LANGUAGES if not missing(one)]), stage.admin
+
+
+@pytest.fixture(scope="class")
+def restored(pool, tmp_path_factory):
+    with _after(restore_a_backup, pool, tmp_path_factory.mktemp("restored")) as result:
+        yield result
+
+
+@pytest.fixture(scope="class")
+def emptied(pool, tmp_path_factory):
+    with _after(empty_the_cluster, pool, tmp_path_factory.mktemp("emptied")) as result:
+        yield result
 
 
 @pytest.fixture(scope="module")

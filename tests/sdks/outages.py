@@ -11,8 +11,6 @@ from tests.sdks.driver import PATIENCE_S, record
 # Far beyond the patience of a test, so that no time-out gets a client away from a frozen broker.
 _NEVER = {"request_timeout_ms": 100_000, "keepalive_timeout_ms": 100_000}
 _TIMEOUTS = {
-    # It learns of the others only from the frozen broker, and so has to notice by a ping.
-    "python": {"keepalive_time_ms": 5_000, "keepalive_timeout_ms": 2_000},
     # Its pings are fixed, and fail after 40 s.
     "go": {"request_timeout_ms": 100_000, "delivery_timeout_ms": 30_000},
 }

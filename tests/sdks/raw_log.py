@@ -24,6 +24,14 @@ def append(address, topic_id, batches):
     assert not result.error, result.message
 
 
+def count(address, topic):
+    """How many records the log holds, which compaction makes fewer than its offsets."""
+    ends = {"start": pb.Position(earliest=True), "stop": pb.Position(latest=True)}
+    with _channel(address) as channel:
+        responses = BrokerServiceStub(channel).Subscribe(pb.SubscribeRequest(topic=topic, **ends))
+        return sum(len(one.records) for one in responses)
+
+
 def read(address, topic_id):
     """All batches of a log that is not empty."""
     request = pb.FetchRequest(positions=[pb.FetchPosition(topic_id=topic_id)], credit_bytes=1 << 20)

@@ -10,6 +10,7 @@ from google.protobuf import descriptor_pool, message_factory
 from google.rpc import error_details_pb2, status_pb2
 
 _CALLS_MAX = 200
+_ANY_SIZE = ("grpc.max_receive_message_length", -1)
 
 
 class Abort(Exception):
@@ -36,12 +37,12 @@ class Relay(grpc.GenericRpcHandler):
 
     def __init__(self):
         self.on_request, self.on_response = {}, {}
-        self._server = grpc.server(ThreadPoolExecutor(_CALLS_MAX), [self])
+        self._server = grpc.server(ThreadPoolExecutor(_CALLS_MAX), [self], options=[_ANY_SIZE])
         self.address = f"127.0.0.1:{self._server.add_insecure_port('127.0.0.1:0')}"
 
     def start(self, node_address):
         options = [("grpc.enable_http_proxy", 0), ("grpc.initial_reconnect_backoff_ms", 100)]
-        self._channel = grpc.insecure_channel(node_address, options)
+        self._channel = grpc.insecure_channel(node_address, [*options, _ANY_SIZE])
         self._server.start()
 
     def stop(self):

@@ -3,6 +3,7 @@ manual, so its name is written for people."""
 
 import itertools
 import threading
+from queue import SimpleQueue
 from zlib import crc32
 
 import grpc
@@ -15,9 +16,10 @@ from millstream.v1 import errors_pb2
 from tests.fakes.authority import Authority
 from tests.fakes.broker_node import batch_of
 from tests.sdks import raw_log, vectors
-from tests.sdks.driver import DriverError, decoded, poll_until, record, values
+from tests.sdks.driver import PATIENCE_S, DriverError, decoded, poll_until, record, values
 from tests.sdks.languages import LANGUAGES, WITH_BATCHES, missing
 from tests.sdks.relay import Abort
+from tests.sdks.restores import NEW
 
 # The first test of a language builds its SDK.
 pytestmark = pytest.mark.slow
@@ -106,6 +108,14 @@ def test_goes_on_after_a_record_that_is_refused(stage):
     assert values(driver.consumer(topic).read(3)) == numbers(3)
 
 
+def test_sends_and_reads_a_record_of_ten_mebibytes(stage):
+    topic = stage.topic(configs={"max.message.bytes": str(11 << 20)})
+    sent = [b"before", bytes(10 << 20), b"after"]
+    driver = stage.driver().producer(max_request_size=11 << 20)
+    driver.deliver(record(topic, one) for one in sent)
+    assert list(map(crc32, values(driver.consumer(topic).read(3)))) == list(map(crc32, sent))
+
+
 def test_delivers_what_waits_when_it_is_closed(stage):
     topic = stage.topic()
     driver = stage.driver().producer(linger_ms=60_000)
@@ -182,6 +192,27 @@ def test_goes_on_at_the_start_of_the_log_when_its_position_was_deleted(stage):
     stage.admin.alter_group_offsets(topic, {TopicPartition(topic, 0): 2})
     stage.admin.delete_records({TopicPartition(topic, 0): 6})
     assert values(driver.consumer(topic, group_id=topic).read(4)) == numbers(6, 10)
+
+
+def test_commits_the_end_of_a_compacted_log_whose_last_records_are_gone(
+    stage, language, compacted_topic
+):
+    group = f"{compacted_topic}-{language}"
+    driver = stage.driver().consumer(compacted_topic, group_id=group)
+    assert values(driver.read(1)) == [b"1"]
+    poll_until(lambda: driver.ask("commit") == {} and committed(stage, group) == 3, driver)
+
+
+def test_tells_its_group_that_it_leaves_because_it_did_not_poll(stage, relay):
+    topic, leaves = stage.topic(), SimpleQueue()
+    relay.on_request["Session"] = lambda one: (
+        leaves.put(one.leave) if one.HasField("leave") else None
+    )
+    driver = stage.driver().producer().consumer(topic, group_id=topic, max_poll_interval_ms=1_000)
+    driver.deliver(numbered(topic, 1))
+    driver.read(1)
+    assert leaves.get(timeout=PATIENCE_S).poll_interval_exceeded
+    assert values(driver.read(1)) == numbers(1)
 
 
 def test_shares_a_topic_with_members_in_all_other_languages(stage, language):
@@ -278,6 +309,34 @@ def test_uses_mutual_tls_and_refuses_an_unknown_authority(language, tls_node, tl
     except DriverError as refusal:  # some connect when they are made
         (error,) = refusal.args
     assert error["reason"] in ("TIMED_OUT", "UNAVAILABLE")
+
+
+# Each class limits the life of its fixture, so that the next test can use the same drivers.
+class TestRestoredCluster:
+    def test_continues_or_names_the_cause_after_a_restore_from_a_backup(self, language, restored):
+        clients, admin = restored
+        topic, member, alone = clients[language]
+        assert [one.get("offset", one) for one in member.flush()] == [11]
+        member.deliver([record(topic, b"later")])
+        expected = [*NEW, b"waiting", b"later"]
+        assert values(member.read(12)) == expected
+        member.ask("commit")
+        assert [one.offset for one in admin.list_group_offsets(topic).values()] == [13]
+        # It has no committed offset to return to, and the end of the log would skip records.
+        with pytest.raises(DriverError, match="restored from a backup"):
+            alone.read(1)
+        alone.ask("seek", topic=topic, partition=0, offset=1)
+        assert values(alone.read(12)) == expected
+
+
+class TestEmptiedCluster:
+    def test_continues_when_the_cluster_starts_again_without_its_data(self, language, emptied):
+        clients, _ = emptied
+        topic, member, alone = clients[language]
+        assert [one.get("offset", one) for one in member.flush()] == [0]
+        member.deliver([record(topic, b"later")])
+        assert values(member.read(2)) == values(alone.read(2)) == [b"waiting", b"later"]
+        member.ask("commit")
 
 
 def test_loses_and_repeats_nothing_when_a_leader_is_killed(cluster_stage, cluster):
