@@ -43,7 +43,8 @@ _KEYS = (
         "cleanup.policy",
         "delete",
         "What happens to old records: delete drops whole segments by age and size; compact keeps "
-        "the newest record of each key, and all records without a key. Empty: all are kept.",
+        "the newest record of each key, and all records without a key. An empty policy keeps "
+        "every record.",
         words=("compact", "delete"),
         several=True,
     ),
@@ -173,8 +174,8 @@ _KEYS = (
         256 * 1024 * 1024,
         14,
         INT32_MAX,
-        "Size at which a segment is rolled, but at least 64 KiB; with retention.bytes at most a "
-        "quarter of that, or 1 MiB.",
+        "Size at which a segment is rolled. Values below 64 KiB count as 64 KiB. A segment is also "
+        "rolled at a quarter of retention.bytes, or at 1 MiB if that is more.",
     ),
     _number(
         "segment.ms",

@@ -134,7 +134,7 @@ A node takes each key from the first of these that has it:
 is started again.
 
 Variables that begin with `MILLSTREAM_` but resemble no key are ignored, with a warning. In `.properties` files a backslash at the end of a
-line joins the next one to it, and `#` or `!` begins a comment, as in Java.
+line joins the next one to it, and `#` or `!` begins a comment, as in Java. Quotes are part of the value.
 
 {table(titles, node_keys())}
 ## Topics
