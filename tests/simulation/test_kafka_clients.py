@@ -41,6 +41,7 @@ def test_nothing_breaks_under_random_faults_and_the_run_is_repeatable():
         ("watermark-held-back", "kafka_error_request_timed_out"),
         ("compaction-before-truncation", "kafka_offset_for_leader_epoch"),
         ("classic-rebalances", "kafka_error_illegal_generation"),
+        ("polling-rebalances", "kafka_error_stale_member_epoch"),
     ],
 )
 def test_nothing_breaks_in_a_scene(scene, exercised):

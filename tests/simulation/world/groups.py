@@ -1,7 +1,6 @@
 """The groups of a schedule: one with members that read everything, one whose offsets programs
 commit for themselves. Without coordinators there are none."""
 
-from functools import partial
 from typing import cast
 
 from millstream_server.coordinator.group import Group
@@ -10,10 +9,11 @@ from tests.fakes.group_rules import check_group
 from tests.simulation.world.checks import Violation
 from tests.simulation.world.clerks import Clerk, Committer, Operator
 from tests.simulation.world.group_history import GroupHistory, Place
+from tests.simulation.world.kafka.classic_member import ClassicMember
 from tests.simulation.world.kafka.findings import Findings
 from tests.simulation.world.kafka.generations import Generations
-from tests.simulation.world.kafka.members import ClassicMember
 from tests.simulation.world.kafka.offsets import KafkaAuditor
+from tests.simulation.world.kafka.polling_member import PollingMember
 from tests.simulation.world.members import Member, MemberProgram
 from tests.simulation.world.plan import Plan
 from tests.simulation.world.world import World
@@ -39,15 +39,16 @@ class Groups:
         places = [
             (topic.name, number) for topic in plan.topics for number in range(topic.partitions)
         ]
-        if plan.kafka:
-            shared = {"generations": Generations(self._readers), "findings": findings}
-            new_member = partial(ClassicMember, places=places, **shared)
-        else:
-            new_member = partial(Member, topics=topics)
-        self.members = [
-            new_member(world, self._readers, number, member)
-            for number, member in enumerate(plan.members, 1)
-        ]
+        generations = Generations(self._readers)
+        for number, member in enumerate(plan.members, 1):
+            shared = (world, self._readers, number, member)
+            if member.protocol == "classic":
+                program = ClassicMember(*shared, places, findings, generations=generations)
+            elif member.protocol == "consumer":
+                program = PollingMember(*shared, places, findings)
+            else:
+                program = Member(*shared, topics)
+            self.members.append(program)
         self._clerks = [
             Clerk(world, "auditor", self._readers, places),
             Committer(world, "committer", self._batch, places[:2]),

@@ -394,6 +394,8 @@ class Settings:
             ),
         )
         self.coordinator = CoordinatorConfig(
+            # Of Kafka's members with group.protocol=consumer. All others ask for their own.
+            session_timeout_ms=3_000,
             session_timeout_ms_min=500,
             log_retry_ms_max=500,
             stop_timeout_ms=5_000,

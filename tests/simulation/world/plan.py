@@ -123,6 +123,8 @@ class MemberPlan:
     auto_commit: bool
     is_static: bool
     by_pattern: bool
+    # "grpc" for the SDK's consumer, or the ``group.protocol`` of a Kafka consumer.
+    protocol: str = "grpc"
 
 
 @dataclass(frozen=True, slots=True)
@@ -150,7 +152,7 @@ class Plan:
     # Group coordinators, and members of a group that reads all topics.
     coordinators: int = 0
     members: tuple[MemberPlan, ...] = ()
-    # True if the nodes have Kafka ports, which more readers and the group's members then use.
+    # True if the nodes have Kafka ports, and each partition has Kafka readers too.
     kafka: bool = False
 
     def with_faults(self, faults: tuple[Fault, ...]) -> "Plan":

@@ -269,8 +269,8 @@ def _compaction_before_truncation(random: Random) -> Plan:
 def _classic_rebalances(random: Random) -> Plan:
     """A classic group has more members than partitions. They leave, die and stall, and the group
     moves to another coordinator and back."""
-    dynamic = replace(_PATIENT, session_timeout_ms=1_500)
-    static = replace(_PATIENT, session_timeout_ms=4_000, is_static=True)
+    dynamic = replace(_PATIENT, session_timeout_ms=1_500, protocol="classic")
+    static = replace(dynamic, session_timeout_ms=4_000, is_static=True)
     faults = [
         Fault(2.0, "member_leaves", 0, lasts_s=random.uniform(0.8, 1.2)),
         Fault(4.5, "kill_member", 2, lasts_s=0.1),
@@ -283,6 +283,12 @@ def _classic_rebalances(random: Random) -> Plan:
     writer = replace(_STEADY, pause_s=0.1, kafka=True)
     members = (dynamic, dynamic, static, static)
     return _plan(faults, writer, partitions=3, coordinators=2, members=members, kafka=True)
+
+
+def _polling_rebalances(random: Random) -> Plan:
+    """The same faults, but the members use ``group.protocol=consumer``."""
+    plan = _classic_rebalances(random)
+    return replace(plan, members=tuple(replace(one, protocol="consumer") for one in plan.members))
 
 
 SCENES: dict[str, Callable[[Random], Plan]] = {
@@ -310,6 +316,7 @@ SCENES: dict[str, Callable[[Random], Plan]] = {
         _follower_behind_compaction,
         _compaction_before_truncation,
         _classic_rebalances,
+        _polling_rebalances,
     )
 }
 

@@ -63,12 +63,20 @@ class _Socket:
 
 
 class KafkaClient:
-    """Belongs to one process. Half of all clients use old versions of the requests."""
+    """Belongs to one process. Unless it needs topic ids, it may use old versions of requests."""
 
-    def __init__(self, world: World, process: Process, topics: Sequence[str]) -> None:
+    def __init__(
+        self,
+        world: World,
+        process: Process,
+        topics: Sequence[str],
+        *,
+        needs_topic_ids: bool = False,
+    ) -> None:
         self.world = world
         self.process = process
-        self._versions = process.random.choice((NEWEST_VERSIONS, OLD_VERSIONS))
+        versions = process.random.choice((NEWEST_VERSIONS, OLD_VERSIONS))
+        self._versions = NEWEST_VERSIONS if needs_topic_ids else versions
         self._topics = topics
         self._sockets: dict[str, _Socket] = {}
         self._topic_ids: dict[str, UUID | None] = {}
