@@ -5,6 +5,7 @@ than was sent, or when a call outlives its connection. Connections run in virtua
 """
 
 import asyncio
+import itertools
 import zlib
 from collections.abc import Callable
 from contextlib import suppress
@@ -33,7 +34,9 @@ from millstream.transport.header_fields import (
     read_status,
     read_timeout,
 )
+from millstream.transport.server_call import Priority
 from millstream.transport.server_connection import ServerConnection
+from millstream.transport.time_budget import TimeBudget
 from millstream.transport.windows import HeldBytes
 from tests.campaigns import fuzzed_kafka
 from tests.simulation.world.loop import SimLoop
@@ -66,6 +69,12 @@ class _Wire(asyncio.Transport):
 
     def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
         """See ``asyncio.WriteTransport``."""
+
+    def pause_reading(self) -> None:
+        """Bytes keep arriving, as they may from the buffers of TLS."""
+
+    def resume_reading(self) -> None:
+        """See ``asyncio.ReadTransport``."""
 
     def can_write_eof(self) -> bool:
         """See ``asyncio.WriteTransport``."""
@@ -128,8 +137,17 @@ def check_server(data: bytes) -> None:
 
     async def serve() -> None:
         held = HeldBytes(_HELD_BYTES_MAX)
+        # Time passes whenever it is read, so the server often falls behind.
+        budget = TimeBudget(itertools.count(step=0.001).__next__, lambda: 0.0)
         connection = ServerConnection(
-            _LIMITS, held, _STREAMS_MAX, find, lambda _: None, lambda peer, reason: None
+            _LIMITS,
+            held,
+            budget,
+            lambda call: Priority.ORDINARY,
+            _STREAMS_MAX,
+            find,
+            lambda _: None,
+            lambda peer, reason: None,
         )
         await _talk(connection, held, data)
         assert not connection.calls

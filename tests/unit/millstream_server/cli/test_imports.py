@@ -9,7 +9,7 @@ from millstream_server.cli.main import main
 
 
 @pytest.fixture(scope="module")
-def cluster():
+def cluster(quiet_nodes):
     with Cluster() as started:
         yield started
 
