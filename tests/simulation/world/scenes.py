@@ -15,6 +15,8 @@ from tests.simulation.world.plan import Fault, MemberPlan, Plan, TopicPlan, Writ
 _BROKERS = _A, _B, _C = range(3)
 _COORDINATORS = range(3, 6)
 _METADATA = 3
+# Without coordinators, the hosts of the operator and of the first writer follow.
+_WRITER = 5
 # Longer than the session of a node.
 _FENCED_S = 4.5
 
@@ -235,6 +237,16 @@ def _takeover_after_takeover(random: Random) -> Plan:
     return _plan(faults, _SLOW, coordinators=2, members=(_PATIENT,))
 
 
+def _rejected_batch_overtaken(random: Random) -> Plan:
+    """A leader rejects a producer's batch for lack of disk space, and has space again when the
+    following batches arrive over a slow link."""
+    faults = [_link(1.0, "delay", *ends, 17.0) for ends in ((_WRITER, _A), (_A, _WRITER))]
+    faults += [
+        Fault(at + random.uniform(0, 0.5), "disk_full", _A, lasts_s=0.3) for at in range(2, 18, 2)
+    ]
+    return _plan(faults, _SLOW, replicas=1)
+
+
 def _watermark_held_back(random: Random) -> Plan:
     """A follower in the ISR stops replicating, so a Kafka producer's batch stays uncommitted until
     its request times out. Meanwhile consumers that fell behind catch up."""
@@ -244,7 +256,7 @@ def _watermark_held_back(random: Random) -> Plan:
     ]
     # With one request at a time and fast replication, only the fault leaves records uncommitted.
     writer = replace(_STEADY, idempotent=False, pause_s=0.15, kafka=True)
-    fast_s = (0.000_1, 0.000_12)
+    fast_s = (0.000_01, 0.000_012)
     return _plan(faults, writer, kafka=True, lag_ms=10_000, delay_s=fast_s, sync_s=(fast_s,) * 3)
 
 
@@ -317,6 +329,7 @@ SCENES: dict[str, Callable[[Random], Plan]] = {
         _compaction_before_truncation,
         _classic_rebalances,
         _polling_rebalances,
+        _rejected_batch_overtaken,
     )
 }
 
