@@ -236,7 +236,8 @@ class Publishing:
         self, topic_id: bytes, number: int, batches: list[bytes], request: pb.PublishRequest
     ) -> Append:
         loop = asyncio.get_running_loop()
-        future: asyncio.Future[Append] = loop.create_future()
+        # The append is not its result, which would make a reference cycle of every call.
+        future: asyncio.Future[None] = loop.create_future()
 
         def done(append: Append, refusal: Refusal | None) -> None:
             if future.done():  # the caller went away
@@ -244,21 +245,21 @@ class Publishing:
             if refusal is not None:
                 future.set_exception(refusal)
             else:
-                future.set_result(append)
+                future.set_result(None)
 
-        self._appender.submit(
-            Append(
-                topic_id,
-                number,
-                batches,
-                # The call needs an answer, so "none" waits for the leader too.
-                acks=pb.ACKS_LEADER if request.acks == pb.ACKS_NONE else request.acks,
-                timeout_ms=request.timeout_ms,
-                received_at_s=loop.time(),
-                done=done,
-            )
+        append = Append(
+            topic_id,
+            number,
+            batches,
+            # The call needs an answer, so "none" waits for the leader too.
+            acks=pb.ACKS_LEADER if request.acks == pb.ACKS_NONE else request.acks,
+            timeout_ms=request.timeout_ms,
+            received_at_s=loop.time(),
+            done=done,
         )
-        return await future
+        self._appender.submit(append)
+        await future
+        return append
 
 
 def _build_batches(

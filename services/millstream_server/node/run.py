@@ -11,7 +11,7 @@ from millstream_server.node.config import NodeConfig
 from millstream_server.node.data_folder import DataFolderError
 from millstream_server.node.node import Node, NodeStartError
 from millstream_server.runtime.logs import configure_logging
-from millstream_server.runtime.memory import keep_big_blocks_on_the_heap
+from millstream_server.runtime.memory import keep_big_blocks_on_the_heap, keep_collections_short
 from millstream_server.runtime.system import SystemClock, SystemFiles
 
 EXIT_OK, EXIT_FAILED = 0, 1
@@ -44,6 +44,7 @@ async def _run(config: NodeConfig, on_ready: Callable[[], None]) -> int:
     node = Node(config, clock=SystemClock(), files=SystemFiles())
     try:
         await node.start()
+        keep_collections_short()
         # A node that cannot register or reach the quorum keeps trying, but a signal still stops it
         # immediately.
         ready = asyncio.ensure_future(node.become_ready())

@@ -19,6 +19,9 @@ TRIM_THRESHOLD_BYTES = 256 * 1024 * 1024
 
 # New containers per collection, and collections of each generation per one of the next older.
 _GARBAGE_THRESHOLDS = (100_000, 20, 50)
+# A collection blocks the event loop for about 2 µs per container. With the thresholds above, that
+# can be longer than Raft's election timeout.
+_SERVING_THRESHOLDS = (10_000, 5, 40)
 
 
 def collect_garbage_rarely() -> None:
@@ -26,6 +29,13 @@ def collect_garbage_rarely() -> None:
     broker has about a hundred per partition and creates few cycles, so the collector took a third
     of the time in which a broker opened thousands of partitions."""
     gc.set_threshold(*_GARBAGE_THRESHOLDS)
+
+
+def keep_collections_short() -> None:
+    """Make the cycle collector's usual pauses short, for a node that has started. The objects that
+    exist now, most of which are imported code, are never searched again."""
+    gc.freeze()
+    gc.set_threshold(*_SERVING_THRESHOLDS)
 
 
 def keep_big_blocks_on_the_heap() -> bool:

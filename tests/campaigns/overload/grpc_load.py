@@ -127,10 +127,12 @@ async def fetch(sender: Sender) -> None:
 async def commit(sender: Sender) -> None:
     """Each sender commits for a group of its own."""
 
-    def call(stub, source, number):
-        offset = group_pb.OffsetCommit(topic=READ_TOPIC, offset=number % 2)
+    async def call(stub, source, number):
+        offset = group_pb.OffsetCommit(topic=READ_TOPIC, offset=1, metadata=f"{source} {number}")
         request = group_pb.CommitOffsetsRequest(group_id=sender.name, offsets=[offset])
-        return stub.CommitOffsets(request, timeout=_TIMEOUT_S)
+        [result] = (await stub.CommitOffsets(request, timeout=_TIMEOUT_S)).results
+        if result.error:
+            sender.tally.errors[result.message] += 1
 
     await _unary(sender, GroupCoordinatorServiceStub, call, stores=False)
 

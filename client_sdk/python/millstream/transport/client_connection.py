@@ -117,7 +117,7 @@ class ClientConnection(Connection):
         owner = stream.owner
         if end_stream:
             stream.end_received()
-        owner.headers_received(fields, end_stream)  # type: ignore[attr-defined]
+        owner.headers_received(fields, end_stream)  # type: ignore[union-attr]
 
     def _check_known(self, stream_id: int, what: str) -> None:
         if not stream_id & 1 or stream_id >= self._next_id:

@@ -62,7 +62,8 @@ class Stream:
     ) -> None:
         """``on_closed`` is called when both sides have ended the stream."""
         self.stream_id = stream_id
-        self.owner = owner
+        # None once the stream is closed.
+        self.owner: StreamOwner | None = owner
         self.outbox = StreamOutbox(stream_id, peer_window, self._sent)
         # True once the peer sends nothing more.
         self.peer_ended = False
@@ -86,7 +87,8 @@ class Stream:
         self._window.received(flow_bytes)
         if self.peer_ended:
             raise StreamFault(self.stream_id, ErrorCode.STREAM_CLOSED, "data after the end")
-        if self._refused:
+        owner = self.owner
+        if self._refused or owner is None:
             if end_stream:
                 self.end_received()
             return
@@ -112,11 +114,11 @@ class Stream:
             self._refused = True
             if end_stream:
                 self.end_received()
-            self.owner.message_refused(fault)
+            owner.message_refused(fault)
             return
         if end_stream:
             self.end_received()
-            self.owner.data_ended()
+            owner.data_ended()
         elif complete:
             _wake(self._reading)
 
@@ -129,10 +131,9 @@ class Stream:
 
     def lost(self, code: int | None, reason: str) -> None:
         """The stream is over at once."""
-        if self._closed:
-            return
-        self.close()
-        self.owner.stream_lost(code, reason)
+        if (owner := self.owner) is not None:
+            self.close()
+            owner.stream_lost(code, reason)
 
     # From the call
 
@@ -211,6 +212,12 @@ class Stream:
         self._window.close()
         _wake(self._reading)
         _wake(self._writing)
+        # Reference cycles would pile up with every call, until a collection pauses the event loop.
+        self.owner, self.outbox.sent = None, _ignore
+
+
+def _ignore() -> None:
+    """A closed stream waits for nothing."""
 
 
 def _wake(future: asyncio.Future[None] | None) -> None:

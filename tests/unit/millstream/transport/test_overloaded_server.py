@@ -1,6 +1,7 @@
 """A gRPC server whose clients send more than it can do."""
 
 import asyncio
+import gc
 from types import SimpleNamespace
 
 import grpc
@@ -118,3 +119,17 @@ async def test_unread_messages_stay_in_the_socket_until_the_handlers_read(served
     await until(lambda: len(served.requests) == 12_000)
     for client in clients:
         await client.__aexit__()
+
+
+async def test_finished_calls_leave_no_work_for_the_garbage_collector(served):
+    async with served.channel() as client:
+        note = client.unary_unary("/test.Service/Note")
+        await note(b"")
+        gc.collect()
+        gc.disable()
+        try:
+            for _ in range(200):
+                await note(b"", timeout=600)
+            assert gc.collect() < 200
+        finally:
+            gc.enable()
