@@ -7,6 +7,7 @@ from typing import Any
 
 import grpc
 
+from millstream.transport.forwarding import forwarding
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_metadata.image import TopicState
 from millstream_server.broker.deletions import until_deleted
@@ -63,7 +64,7 @@ class Offsets:
                 stub = self._peers.stub(self._routing.image, leader)
                 call = stub.ListOffsets(
                     pb.ListOffsetsRequest(queries=queries, forwarded=True),
-                    timeout=self._context.config.forward_timeout_ms / 1000,
+                    **forwarding(self._context.config.forward_timeout_ms / 1000),
                 )
                 response = await unless_fenced(call, leader, lambda: self._routing.image)
                 found = list(response.answers)
@@ -149,7 +150,7 @@ class Offsets:
             try:
                 call = stub.DeleteRecords(
                     pb.DeleteRecordsRequest(deletions=[deletion], forwarded=True),
-                    timeout=self._context.config.forward_timeout_ms / 1000,
+                    **forwarding(self._context.config.forward_timeout_ms / 1000),
                 )
                 response = await unless_fenced(call, leader, lambda: self._routing.image)
             except grpc.RpcError as error:

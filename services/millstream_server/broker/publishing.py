@@ -12,6 +12,7 @@ from millstream.record import build_batch, encode_records
 from millstream.record.batch import SEQUENCE_MODULUS
 from millstream.record.columns import TIMESTAMP_DELTA_MS_MAX
 from millstream.transport.client_tasks import start_subtask
+from millstream.transport.forwarding import forwarding
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_metadata.image import TopicState
 from millstream_server.broker.appender import Appender
@@ -202,7 +203,7 @@ class Publishing:
         )
         stub = self._peers.stub(self._routing.image, leader)
         try:
-            call = stub.Publish(forwarded, timeout=self._config.forward_timeout_ms / 1000)
+            call = stub.Publish(forwarded, **forwarding(self._config.forward_timeout_ms / 1000))
             return await unless_fenced(call, leader, lambda: self._routing.image)
         except grpc.RpcError as error:
             raise error_of(error) from None

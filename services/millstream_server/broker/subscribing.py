@@ -11,6 +11,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Iterator, S
 import grpc
 
 from millstream.transport.client_tasks import start_subtask
+from millstream.transport.forwarding import forwarding
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_metadata.image import TopicState
 from millstream_server.broker.local_reading import LocalReading, Read
@@ -187,7 +188,9 @@ class Subscribing:
         forwarded.ClearField("partitions")
         forwarded.partitions.extend(numbers)
         forwarded.forwarded = True
-        call = self._peers.stub(self._routing.image, leader).Subscribe(forwarded)
+        call = self._peers.stub(self._routing.image, leader).Subscribe(
+            forwarded, **forwarding(None)
+        )
         try:
             async for response in call:
                 yield response.gap if response.HasField("gap") else list(response.records)

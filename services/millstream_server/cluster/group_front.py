@@ -16,6 +16,7 @@ from typing import Any, Protocol
 import grpc
 from google.protobuf.message import Message
 
+from millstream.transport.forwarding import CLIENT
 from millstream.v1 import group_coordinator_service_pb2 as pb
 from millstream_metadata.image import NodeState
 from millstream_server.cluster.config import ClusterConfig
@@ -32,8 +33,6 @@ _Context = grpc.aio.ServicerContext[Any, Any]
 
 # Metadata key of calls that must not be forwarded.
 DIRECT = "millstream-direct"
-# Metadata key with the client's address in a forwarded call.
-CLIENT = "millstream-client"
 # User agent of the released Python SDK, which finds coordinators itself.
 _SDK = "millstream-python"
 

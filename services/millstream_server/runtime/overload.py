@@ -6,6 +6,7 @@ from typing import Any
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
+from millstream.transport.forwarding import CLIENT
 from millstream.transport.server_call import Priority, ServerCall
 from millstream.transport.time_budget import TimeBudget
 from millstream_server.runtime.callers import Callers
@@ -21,16 +22,16 @@ _URGENT_METHODS = frozenset(
 def priority_of(callers: Callers, call: ServerCall[Any]) -> Priority:
     """Raft, replication and the sessions of nodes never wait for clients.
 
-    A node's call of a public method is urgent. It is either a coordinator's write, or a request
-    that has already waited at the node that forwards it, on one connection for all its clients.
+    A node's call of a public method is urgent, such as a coordinator's write, unless the node
+    forwards it for a client.
     """
     if not is_public(call.method):
         return Priority.UNLIMITED if callers.is_a_node(call) else Priority.ORDINARY
     if call.method in _URGENT_METHODS:
         return Priority.URGENT
-    for key, value in call.invocation_metadata():
-        if key == "user-agent" and value.startswith(NODE_AGENT) and callers.is_a_node(call):
-            return Priority.URGENT
+    metadata = dict(call.invocation_metadata())
+    if metadata.get("user-agent", "").startswith(NODE_AGENT) and callers.is_a_node(call):
+        return Priority.FORWARDED if CLIENT in metadata else Priority.URGENT
     return Priority.ORDINARY
 
 

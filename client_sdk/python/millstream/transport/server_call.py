@@ -11,6 +11,7 @@ from typing import Any, Generic, NoReturn, Protocol, TypeVar, cast
 import grpc
 
 from millstream.transport.client_tasks import give_way, start_client_task, time_is_up
+from millstream.transport.forwarding import origin
 from millstream.transport.header_fields import Fields, metadata_fields, metadata_of
 from millstream.transport.messages import MessageFault
 from millstream.transport.time_budget import Share
@@ -34,6 +35,8 @@ class Priority(enum.Enum):
     UNLIMITED = enum.auto()
     URGENT = enum.auto()
     ORDINARY = enum.auto()
+    #: Ordinary, but in the share of the client that the call names: see ``forwarding``.
+    FORWARDED = enum.auto()
 
 
 PriorityOf = Callable[["ServerCall[Any]"], Priority]
@@ -164,6 +167,7 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
         if self._timeout_s is not None and waited_s > _WAIT_PART_MAX * self._timeout_s:
             self._send_status(_S.UNAVAILABLE, _OVERLOADED)
         else:
+            origin.set((self._connection.peer, self._deadline_s))
             await self._serve(find_handler)
 
     async def _serve(self, find_handler: FindHandler) -> None:

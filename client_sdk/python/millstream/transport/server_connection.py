@@ -9,6 +9,7 @@ import grpc
 
 from millstream.transport.connection import FRAME_BYTES_MAX, Connection, Limits
 from millstream.transport.exchange import Accepted, Answer, Request
+from millstream.transport.forwarding import CLIENT
 from millstream.transport.frames import (
     FIRST_FRAME_MAX,
     INITIAL_WINDOW_SIZE,
@@ -58,6 +59,7 @@ _CLOSING_S = 5.0
 _LINGER_S = 5.0
 # The time budget is checked after so many frames.
 _FRAMES_PER_STEP = 32
+_FORWARDED_SHARES_MAX = 2_000
 _GRPC_TYPE = re.compile(rb"application/grpc(?!-web)")
 _ENCODINGS = {b"identity": None, b"gzip": gunzip, b"deflate": gunzip}
 _FIRST_FIELDS = (
@@ -91,7 +93,9 @@ class ServerConnection(Connection, Accepted):
         self._share = budget.new_share()
         self._urgent_share: Share | None = None
         self._intake: Intake
-        # True once the connection has carried a call that the time budget does not apply to.
+        # The shares of the clients whose calls the peer forwards, least recently used first.
+        self._forwarded_shares: dict[str | bytes, Share] = {}
+        # True once the peer is known to be another server, whose input is read without a limit.
         self._unlimited = False
         self._progress_s = self._received_s
         self._answer_web = answer_web
@@ -259,6 +263,14 @@ class ServerConnection(Connection, Accepted):
         if priority is Priority.UNLIMITED:
             self._unlimited = True
             return None
+        if priority is Priority.FORWARDED:
+            self._unlimited = True
+            shares, client = self._forwarded_shares, dict(call.invocation_metadata())[CLIENT]
+            share = shares.pop(client) if client in shares else self._share.budget.new_share()
+            shares[client] = share
+            if len(shares) > _FORWARDED_SHARES_MAX:
+                del shares[next(iter(shares))]
+            return share
         if self._urgent_share is None:
             self._urgent_share = self._intake.share = self._share.budget.new_share(urgent=True)
         return self._urgent_share

@@ -8,6 +8,7 @@ import grpc
 import pytest
 
 from millstream.transport import Channel, Server
+from millstream.transport.forwarding import CLIENT, forwarding
 from millstream.transport.frames import DATA, END_HEADERS, HEADERS, frame
 from millstream.transport.messages import prefix
 from millstream.transport.server_call import Priority
@@ -27,7 +28,7 @@ class StoppableBudget(ManualBudget):
 
     def release(self):
         self.held = False
-        self._run_round()
+        asyncio.get_running_loop().call_soon(self._run_round)
 
     def _run_round(self):
         if not self.held:
@@ -48,19 +49,33 @@ async def served():
         async for request in requests:
             state.requests.append(len(request))
 
+    async def forward(request, context):
+        state.requests.append((context.peer(), forwarding(3_600)))
+        return request
+
     def priority_of(call):
+        if CLIENT in dict(call.invocation_metadata()):
+            return Priority.FORWARDED
         return Priority.UNLIMITED if call.method.endswith("Heartbeat") else Priority.ORDINARY
 
     server = state.server = Server(budget=state.budget, priority_of=priority_of)
     unary = grpc.unary_unary_rpc_method_handler(note)
     stream = grpc.stream_stream_rpc_method_handler(read_later)
     server.add_registered_method_handlers(
-        "test.Service", {"Note": unary, "Heartbeat": unary, "Mirror": stream}
+        "test.Service",
+        {
+            "Note": unary,
+            "Heartbeat": unary,
+            "Mirror": stream,
+            "Forward": grpc.unary_unary_rpc_method_handler(forward),
+        },
     )
     state.port = server.add_insecure_port("127.0.0.1:0")
     state.channel = lambda: Channel(f"127.0.0.1:{state.port}")
     await server.start()
     yield state
+    if state.budget.held:
+        state.budget.release()
     await server.stop(None)
 
 
@@ -133,3 +148,23 @@ async def test_finished_calls_leave_no_work_for_the_garbage_collector(served):
             assert gc.collect() < 200
         finally:
             gc.enable()
+
+
+async def test_a_forwarded_call_of_a_light_client_overtakes_those_of_a_busy_one(served):
+    async with served.channel() as node:
+        note = node.unary_unary("/test.Service/Note")
+        await note(b"first", metadata=((CLIENT, "busy"),))
+        served.budget.hold()
+        calls = [note(one.encode(), metadata=((CLIENT, one),)) for one in ["busy"] * 50 + ["light"]]
+        await until(lambda: served.budget.waiting_clients == 2)
+        served.budget.release()
+        await asyncio.gather(*calls)
+    assert served.requests.index(b"light") < 5
+
+
+async def test_a_forwarded_call_names_its_client_and_keeps_its_deadline(served):
+    async with served.channel() as client:
+        await client.unary_unary("/test.Service/Forward")(b"", timeout=600)
+    [(peer, options)] = served.requests
+    assert options["metadata"] == ((CLIENT, peer),)
+    assert options["timeout"] <= 601
