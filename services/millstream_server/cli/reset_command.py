@@ -178,13 +178,28 @@ def _partitions(admin: Any, names: list[str]) -> dict[str, list[int]]:
 
 
 def _check_exist(admin: Any, places: list[tuple[str, int]]) -> None:
-    """Raises UnknownTopicError, or CommandError for a partition that does not exist."""
-    known = _partitions(admin, sorted({name for name, _ in places}))
-    for name, number in places:
-        if number >= len(known[name]):
-            raise CommandError(
-                f"topic {name} has no partition {number}: its last one is {len(known[name]) - 1}"
-            )
+    """Raises an error that names every topic and partition that does not exist."""
+    from millstream import UnknownTopicError
+
+    known: dict[str, list[int]] = {}
+    problems: list[str] = []
+    names = sorted({name for name, _ in places})
+    try:
+        known = _partitions(admin, names)
+    except UnknownTopicError:  # it names only the first missing topic
+        for name in names:
+            try:
+                known |= _partitions(admin, [name])
+            except UnknownTopicError as error:
+                problems.append(error.message.rstrip("."))
+    problems += [
+        f"topic {name} has no partition {number}: its last one is {len(known[name]) - 1}"
+        for name, number in places
+        if name in known and number >= len(known[name])
+    ]
+    if problems:
+        message = "nothing was changed: " + "; ".join(problems)
+        raise UnknownTopicError(message) if len(known) < len(names) else CommandError(message)
 
 
 def _bounds(

@@ -99,3 +99,13 @@ def test_an_unknown_topic_or_partition_in_an_offsets_file_is_named(run, line, ca
     run("topic", "create", "known", "--if-not-exists")
     code, _, err = run("group", "reset", "g", "--from-file", text=f"known,0,0\n{line}\n")
     assert (code != 0, cause in err, "try again" in err) == (True, True, False)
+
+
+def test_a_failed_reset_names_everything_that_is_missing_and_changes_nothing(run):
+    run("topic", "create", "known", "--if-not-exists")
+    text = "known,0,0\nfirst-gone,0,0\nknown,7,0\nsecond-gone,0,0\n"
+    code, _, err = run("group", "reset", "untouched", "--execute", "--from-file", text=text)
+    assert code != 0
+    for part in ("first-gone", "second-gone", "has no partition 7", "nothing was changed"):
+        assert part in " ".join(err.lower().split())
+    assert "untouched" not in run("group", "list")[1]
