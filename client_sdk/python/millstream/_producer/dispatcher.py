@@ -109,6 +109,11 @@ class Dispatcher:
             raise ClientClosedError("the producer is closed")
         self._client.check_open()
 
+    @property
+    def connection_error(self) -> MillstreamError | None:
+        """Why the metadata watch last failed, or None while it works."""
+        return self._client.watch.error
+
     # ---- on behalf of the application
 
     async def add_topic(self, topic: str, timeout_ms: int) -> None:

@@ -329,3 +329,8 @@ _CALL = (Producer._call.__code__,)
 
 def _records(batches: list[Batch]) -> int:
     return sum(batch.size for batch in batches)
+
+
+def connection_error(producer: Producer) -> MillstreamError | None:
+    """Why a producer cannot reach the cluster, or None. It sends nothing until it can."""
+    return producer._dispatcher.connection_error

@@ -19,7 +19,7 @@ from millstream._errors import (
 )
 from millstream._producer.at_exit import forget_exit
 from millstream._producer.receipt import Receipt
-from millstream._producer.sync_producer import Producer
+from millstream._producer.sync_producer import Producer, connection_error
 from millstream.logging.line import Line
 from millstream.logging.shortening import shorten
 from millstream.logging.trouble import Trouble
@@ -77,6 +77,13 @@ class Delivery:
     def has_failed(self) -> bool:
         """True if the next call of ``advance`` retries after an error."""
         return self.error is not None and not self._sent
+
+    @property
+    def cause(self) -> MillstreamError | None:
+        """The error to report: ``error``, or the connection error that explains its timeout."""
+        if isinstance(self.error, TimedOutError) and self._producer is not None:
+            return connection_error(self._producer) or self.error
+        return self.error
 
     def start(self) -> None:
         """Start the producer's thread. Raises RuntimeError if Python cannot start threads."""

@@ -73,6 +73,7 @@ class MillstreamHandler(logging.Handler):
         super().__init__(level)
         self.setFormatter(JsonFormatter())
         watch_forks(self)
+        process_exit.watch_uvicorn()
 
     def handle(self, record: logging.LogRecord) -> Any:
         """Filter and emit a record without the handler's lock.
@@ -94,6 +95,7 @@ class MillstreamHandler(logging.Handler):
             while shipper is None or not shipper.put(line):
                 shipper = self._replace_shipper(shipper)
             process_exit.watch_worker()
+            process_exit.watch_uvicorn()
             if self._was_closed and process_exit.has_begun:
                 self._close_shipper()  # nothing else will deliver this line
         except Exception:  # noqa: BLE001 - as in every handler
@@ -115,6 +117,7 @@ class MillstreamHandler(logging.Handler):
         retried until the process exits, and a later record starts the threads again.
         """
         self._close_shipper()
+        process_exit.watch_uvicorn()  # uvicorn calls dictConfig before it starts
         super().close()
 
     def on_exit(self, *, shutdown_follows: bool) -> None:

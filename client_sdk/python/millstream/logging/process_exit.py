@@ -3,6 +3,7 @@
 - ``dictConfig`` and ``fileConfig`` make ``logging.shutdown`` forget all existing handlers.
 - A forked ``multiprocessing`` worker exits with ``os._exit``, which runs no ``atexit`` function.
 - ``multiprocessing`` ends daemon workers with SIGTERM, as at the end of ``with Pool()``.
+- uvicorn kills its own process with SIGTERM after a graceful shutdown.
 """
 
 import atexit
@@ -15,6 +16,7 @@ from queue import Empty, SimpleQueue
 from typing import Protocol
 
 from millstream._client.fork import watch_forks
+from millstream.logging.uvicorn_shutdown import call_after_shutdown
 
 # Run after the finalizers of multiprocessing and of the application, which may log.
 _FINALIZER_PRIORITY = -1_000_000
@@ -37,6 +39,7 @@ class ProcessExit:
         # Strong references: a handler that was removed without a close may still have lines.
         self._handlers: dict[ExitAware, None] = {}
         self._watched_worker_pid = 0
+        self._watches_uvicorn = False
         self._sigterm: _Sigterm | None = None
         atexit.register(self._at_exit)
         watch_forks(self)
@@ -51,6 +54,11 @@ class ProcessExit:
     def forget(self, handler: ExitAware) -> None:
         """The handler has no more lines."""
         self._handlers.pop(handler, None)
+
+    def watch_uvicorn(self) -> None:
+        """If uvicorn is loaded, deliver the lines when its server has shut down."""
+        if not self._watches_uvicorn and call_after_shutdown(self._deliver):
+            self._watches_uvicorn = True
 
     def watch_worker(self) -> None:
         """If this process is a ``multiprocessing`` worker, prepare for its exit."""
@@ -72,8 +80,7 @@ class ProcessExit:
     def close_handlers(self, *, shutdown_follows: bool = False) -> None:
         """Deliver the lines of all handlers."""
         self.has_begun = True
-        for handler in tuple(self._handlers):
-            handler.on_exit(shutdown_follows=shutdown_follows)
+        self._deliver(shutdown_follows=shutdown_follows)
 
     def on_fork(self) -> None:
         """The child has no lines yet, and is not exiting."""
@@ -82,6 +89,11 @@ class ProcessExit:
         sigterm, self._sigterm = self._sigterm, None
         if sigterm is not None:
             sigterm.uninstall()
+
+    def _deliver(self, *, shutdown_follows: bool = False) -> None:
+        """Until ``has_begun`` is set, handlers keep retrying, because the process may continue."""
+        for handler in tuple(self._handlers):
+            handler.on_exit(shutdown_follows=shutdown_follows)
 
     def _at_exit(self) -> None:
         self.close_handlers(shutdown_follows=True)

@@ -228,10 +228,13 @@ class Shipper:
             self._progress_at_s = Real.monotonic()
             self._confirm(settled)
         if not delivery.is_busy:
+            text = f"delivering log lines to {self._config.destination} again"
+            self._trouble.resolve("delivery", text)
             return _State.DELIVERED
         error = delivery.error
         if error is not None and (self._is_stalled() or not error.retriable):
-            text = f"cannot deliver log lines to {self._config.destination}, retrying: {error}"
+            destination = self._config.destination
+            text = f"cannot deliver log lines to {destination}, retrying: {delivery.cause}"
             self._trouble.note("delivery", text)
         return _State.FAILED if delivery.has_failed else _State.BUSY
 
@@ -301,7 +304,7 @@ class Shipper:
                 flush.done.put(None)
 
     def _finish(self) -> None:
-        error = self._delivery.error
+        error = self._delivery.cause
         reason = "" if error is None else f" ({self._config.destination}: {error})"
         self._backlog.save()
         if self._spool is not None and self._spool.close():

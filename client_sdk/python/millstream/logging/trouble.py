@@ -21,6 +21,7 @@ class Trouble:
     def __init__(self) -> None:
         self._pending: dict[str, str] = {}
         self._repeat_at_s: dict[str, float] = {}
+        self._unresolved: set[str] = set()
 
     def note(self, kind: str, text: str) -> None:
         """Note a problem, unless one of the same kind was noted in the last minute."""
@@ -28,6 +29,13 @@ class Trouble:
         if now_s >= self._repeat_at_s.get(kind, now_s):
             self._repeat_at_s[kind] = now_s + _REPEAT_S
             self._pending[kind] = text
+            self._unresolved.add(kind)
+
+    def resolve(self, kind: str, text: str) -> None:
+        """Note that a problem is over, if it was noted."""
+        if kind in self._unresolved:
+            self._unresolved.discard(kind)
+            self._pending[f"{kind} resolved"] = text
 
     def report(self) -> None:
         """Log the noted problems for the other handlers, and make sure that they reach stderr."""

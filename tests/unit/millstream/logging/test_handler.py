@@ -189,7 +189,7 @@ def test_lines_in_memory_outlive_a_close_during_an_outage(cluster, logger, capsy
     assert [line["message"] for line in _read(cluster, 2)] == ["before", "after"]
 
 
-def test_an_outage_is_reported_on_stderr_once(cluster, logger, capsys):
+def test_an_outage_with_its_cause_and_the_recovery_are_reported_once(cluster, logger, capsys):
     logger.addHandler(handler := MillstreamHandler(bootstrap_servers=cluster.bootstrap_servers))
     logger.info("before")
     assert len(_read(cluster, 1)) == 1
@@ -199,10 +199,17 @@ def test_an_outage_is_reported_on_stderr_once(cluster, logger, capsys):
         logger.info("during")
         time.sleep(0.1)
         errors += capsys.readouterr().err
+    assert "retrying: UNAVAILABLE" in errors
+    assert "delivering log lines" not in errors
     time.sleep(0.5)
     cluster.restart(1)
+    while "delivering log lines" not in errors:
+        handler.flush()
+        errors += capsys.readouterr().err
+    logger.info("after")
     handler.flush()
     errors += capsys.readouterr().err
+    assert errors.count("delivering log lines to topic 'logs'") == 1
     assert (
         errors.count(f"cannot deliver log lines to topic 'logs' at {cluster.bootstrap_servers}")
         == 1

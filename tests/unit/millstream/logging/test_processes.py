@@ -157,6 +157,54 @@ def test_terminate_still_ends_a_worker_and_the_workers_own_signal_handler_stays(
     assert program.messages() == ["working"] * 4
 
 
+_UVICORN = """
+import asyncio, signal, sys, types
+
+class Server:  # treats SIGTERM as uvicorn.Server does
+    async def serve(self, start, stop):
+        previous = signal.signal(signal.SIGTERM, lambda *_: None)
+        start()
+        await self.shutdown(stop=stop)
+        signal.signal(signal.SIGTERM, previous)
+        signal.raise_signal(signal.SIGTERM)
+
+    async def shutdown(self, stop):
+        stop()
+
+def import_uvicorn():
+    sys.modules["uvicorn.server"] = types.SimpleNamespace(Server=Server)
+
+def stop():
+    for number in range(20):
+        logging.info("%d", number)
+"""
+
+
+@pytest.mark.parametrize(
+    ("before", "start", "first"),
+    [
+        ("import_uvicorn()", "int", []),
+        ("", "lambda: (import_uvicorn(), logging.info('start'))", ["start"]),
+        ("", "lambda: (import_uvicorn(), logging.config.dictConfig({'version': 1}))", []),
+    ],
+)
+def test_lines_of_uvicorns_shutdown_arrive_before_sigterm_kills_it(program, before, start, first):
+    code = f"asyncio.run(Server().serve({start}, stop))"
+    with program.start(code, before=_UVICORN + before) as process:
+        assert process.communicate(timeout=120) == ("", "")
+    assert process.returncode == -signal.SIGTERM
+    assert program.messages() == [*first, *map(str, range(20))]
+
+
+def test_a_program_that_outlives_uvicorn_keeps_its_signal_handler_and_its_logging(program):
+    code = """
+        signal.signal(signal.SIGTERM, lambda *_: logging.info("signal"))
+        asyncio.run(Server().serve(int, stop))
+    """
+    program.run(code, before=_UVICORN + "import_uvicorn()")
+    assert program.messages() == [*map(str, range(20)), "signal"]
+
+
 def test_the_handlers_threads_import_nothing_that_a_fork_could_interrupt(program):
     code = """
         address = address.replace("127.0.0.1", "localhost")
