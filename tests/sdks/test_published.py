@@ -1,5 +1,6 @@
 """What the SDKs tell their users is true: first steps, test vectors, the table of scenarios."""
 
+import inspect
 import os
 import re
 import shutil
@@ -81,6 +82,6 @@ def test_the_vectors_are_what_python_encodes():
 
 
 def test_the_manual_lists_every_scenario():
-    names = [name for name in vars(test_scenarios) if name.startswith("test_")]
+    names = re.findall(r"def (test_\w+)", inspect.getsource(test_scenarios))
     full = table(dict.fromkeys(names, dict.fromkeys(LANGUAGES, "passed")))
     assert f"\n{full}\n" in (ROOT / "docs/sdks.md").read_text()
