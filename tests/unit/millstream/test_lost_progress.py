@@ -1,6 +1,5 @@
 """A consumer warns when it skips records or will read them again, and repairs its commits."""
 
-import confluent_kafka
 import pytest
 
 from millstream import Admin, Consumer, Producer, TopicPartition
@@ -45,6 +44,7 @@ def test_skipping_deleted_records_is_logged(cluster, caplog):
 
 
 def test_auto_commit_replaces_a_committed_offset_beyond_the_log(cluster):
+    confluent_kafka = pytest.importorskip("confluent_kafka")  # not in the extra "test"
     tool = confluent_kafka.Consumer({"bootstrap.servers": cluster.kafka_bootstrap, "group.id": "g"})
     tool.commit(offsets=[confluent_kafka.TopicPartition("jobs", 0, 1000)], asynchronous=False)
     tool.close()
