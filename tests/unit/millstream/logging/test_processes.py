@@ -20,6 +20,8 @@ handler = MillstreamHandler(topic, bootstrap_servers=address, spool=spool or Non
 logging.basicConfig(level=logging.INFO, handlers=[handler])
 context = multiprocessing.get_context(method)
 """
+# Python 3.12 may start no threads at exit, so a process that has not logged must close its handler.
+_END = "handler.close()" if sys.version_info[:2] == (3, 12) else ""
 
 
 class Program:
@@ -229,7 +231,7 @@ def test_the_parent_delivers_what_a_child_left_in_the_spool_before_os_exit(progr
             os._exit(0)
         os.wait()
     """
-    program.run(code, spool=True)
+    program.run(textwrap.dedent(code) + _END, spool=True)
     assert set(program.messages()) == {"child"}
 
 
@@ -296,6 +298,6 @@ def test_spooled_lines_survive_kill_9(tmp_path, connected):
                 process.kill()
         assert process.returncode == -signal.SIGKILL
         cluster.restart(1)
-        program.run("", spool=True)
+        program.run(_END, spool=True)
         assert not any(tmp_path.glob("spool/*"))
         assert program.messages() == [str(n) for n in range(-500 if connected else 0, 500)]
