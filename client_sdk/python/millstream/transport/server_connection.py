@@ -252,7 +252,8 @@ class ServerConnection(Connection, Accepted):
         if end_stream:
             call.stream.end_received()
         self.calls[call] = None
-        call.start(self._find_handler, self._share_of(call), self._intake.sent_s)
+        sent_s = self._received_s if self._unlimited else self._intake.sent_s
+        call.start(self._find_handler, self._share_of(call), sent_s)
 
     def _share_of(self, call: ServerCall[Stream]) -> Share | None:
         """The share that a call runs in. The input of the connection gets the priority of its most

@@ -168,3 +168,14 @@ async def test_a_forwarded_call_names_its_client_and_keeps_its_deadline(served):
     [(peer, options)] = served.requests
     assert options["metadata"] == ((CLIENT, peer),)
     assert options["timeout"] <= 601
+
+
+async def test_the_age_of_a_node_connection_does_not_count_against_its_calls(served):
+    async with served.channel() as node:
+        note, metadata = node.unary_unary("/test.Service/Note"), ((CLIENT, "client"),)
+        await note(b"first", metadata=metadata)
+        [connection] = served.server._connections
+        connection._intake.sent_s -= 3_600
+        stop = served.budget.keep_busy()
+        assert await note(b"later", metadata=metadata, timeout=600) == b"later"
+        stop()
