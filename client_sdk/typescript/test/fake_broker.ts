@@ -41,7 +41,7 @@ export class FakeBroker {
   /** What every partition holds for readers. */
   values = ["a", "b", "c"];
   committed: bigint | undefined;
-  /** A client that knows another value is told that the cluster was restored. */
+  /** The broker reports a restored cluster to a client with another value. */
   history = 1;
   /** True: the coordinator answers nothing. */
   silent = false;

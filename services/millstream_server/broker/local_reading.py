@@ -16,7 +16,7 @@ from millstream_server.broker.replicas.replica import Replica
 from millstream_server.storage.errors import StorageError
 
 _NO_STOP = (1 << 63) - 1
-# What a reader yields: records, or a gap if the request asks for those.
+# A reader yields records, or a gap if the request asks for gaps.
 Read = list[pb.SubscribedRecord] | pb.SubscribedGap
 
 

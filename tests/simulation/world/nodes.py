@@ -209,7 +209,7 @@ class Machine(ABC):
         return channel  # type: ignore[no-any-return]
 
     def identity(self, process: Process, role: str) -> NodeIdentity:
-        """Who the process is. With Kafka's clients, each machine is a rack of its own."""
+        """The identity of the process. With Kafka's clients, each machine is a rack of its own."""
         kafka = self.world.kafka and role != "metadata"
         return NodeIdentity(
             cluster_id=CLUSTER_ID,

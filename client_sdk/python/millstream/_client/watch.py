@@ -206,7 +206,7 @@ class MetadataWatch:
         try:
             while True:
                 reading = asyncio.ensure_future(call.read())
-                # Retrieve the error even if nobody awaits this read, or asyncio logs it.
+                # Retrieve the error even if no task awaits this read, or asyncio logs it.
                 reading.add_done_callback(lambda task: task.cancelled() or task.exception())
                 limit_s = None if slot.live else self._config.request_timeout_ms / 1000
                 done, _ = await asyncio.wait(

@@ -1,4 +1,4 @@
-"""What the members of a classic group were told about its generations, checked as it happens.
+"""Checks the generations that the members of a classic group receive, as they arrive.
 
 - A generation has one leader, and each member gets the assignment that the leader sent for it.
 - A commit is rejected if a later generation had begun before it was sent (invariant 27).
