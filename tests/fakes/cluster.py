@@ -163,8 +163,12 @@ class FakeClusterView:
         self.drained = False
         self.offline_reported = False
         self.executed: list[pb.ExecuteRequest] = []
-        # An older image than the cluster's, until a read barrier.
+        # An older image than the cluster's. It stays, and changes are held back, until a read
+        # barrier.
         self.behind: Image | None = None
+        self._held_back: list[Delta] = []
+        self.barrier_count = 0
+        self.barrier_error: ServiceError | None = None
         # Leaders of topics that are created automatically; empty: refused.
         self.auto_create_leaders: list[int] = []
 
@@ -181,6 +185,9 @@ class FakeClusterView:
 
     def tell(self, delta: Delta) -> None:
         """The image changed."""
+        if self.behind is not None:
+            self._held_back.append(delta)
+            return
         for subscriber in list(self._subscribers):
             subscriber(delta)
 
@@ -210,7 +217,13 @@ class FakeClusterView:
 
     async def read_barrier(self, *, timeout_ms: int | None = None) -> Image:
         """See ``NodePlane``."""
+        self.barrier_count += 1
+        await asyncio.sleep(0)
+        if self.barrier_error is not None:
+            raise self.barrier_error
         self.behind = None
+        while self._held_back:
+            self.tell(self._held_back.pop(0))
         return self.image
 
     async def describe_quorum(self) -> pb.DescribeQuorumResponse:

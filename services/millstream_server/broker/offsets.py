@@ -40,9 +40,9 @@ class Offsets:
     async def list_offsets(self, request: pb.ListOffsetsRequest) -> pb.ListOffsetsResponse:
         """Look offsets up; every query has its own error."""
         _check_count(len(request.queries), "queries")
-        if not request.forwarded:
-            named = (query for query in request.queries if not query.topic_id)
-            await self._routing.catch_up((query.topic, [query.partition]) for query in named)
+        await self._routing.catch_up(
+            (query.topic_id or query.topic, [query.partition]) for query in request.queries
+        )
         now_ms = self._context.clock.wall_ms()
         answers: list[Any] = [None] * len(request.queries)
         remote: dict[int, list[int]] = {}
@@ -117,10 +117,7 @@ class Offsets:
     async def delete_records(self, request: pb.DeleteRecordsRequest) -> pb.DeleteRecordsResponse:
         """Move log starts; every deletion has its own error."""
         _check_count(len(request.deletions), "deletions")
-
-        if not request.forwarded:
-            deletions = request.deletions
-            await self._routing.catch_up((one.topic, [one.partition]) for one in deletions)
+        await self._routing.catch_up((one.topic, [one.partition]) for one in request.deletions)
 
         async def answer(deletion: pb.RecordDeletion) -> pb.RecordDeletionResult:
             try:

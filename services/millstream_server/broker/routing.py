@@ -1,12 +1,12 @@
 """From topic names to the brokers that lead: what every call of any broker needs first."""
 
 import contextlib
-from collections.abc import Iterable
 
 from millstream_metadata.image import Image, PartitionState, TopicState
 from millstream_server.broker.replicas.config import BrokerConfig
 from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.cluster.metadata_plane import NodePlane
+from millstream_server.cluster.topic_lookup import NamedPartitions, lacks_any
 from millstream_server.runtime.errors import ServiceError
 from millstream_server.v1 import controller_service_pb2 as controller_pb
 
@@ -42,15 +42,12 @@ class Routing:
         """The newest image known here."""
         return self._cluster.image
 
-    async def catch_up(self, wanted: Iterable[tuple[str, Iterable[int]]]) -> None:
+    async def catch_up(self, wanted: NamedPartitions) -> None:
         """Take in what the cluster knows if a topic, or one of its partitions, is not known here:
         it may have just been created through another node."""
-        for name, numbers in wanted:
-            topic = self.image.topic(name)
-            if topic is None or max(numbers, default=0) >= len(topic.partitions):
-                with contextlib.suppress(ServiceError):  # then what is known here counts
-                    await self.refresh()
-                return
+        if lacks_any(self.image, wanted):
+            with contextlib.suppress(ServiceError):  # then what is known here counts
+                await self.refresh()
 
     async def refresh(self) -> None:
         """Wait until the image includes every committed change. Raises ServiceError."""

@@ -1,9 +1,29 @@
 """Finds topics in the image for public calls, and creates missing ones where that is allowed."""
 
+from collections.abc import Iterable
+
 from millstream_metadata.image import Image, TopicState
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.runtime.errors import ServiceError
 from millstream_server.v1 import controller_service_pb2 as pb
+
+# Topics, each by its name or its id, with the numbers of some of their partitions.
+NamedPartitions = Iterable[tuple[str | bytes, Iterable[int]]]
+
+
+def find_topic(image: Image, name_or_id: str | bytes) -> TopicState | None:
+    """The topic of this name or id; None if the image does not have it."""
+    return image.topic(name_or_id) if isinstance(name_or_id, str) else image.topics.get(name_or_id)
+
+
+def lacks_any(image: Image, wanted: NamedPartitions) -> bool:
+    """True if the image lacks one of the topics or partitions. It may have just been created
+    through another node."""
+    for name_or_id, numbers in wanted:
+        topic = find_topic(image, name_or_id)
+        if topic is None or max(numbers, default=0) >= len(topic.partitions):
+            return True
+    return False
 
 
 def topic_by_name(image: Image, name: str) -> TopicState:

@@ -83,13 +83,12 @@ class CoordinatorCalls:
 
     async def _fetch_offsets(self, request: pb.FetchOffsetsRequest) -> pb.FetchOffsetsResponse:
         self._admission.check_group_id(request.group_id)
+        shard = self._shards.of_group(request.group_id)
+        await self._shards.catch_up(messages.named_in_partitions(request.partitions))
         topics = self._shards.topics
         wanted = sorted(messages.partitions_of(request.partitions, topics))
         found = await fetch_offsets(
-            self._shards.of_group(request.group_id),
-            self._end_offsets,
-            request.group_id,
-            wanted if request.partitions else None,
+            shard, self._end_offsets, request.group_id, wanted if request.partitions else None
         )
         return pb.FetchOffsetsResponse(
             offsets=[messages.committed_offset(*entry, topics) for entry in found]
@@ -131,6 +130,7 @@ class CoordinatorCalls:
     async def _partitions_to_reset(self, request: pb.ResetOffsetsRequest) -> list[Partition]:
         """All partitions of the named topics. Without names: those with committed offsets of the
         group."""
+        await self._shards.catch_up((name, ()) for name in request.topics)
         topics = self._shards.topics
         unknown = [name for name in request.topics if name not in topics.by_name]
         if unknown:
@@ -158,6 +158,7 @@ class CoordinatorCalls:
         self._admission.check_group_id(group_id)
         self._admission.check_offset_count(len(entries))
         shard = self._shards.of_group(group_id)
+        await self._shards.catch_up(messages.named_in_commits(entries))
         commits = [messages.offset_commit(entry, self._shards.topics) for entry in entries]
         valid = [commit for commit in commits if isinstance(commit, OffsetCommit)]
         if reset:
@@ -175,10 +176,10 @@ class CoordinatorCalls:
 
     async def _delete_offsets(self, request: pb.DeleteOffsetsRequest) -> pb.DeleteOffsetsResponse:
         self._admission.check_group_id(request.group_id)
+        shard = self._shards.of_group(request.group_id)
+        await self._shards.catch_up(messages.named_in_partitions(request.partitions))
         partitions = messages.partitions_of(request.partitions, self._shards.topics)
-        await self._shards.of_group(request.group_id).call(
-            lambda core, _: core.offsets.delete(request.group_id, partitions)
-        )
+        await shard.call(lambda core, _: core.offsets.delete(request.group_id, partitions))
         return pb.DeleteOffsetsResponse()
 
     async def _list_groups(self, request: pb.ListGroupsRequest) -> pb.ListGroupsResponse:

@@ -1,8 +1,8 @@
 """The `Session` stream of one member: reads its messages, sends answers and assignments.
 
 The task of the call writes, a second task reads. Messages are handled in order. A commit may have
-to wait for the end offset of a log; the messages after it wait too. Otherwise a heartbeat could
-release partitions before the commit for them is handled.
+to wait for a newer image or for the end offset of a log; the messages after it wait too. Otherwise
+a heartbeat could release partitions before the commit for them is handled.
 """
 
 from __future__ import annotations
@@ -221,6 +221,7 @@ class MemberSessionStream:
     ) -> None:
         self._check_member(message.member_id)
         self._admission.check_offset_count(len(message.offsets))
+        await self._shards.catch_up(messages.named_in_commits(message.offsets))
         commits = [messages.offset_commit(entry, self._shards.topics) for entry in message.offsets]
         valid = [commit for commit in commits if isinstance(commit, OffsetCommit)]
         bounds = await prepare_commits(shard, self._end_offsets, self._group_id, valid)

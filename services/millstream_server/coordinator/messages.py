@@ -4,6 +4,7 @@ ids."""
 from collections.abc import Iterable, Sequence
 
 from millstream.v1 import group_coordinator_service_pb2 as pb
+from millstream_server.cluster.topic_lookup import NamedPartitions
 from millstream_server.coordinator.changes import AssignmentPush
 from millstream_server.coordinator.committed_offsets import OffsetCommit
 from millstream_server.coordinator.group import GroupState
@@ -29,6 +30,16 @@ _STATES = {
 _STATE_BY_NUMBER = {number: state for state, number in _STATES.items()}
 _PARTITIONS_MAX = 200_000
 _TOPIC_ID_BYTES = 16
+
+
+def named_in_partitions(entries: Iterable[pb.TopicPartitions]) -> NamedPartitions:
+    """The topics and partitions that a list of partitions names."""
+    return ((entry.topic_id or entry.topic, entry.partitions) for entry in entries)
+
+
+def named_in_commits(entries: Iterable[pb.OffsetCommit]) -> NamedPartitions:
+    """The topics and partitions that a list of offsets names."""
+    return ((entry.topic_id or entry.topic, (entry.partition,)) for entry in entries)
 
 
 def partitions_of(entries: Iterable[pb.TopicPartitions], topics: TopicIndex) -> Partitions:

@@ -11,7 +11,9 @@ import structlog
 
 from millstream_metadata.delta import Delta
 from millstream_metadata.image import Image
+from millstream_server.cluster.fresh_images import FreshImages
 from millstream_server.cluster.metadata_plane import NodePlane
+from millstream_server.cluster.topic_lookup import NamedPartitions, lacks_any
 from millstream_server.coordinator.config import CoordinatorConfig
 from millstream_server.coordinator.group import GroupState
 from millstream_server.coordinator.group_requests import GroupSummary
@@ -42,6 +44,7 @@ class Shards:
         self._config = config
         self._identity = identity
         self._cluster = cluster
+        self._images = FreshImages(cluster)
         self._logs = logs
         self._clock = clock
         self._new_shard = new_shard
@@ -61,6 +64,20 @@ class Shards:
         if self._owned_epoch(image, number) is not None and not self._stopping:
             raise ServiceError("COORDINATOR_LOADING", f"shard {number} is being taken over")
         raise ServiceError("NOT_COORDINATOR", f"shard {number} belongs to another coordinator")
+
+    async def catch_up(self, wanted: NamedPartitions) -> None:
+        """Bring ``topics`` up to date if it lacks one of these topics or partitions, so that a
+        client is never told that a topic which it has just created does not exist.
+
+        Raises ServiceError COORDINATOR_LOADING or NOT_COORDINATOR if the controller does not
+        respond. Clients retry after both.
+        """
+        if lacks_any(self._cluster.image, wanted) and not await self._images.catch_up():
+            raise ServiceError(
+                "COORDINATOR_LOADING" if self._cluster.in_session() else "NOT_COORDINATOR",
+                "this coordinator does not know a topic or partition of the request, and cannot "
+                "reach the controller to check whether it exists",
+            )
 
     def serves(self, group_id: str) -> bool:
         """True if the group's shard is served by this node now."""

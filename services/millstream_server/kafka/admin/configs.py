@@ -9,10 +9,10 @@ from millstream_metadata import topic_config
 from millstream_metadata.image import Image, TopicState
 from millstream_metadata.stored_configs import as_set
 from millstream_server.cluster.config import ClusterConfig
+from millstream_server.cluster.fresh_images import FreshImages
 from millstream_server.cluster.topic_lookup import topic_by_name
 from millstream_server.kafka.admin.changes import Change, Changes, check_once, counted, errors_into
 from millstream_server.kafka.admin.config_entries import node_entries, topic_entries
-from millstream_server.kafka.admin.fresh_images import FreshImages
 from millstream_server.kafka.protocol.messages import alter_configs as whole
 from millstream_server.kafka.protocol.messages import describe_configs as describe
 from millstream_server.kafka.protocol.messages import incremental_alter_configs as incremental

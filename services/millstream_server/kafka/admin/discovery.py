@@ -10,15 +10,15 @@ from typing import Any, NamedTuple
 import structlog
 
 from millstream_metadata.delta import Delta
-from millstream_metadata.image import OFFSETS_TOPIC, Image, TopicState
+from millstream_metadata.image import OFFSETS_TOPIC, Image
 from millstream_metadata.refusal import Refused
 from millstream_metadata.topic_name import check_topic_name
 from millstream_server.cluster.dead_nodes import DeadNodes
+from millstream_server.cluster.fresh_images import FreshImages
 from millstream_server.cluster.metadata_plane import MetadataPlane
-from millstream_server.cluster.topic_lookup import auto_create
+from millstream_server.cluster.topic_lookup import auto_create, find_topic
 from millstream_server.kafka.admin import listing
 from millstream_server.kafka.admin.departures import Departures
-from millstream_server.kafka.admin.fresh_images import FreshImages
 from millstream_server.kafka.protocol.encoding.api import Api
 from millstream_server.kafka.protocol.encoding.wire import NO_UUID, Pieces
 from millstream_server.kafka.protocol.errors import code_of
@@ -77,7 +77,7 @@ class Discovery:
     async def _metadata(self, request: metadata.MetadataRequest, call: Call) -> bytes:
         self._check_in_touch(call)
         question = _question(request, call.version)
-        named = (_topic(self._plane.image, one) for one in question.topics or ())
+        named = (find_topic(self._plane.image, one) for one in question.topics or ())
         await self._departures.wait_for_successors(list(filter(None, named)), call.version)
         errors: dict[_Wanted, ErrorCode] = {}
         if question.topics is None:
@@ -157,7 +157,7 @@ class Discovery:
 
     def _missing(self, wanted: Sequence[_Wanted]) -> list[_Wanted]:
         image = self._plane.image
-        return [one for one in wanted if _topic(image, one) is None]
+        return [one for one in wanted if find_topic(image, one) is None]
 
     async def _create(self, names: Sequence[str]) -> ErrorCode:
         """Returns the error for those that were not created. All get the same settings, so the
@@ -217,10 +217,6 @@ def _wanted(topic: metadata.MetadataRequestTopic) -> _Wanted:
     return topic.topic_id if topic.name is None or topic.topic_id != NO_UUID else topic.name
 
 
-def _topic(image: Image, wanted: _Wanted) -> TopicState | None:
-    return image.topic(wanted) if isinstance(wanted, str) else image.topics.get(wanted)
-
-
 def _why_missing(wanted: _Wanted) -> ErrorCode:
     if not isinstance(wanted, str):
         return ErrorCode.UNKNOWN_TOPIC_ID
@@ -239,7 +235,7 @@ def _response(
     online = {node.node_id for node in nodes if not node.log_dir_offline}
     topics = []
     for wanted in sorted(image.topic_ids) if question.topics is None else question.topics:
-        topic = _topic(image, wanted)
+        topic = find_topic(image, wanted)
         if topic is None:
             # In doubt, an error after which clients ask again and keep their records.
             found = _missing_topic(wanted, errors.get(wanted, ErrorCode.LEADER_NOT_AVAILABLE))
@@ -248,7 +244,7 @@ def _response(
         if question.topic_operations:
             found.topic_authorized_operations = listing.TOPIC_OPERATIONS
         topics.append(found)
-    named = list(filter(None, (_topic(image, one) for one in question.topics or ())))
+    named = list(filter(None, (find_topic(image, one) for one in question.topics or ())))
     nodes += departures.still_listed(image, named, question.version)
     response = metadata.MetadataResponse(
         brokers=[

@@ -5,9 +5,9 @@ from collections.abc import Iterable, Sequence
 from millstream.v1 import metadata_service_pb2 as public
 from millstream_metadata.decide_reassignments import REASSIGNMENTS_MAX
 from millstream_metadata.image import Image
+from millstream_server.cluster.fresh_images import FreshImages
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.kafka.admin.changes import Change, Changes, check_replica_ids, errors_into
-from millstream_server.kafka.admin.fresh_images import FreshImages
 from millstream_server.kafka.admin.partition_results import (
     Place,
     by_topic,

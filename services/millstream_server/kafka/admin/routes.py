@@ -5,12 +5,12 @@ from functools import partial
 from millstream_server.broker.app import BrokerApp
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.dead_nodes import DeadNodes
+from millstream_server.cluster.fresh_images import FreshImages
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.kafka.admin import acls, elections, producer_ids, quorum
 from millstream_server.kafka.admin.changes import Changes
 from millstream_server.kafka.admin.configs import Configs
 from millstream_server.kafka.admin.discovery import Discovery
-from millstream_server.kafka.admin.fresh_images import FreshImages
 from millstream_server.kafka.admin.logs import Logs
 from millstream_server.kafka.admin.reassignments import alter_reassignments, list_reassignments
 from millstream_server.kafka.admin.topics import Topics

@@ -12,6 +12,7 @@ from google.protobuf.message import Message
 
 from millstream.transport.client_tasks import start_subtask
 from millstream_server.cluster.metadata_plane import MetadataPlane
+from millstream_server.cluster.topic_lookup import NamedPartitions
 from millstream_server.coordinator.admission import Admission
 from millstream_server.coordinator.app import CoordinatorApp
 from millstream_server.coordinator.changes import Moment, Result
@@ -46,6 +47,13 @@ class LocalGroups:
     def admission(self) -> Admission:
         """The coordinator's limits."""
         return self._own_coordinator().admission
+
+    async def catch_up(self, wanted: NamedPartitions) -> None:
+        """Bring the coordinator's topics up to date if they lack one of these partitions."""
+        try:
+            await self._own_coordinator().shards.catch_up(wanted)
+        except ServiceError as error:
+            raise Refusal(error.reason, error.message) from None
 
     async def call(self, group_id: str, handler: Handler[T], *, essential: bool = False) -> T:
         """See ``ShardRuntime.call``."""

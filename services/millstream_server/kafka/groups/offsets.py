@@ -48,6 +48,10 @@ async def commit(
     otherwise = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
     try:
         groups.admission.check_offset_count(sum(len(one.partitions) for one in request.topics))
+        await groups.catch_up(
+            (topic.name, (one.partition_index for one in topic.partitions))
+            for topic in request.topics
+        )
         codes = await groups.call(request.group_id, partial(_commit, request))
     except Refusal as refusal:
         otherwise = _COMMIT_CODES.get(refusal.reason) or code_for(refusal)
@@ -143,6 +147,7 @@ async def _fetched(
     found = {(one.name, n): _NO_OFFSET for one in asked or () for n in one.partition_indexes}
     code = ErrorCode.NONE
     try:
+        await groups.catch_up((one.name, one.partition_indexes) for one in asked or ())
         known = await groups.call(
             group_id, partial(_fetch, group_id, None if asked is None else found)
         )
@@ -186,6 +191,7 @@ async def delete(
         numbers = {one.partition_index for one in topic.partitions if one.partition_index >= 0}
         twin.partitions.add(topic=topic.name[:_NAME_CUT], partitions=sorted(numbers))
     try:
+        await groups.catch_up((one.topic, one.partitions) for one in twin.partitions)
         outcome = await groups.call_audited(
             request.group_id, partial(_delete, twin), "DeleteOffsets", twin, call
         )

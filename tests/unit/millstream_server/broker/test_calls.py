@@ -392,6 +392,20 @@ async def test_a_topic_that_was_made_elsewhere_a_moment_ago_is_found(
     assert deleted.results[0].log_start_offset == 1
 
 
+@pytest.mark.parametrize("by_id", [False, True])
+async def test_offsets_of_a_new_topic_are_listed_while_broker_and_leader_lag(
+    pair: tuple[BrokerNode, BrokerNode], metadata: FakeMetadata, by_id: bool
+) -> None:
+    before = metadata.image
+    topic_id = metadata.create_topic("new", [2])
+    await pair[0].stub.Publish(pb.PublishRequest(topic="new", records=[record()]))
+    for node in pair:
+        node.view.behind = before
+    name = {"topic_id": topic_id} if by_id else {"topic": "new"}
+    request = pb.ListOffsetsRequest(queries=[pb.OffsetQuery(**name, position=LATEST)])
+    assert (await pair[0].stub.ListOffsets(request)).answers[0].offset == 1
+
+
 async def test_an_empty_key_goes_where_records_without_a_key_go(
     pair: tuple[BrokerNode, BrokerNode],
 ) -> None:
