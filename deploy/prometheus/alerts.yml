@@ -1,5 +1,5 @@
 # Alerts of a Millstream cluster, for any Prometheus that scrapes the admin ports of its nodes. What to do about each one:
-# docs/operations.md. Nodes of one cluster share the label "cluster", which the scrape configuration gives them; a single
+# docs/troubleshooting.md. Nodes of one cluster share the label "cluster", which the scrape configuration gives them; a single
 # cluster needs none. After a change: make alerts.
 groups:
   - name: millstream

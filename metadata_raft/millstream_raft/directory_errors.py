@@ -12,7 +12,7 @@ RaftDirectoryError
 #: What to do about a voter's disk that is lost or damaged.
 REPLACE_DISK = (
     "run 'millstream format --replace-lost-disk' on an empty folder while all other metadata nodes "
-    "are up (docs/operations.md)"
+    "are up (docs/troubleshooting.md)"
 )
 
 

@@ -26,7 +26,7 @@ def test_one_brokers_damaged_files_are_repaired_from_its_peers(tmp_path: Path) -
 
 
 def elect(cluster: LocalCluster, *arguments: str) -> "subprocess.CompletedProcess[str]":
-    """As ``docs/operations.md`` says."""
+    """As ``docs/troubleshooting.md`` says."""
     command = [sys.executable, "-m", "millstream_server.cli", "partition", "elect"]
     return subprocess.run(
         [*command, f"{TOPIC}:0", "--unclean", *arguments, "-y", "--format", "json"],

@@ -1,4 +1,4 @@
-"""The disk of a metadata node is lost and replaced, by the words of ``docs/operations.md``."""
+"""The disk of a metadata node is lost and replaced, by the words of ``docs/troubleshooting.md``."""
 
 import re
 import shutil
@@ -25,7 +25,7 @@ from tests.cluster.replicated import wait_until
 
 pytestmark = pytest.mark.slow
 
-PAGE = Path(__file__).parents[2] / "docs/operations.md"
+PAGE = Path(__file__).parents[2] / "docs/troubleshooting.md"
 TIMEOUT_S = 60.0
 ATTEMPTS = 5
 NOTICED_S = 20.0

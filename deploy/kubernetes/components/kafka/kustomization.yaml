@@ -1,7 +1,6 @@
 # Opens port 9093 of brokers and coordinators for Kafka clients, with TLS if the gRPC port has it. In an overlay:
 #   components: [../../components/kafka]
-# Do not add it in the same step as an upgrade from a version without this port. All workloads restart at the same time, and
-# metadata nodes that are still old would drop the new addresses.
+# If the cluster still runs 0.1.0, read docs/upgrading.md first.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 patches:
