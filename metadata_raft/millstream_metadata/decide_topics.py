@@ -249,13 +249,6 @@ def _addition(
 def _partition_settings(
     configs: Mapping[str, str], factor: int, defaults: ClusterDefaults
 ) -> tuple[int, str]:
-    wanted = int(configs.get(topic_config.MIN_INSYNC_REPLICAS, "1"))
-    if wanted > factor:
-        raise Refused(
-            "INVALID_CONFIG",
-            f"min.insync.replicas={wanted} exceeds the replication factor {factor}: "
-            "no write with acks=all could succeed",
-        )
     return (
         topic_config.min_insync_replicas(configs, defaults.topic_configs, factor),
         topic_config.settings(configs, defaults.topic_configs).flush_mode,

@@ -312,14 +312,16 @@ def effective(
     configs: Mapping[str, str], defaults: Mapping[str, str], *, replication_factor: int = 1
 ) -> dict[str, str]:
     """The effective values for a topic's stored ``configs``: those of the topic, of the cluster,
-    or built in. Settings without effect are included only if they are set."""
+    or built in. Settings without effect are included only if they are set. The topic's own
+    min.insync.replicas is returned as it was set, because tools such as MirrorMaker compare it."""
     chosen = {**defaults, **as_set(configs)}
     values = {
         name: chosen.get(name, key.default)
         for name, key in TOPIC_CONFIG_KEYS.items()
         if name in chosen or not key.is_inert
     }
-    values[MIN_INSYNC_REPLICAS] = str(min_insync_replicas(configs, defaults, replication_factor))
+    if MIN_INSYNC_REPLICAS not in configs:
+        values[MIN_INSYNC_REPLICAS] = str(min_insync_replicas({}, defaults, replication_factor))
     return values
 
 

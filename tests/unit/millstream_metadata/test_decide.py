@@ -71,7 +71,6 @@ def test_leaders_are_spread_over_all_brokers() -> None:
         (create(configs={"retention.ms": "soon"}), "INVALID_CONFIG", "integer"),
         (create(configs={"retention.ms": "-2"}), "INVALID_CONFIG", "-1"),
         (create(configs={"flush.mode": "fsink"}), "INVALID_CONFIG", "did you mean fsync"),
-        (create(configs={"min.insync.replicas": "2"}), "INVALID_CONFIG", "replication factor 1"),
         (pb.ExecuteRequest(), "UNSUPPORTED", "kind"),
     ],
 )

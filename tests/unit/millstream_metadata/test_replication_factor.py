@@ -6,6 +6,7 @@ from millstream.v1 import metadata_service_pb2 as public
 from millstream_metadata.decision import ClusterDefaults
 from millstream_metadata.image import Image
 from millstream_metadata.refusal import Refused
+from millstream_metadata.topic_config import effective
 from millstream_server.v1 import controller_service_pb2 as pb
 from tests.fakes import metadata_images as images
 from tests.fakes.metadata_requests import NEW_TOPIC_ID, execute
@@ -49,14 +50,25 @@ def test_a_broker_that_is_down_counts_for_the_automatic_factor() -> None:
         assert all(set(one.replicas) == {1, 2} for one in made.topics[NEW_TOPIC_ID].partitions)
 
 
-def test_the_topics_own_minimum_wins_and_may_not_exceed_its_replicas() -> None:
+def test_a_minimum_above_the_replication_factor_is_stored_and_all_replicas_are_required() -> None:
+    own = {"min.insync.replicas": "3"}
+    request = create(partition_count=1, replication_factor=2, configs=own)
+    image, _ = execute(images.image_with(1, 2, 3), request)
+    grow = public.CreatePartitionsRequest(topic_id=NEW_TOPIC_ID, partition_count=2)
+    image, _ = execute(image, pb.ExecuteRequest(create_partitions=grow))
+    alter = public.AlterConfigsRequest(topic="logs", set={"retention.ms": "7"})
+    image, _ = execute(image, pb.ExecuteRequest(alter_configs=alter))
+    topic = image.topics[NEW_TOPIC_ID]
+    assert [partition.min_isr for partition in topic.partitions] == [2, 2]
+    assert effective(topic.configs, {}, replication_factor=2)["min.insync.replicas"] == "3"
+
+
+def test_the_topics_own_minimum_wins_over_the_default() -> None:
     image = images.image_with(1, 2, 3)
     own = {"min.insync.replicas": "3"}
     image, _ = execute(image, create(partition_count=1, configs=own))
     (partition,) = image.topics[NEW_TOPIC_ID].partitions
     assert partition.min_isr == 3
-    too_many = create("b", replication_factor=2, configs=own)
-    assert refusal(image, too_many).reason == "INVALID_CONFIG"
 
     def alter(**changes: object) -> pb.ExecuteRequest:
         request = public.AlterConfigsRequest(topic="logs", **changes)  # type: ignore[arg-type]
