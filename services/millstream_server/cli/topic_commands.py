@@ -120,6 +120,7 @@ def create(
             done = "could be created" if invocation.dry_run else "created"
             count = len(topic["partitions"])
             invocation.output.note(f"{name} {done}: {count} partition{'s' * (count != 1)}")
+            topic_config_commands.note_ineffective(invocation, topic, wanted)
     if not invocation.output.for_people:
         invocation.output.show(made)
 

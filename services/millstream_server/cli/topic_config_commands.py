@@ -1,9 +1,11 @@
 """``millstream topic describe-config`` and ``alter-config``: show and change topic keys."""
 
-from typing import Annotated
+from collections.abc import Mapping
+from typing import Annotated, Any
 
 import typer
 
+from millstream_metadata.inert_configs import INERT_KEYS
 from millstream_server.cli import gateway
 from millstream_server.cli.failures import UsageError
 from millstream_server.cli.invocation import Invocation, command
@@ -17,6 +19,7 @@ _COLUMNS = (
     Column("source", "source"),
     Column("description", "documentation", wide=True),
 )
+_MIN_INSYNC_REPLICAS = "min.insync.replicas"
 _TOPIC = Annotated[str, typer.Argument(metavar="TOPIC", autocompletion=complete_topic)]
 
 
@@ -50,7 +53,26 @@ def alter_config(
     if not wanted and not delete:
         raise UsageError("nothing to change: pass --set key=value or --delete key")
     with invocation.admin() as admin:
+        (described,) = gateway.describe_topics(admin, [topic])
         gateway.alter_configs(admin, topic, wanted, delete or [], validate_only=invocation.dry_run)
     changed = ", ".join([*wanted, *(delete or [])])
     verb = "could be changed" if invocation.dry_run else "changed"
     invocation.output.note(f"{topic}: {changed} {verb}")
+    note_ineffective(invocation, described, wanted)
+
+
+def note_ineffective(
+    invocation: Invocation, topic: Mapping[str, Any], settings: Mapping[str, str]
+) -> None:
+    """Print a note for each accepted setting that does not have the effect that its value
+    suggests."""
+    name = topic["name"]
+    for key in INERT_KEYS:
+        if key.name in settings:
+            invocation.output.note(f"{name}: {key.name} is only stored. {key.documentation}")
+    factor = min(len(partition["replicaIds"]) for partition in topic["partitions"])
+    if (minimum := int(settings.get(_MIN_INSYNC_REPLICAS, 1))) > factor:
+        invocation.output.note(
+            f"{name}: {_MIN_INSYNC_REPLICAS}={minimum} exceeds the replication factor, so the "
+            f"effective value is {factor}"
+        )
