@@ -20,6 +20,7 @@ from millstream_server.cli.output import Column, Progress, Table
 from millstream_server.cli.record_format import RecordFormat, record_object
 from millstream_server.runtime.moments import format_moment
 from millstream_server.storage.segment import LOG_SUFFIX
+from millstream_server.storage.segment_names import SegmentName
 
 _FILES = Annotated[
     list[str], typer.Argument(help="Segment files, or folders with them.", metavar="FILE…")
@@ -49,6 +50,7 @@ _VERIFY_COLUMNS = (
     Column("next offset", "nextOffset", right=True),
     Column("problems", "problemCount", right=True),
 )
+_FIRST_SEGMENT = SegmentName(0).stem + LOG_SUFFIX
 _PROBLEMS_SHOWN_MAX = 20
 _PROGRESS_PERIOD_S = 0.1
 
@@ -209,7 +211,8 @@ def batch_object(batch: InspectedBatch) -> dict[str, Any]:
 
 
 def expand(files: Sequence[str]) -> list[str]:
-    """Replace each folder with its segment files, sorted by name. Raises CommandError."""
+    """Replace each folder with its segment files, sorted by name. A folder may also hold other
+    ``.log`` files, such as the output of nodes. Raises CommandError."""
     out = []
     for path in files:
         try:
@@ -219,18 +222,32 @@ def expand(files: Sequence[str]) -> list[str]:
         except OSError as error:
             raise _unreadable(error) from None
         if not is_folder:
+            _check_is_segment(path)
             out.append(path)
             continue
         found = [
             os.path.join(folder, name)
             for folder, _, names in os.walk(path, onerror=_refuse)
             for name in names
-            if name.endswith(LOG_SUFFIX)
+            if name.endswith(LOG_SUFFIX) and offset_in_name(name) is not None
         ]
         if not found:
-            raise CommandError(f"{path} contains no segment files (*{LOG_SUFFIX})")
+            raise CommandError(f"{path} contains no segment files, such as {_FIRST_SEGMENT}")
         out.extend(sorted(found))
     return out
+
+
+def _check_is_segment(path: str) -> None:
+    """A segment may have been renamed, or its first batch may be corrupt. Raises CommandError if
+    neither the name nor the content is that of a segment."""
+    if path.endswith(LOG_SUFFIX) and offset_in_name(path) is not None:
+        return
+    with mapped(path) as data:
+        if next((batch.header is None for batch in inspect_segment(data, decode=False)), False):
+            raise CommandError(
+                f"{path} is not a segment file: it does not begin with a batch, and its name is "
+                f"not like {_FIRST_SEGMENT}"
+            )
 
 
 def _unreadable(error: OSError) -> CommandError:
@@ -242,9 +259,11 @@ def _refuse(error: OSError) -> None:
 
 
 def offset_in_name(path: str) -> int | None:
-    """The first offset according to the file's name; None if the name is not a number."""
-    name = os.path.basename(path).partition(".")[0]
-    return int(name) if name.isdigit() else None
+    """The first offset according to the file's name; None if no segment has such a name."""
+    stem = os.path.basename(path).partition(".")[0]
+    name = SegmentName.parse(stem)
+    # A date such as 2026-12-01 parses too, but lacks the padding.
+    return name.base_offset if name is not None and name.stem == stem else None
 
 
 @contextmanager

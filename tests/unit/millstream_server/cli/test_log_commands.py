@@ -140,3 +140,36 @@ def test_a_missing_file_is_one_sentence(tmp_path: Path, capsys: pytest.CaptureFi
     assert capsys.readouterr().err == f"millstream: there is no file {tmp_path / 'none'}\n"
     assert main(["log", "verify", str(tmp_path)]) == 1
     assert "contains no segment files" in capsys.readouterr().err
+
+
+def test_other_log_files_in_a_folder_are_not_segments(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+):
+    for name in ("node.log", "2026-12-01.log", "20261201.log"):
+        (tmp_path / name).write_text("the node has started\n")
+    assert main(["log", "verify", str(tmp_path)]) == 1
+    assert "contains no segment files" in capsys.readouterr().err
+    names = [f"{0:020d}-{5:020d}-1.log", f"{5:020d}.log"]
+    (tmp_path / names[0]).write_bytes(segment())
+    (tmp_path / names[1]).write_bytes(stored(5, [b"f"]))
+    assert main(["log", "verify", str(tmp_path), "--format", "json"]) == 0
+    assert [Path(row["file"]).name for row in json.loads(capsys.readouterr().out)] == names
+
+
+def test_a_named_file_needs_the_name_or_the_content_of_a_segment(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+):
+    (tmp_path / "saved.log").write_bytes(segment())
+    assert main(["log", "verify", str(tmp_path / "saved.log")]) == 0
+    for name, message in (("node.log", "is not a segment file"), (f"{0:020d}.log", "at byte 0")):
+        (tmp_path / name).write_text("the node has started\n")
+        assert main(["log", "verify", str(tmp_path / name)]) == 1
+        assert message in capsys.readouterr().err
+
+
+def test_the_name_of_a_compacted_segment_is_checked(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+):
+    (tmp_path / f"{2:020d}-{5:020d}-1.log").write_bytes(segment())
+    assert main(["log", "verify", str(tmp_path)]) == 1
+    assert "offset 0 comes after offset 1" in capsys.readouterr().err
