@@ -58,6 +58,8 @@ class _Columns:
     offset: int
     group: int | None
     count: int
+    # True if the header has spaces between its titles, and no delimiter.
+    is_aligned: bool = False
 
 
 _WITHOUT_HEADER = {3: _Columns(0, 1, 2, None, 3), 4: _Columns(1, 2, 3, 0, 4)}
@@ -103,7 +105,9 @@ def _add(offsets: dict[Place, int], entry: _Entry) -> None:
 def _number(where: str, name: str, value: object) -> int:
     if found := _WHOLE_NUMBER.fullmatch(str(value).strip()):
         return int(found[1])
-    raise ValueError(f"{where}: {value!r} is no {name}: write a number of 0 or more, digits only")
+    raise ValueError(
+        f"{where}: {value!r} is not a valid {name}: write a number of 0 or more, digits only"
+    )
 
 
 def _json_documents(text: str) -> list[Any]:
@@ -154,12 +158,7 @@ def _from_lines(text: str, notes: list[str]) -> Iterator[_Entry]:
         for number, line in enumerate(text.splitlines(), 1)
         if line.strip(f'{_DELIMITERS}" \xa0') and not line.lstrip().startswith(("#", "sep="))
     ]
-    # The table begins with its header or, without one, with the first line that has a number.
-    headers = (at for at, (where, line) in enumerate(lines) if _header(where, line))
-    rows = (at for at, (_, line) in enumerate(lines) if _NUMBER_CELL.search(line))
-    start = next(headers, None)
-    if start is None or any(_is_row(line) for _, line in lines[:start]):
-        start = next(rows, 0)
+    start = _table_start(lines)
     notes += [f"skipped {where} as a title: {line.strip()!r}" for where, line in lines[:start]]
     header = None
     width = 0
@@ -167,10 +166,10 @@ def _from_lines(text: str, notes: list[str]) -> Iterator[_Entry]:
         if new_header := _header(where, line):
             header = new_header
             continue
-        cells = _cells(line)
+        cells = _row_cells(line, header)
         width = width or len(cells)
         columns = header or _WITHOUT_HEADER.get(width)
-        if columns is None or not _fits(cells, columns, line):
+        if columns is None or not _fits(cells, columns):
             shape = "topic,partition,offset"
             if header is not None:
                 shape = "a row of the table above it"
@@ -187,15 +186,45 @@ def _from_lines(text: str, notes: list[str]) -> Iterator[_Entry]:
         )
 
 
+def _table_start(lines: list[tuple[str, str]]) -> int:
+    """The index of the first line after the titles. Raises ValueError."""
+    delimiter = ""
+    for at, (where, line) in enumerate(lines):
+        if _header(where, line):
+            return at
+        if _is_row(line):
+            delimiter = _delimiter(line)
+            break
+    # Without a header, a line that has a number and the delimiter of the rows is not a title: it
+    # may be a row with a mistake.
+    for at, (_, line) in enumerate(lines):
+        if _NUMBER_CELL.search(line) and delimiter in line.rstrip(f"{_DELIMITERS} "):
+            return at
+    return 0
+
+
 def _is_row(line: str) -> bool:
     cells = _cells(line)
-    return len(cells) in _WITHOUT_HEADER and cells[-2].isdigit() and cells[-1].isdigit()
+    return (
+        len(cells) in _WITHOUT_HEADER
+        and " " not in cells[-3]  # a title may end with a time of day
+        and all(map(_WHOLE_NUMBER.fullmatch, cells[-2:]))
+    )
 
 
-def _fits(cells: list[str], columns: _Columns, line: str) -> bool:
+def _row_cells(line: str, header: _Columns | None) -> list[str]:
+    """In an aligned table, a cell such as an IPv6 address or a client id may contain delimiters."""
+    if header is not None and header.is_aligned:
+        cells = line.split()
+        if len(cells) > header.partition and cells[header.partition].isdigit():
+            return cells
+    return _cells(line)
+
+
+def _fits(cells: list[str], columns: _Columns) -> bool:
     needed = max(columns.topic, columns.partition, columns.offset, columns.group or 0)
     # In a table with a header that is aligned with spaces, a note may take several cells.
-    has_note = columns.count > needed + 1 and not _delimiter(line)
+    has_note = columns.is_aligned and columns.count > needed + 1
     return (
         len(cells) > needed
         and (len(cells) <= columns.count or has_note)
@@ -206,8 +235,9 @@ def _fits(cells: list[str], columns: _Columns, line: str) -> bool:
 def _header(where: str, line: str) -> _Columns | None:
     """The columns that a line names; None if it is not a header. Raises ValueError."""
     # Titles in a table that is aligned with spaces may contain single spaces.
-    aligned = not _delimiter(line) and "  " in line.strip()
-    cells = re.split(r"\s{2,}", line.strip()) if aligned else _cells(line)
+    is_aligned = not _delimiter(line)
+    is_padded = is_aligned and "  " in line.strip()
+    cells = re.split(r"\s{2,}", line.strip()) if is_padded else _cells(line)
     titles = [re.sub(r"[^a-z0-9]", "", cell.lower()) for cell in cells]
 
     def index(names: tuple[str, ...]) -> int | None:
@@ -218,7 +248,7 @@ def _header(where: str, line: str) -> _Columns | None:
         return None
     if offset is None:
         raise ValueError(f"the header in {where} has no column named offset")
-    return _Columns(topic, partition, offset, index(_GROUP_TITLES), len(titles))
+    return _Columns(topic, partition, offset, index(_GROUP_TITLES), len(titles), is_aligned)
 
 
 def _delimiter(line: str) -> str:

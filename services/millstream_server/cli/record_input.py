@@ -142,7 +142,11 @@ def _integer(name: str, found: Mapping[str, Any]) -> int | None:
 def _text(name: str, found: Mapping[str, Any]) -> str:
     value = found.get(name)
     if not isinstance(value, str):
-        raise ValueError(f"{name} is {value!r}, not a text")
+        raise ValueError(f"{name} is {value!r}, not a string")
+    try:
+        value.encode()
+    except UnicodeEncodeError:  # JSON can escape half of a surrogate pair
+        raise ValueError(f"{name} is not valid Unicode: it has an unpaired surrogate") from None
     return value
 
 

@@ -109,3 +109,34 @@ def test_a_failed_reset_names_everything_that_is_missing_and_changes_nothing(run
     for part in ("first-gone", "second-gone", "has no partition 7", "nothing was changed"):
         assert part in " ".join(err.lower().split())
     assert "untouched" not in run("group", "list")[1]
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"headers": [{"name": "\udce9", "value": "x"}]},
+        {"key": "\udce9"},
+        {"partition": 1 << 40},
+    ],
+)
+def test_a_value_that_cannot_be_sent_fails_only_its_line(run, fields):
+    topic = f"unsendable-{next(iter(fields))}"
+    text = lines("a") + json.dumps({"value": "x", **fields}) + "\n" + lines("b")
+    code, _, err = run("produce", topic, "-J", "--timeout", "1", "-f", text=text)
+    assert (code != 0, stored(run, topic)) == (True, ["a", "b"])
+    assert "1 of 3 records were not sent (line 2)" in err
+
+
+def test_unusual_records_survive_an_export_and_an_import(run):
+    saved = [
+        {"key": "", "value": "", "timestampMs": 0},
+        {"key": "k", "value": None, "headers": [{"name": "", "value": None}], "timestampMs": 5},
+        {"key": None, "value": "a\u2028b\r\x00", "timestampMs": 10**14},
+    ]
+    text = "".join(json.dumps(record) + "\n" for record in saved)
+    for topic in ("unusual", "unusual-restored"):
+        assert run("produce", topic, "-J", "-p", "0", "-f", text=text)[0] == 0
+        text = run("consume", topic, "-o", "start", "-e", "--format", "jsonl")[1]
+    found = [json.loads(line) for line in text.rstrip("\n").split("\n")]
+    for record, wanted in zip(found, saved, strict=True):
+        assert {name: record[name] for name in wanted} == wanted

@@ -44,6 +44,14 @@ COMMITTED = [
         "g      a      0          5               8               3\n"
         "g      a      1          0               8               8\n"
         "g      a      2          -               8               -\n",
+        "GROUP  TOPIC  PARTITION  CURRENT-OFFSET  LAG  HOST              CLIENT-ID\n"
+        "g      a      0          5               3    /0:0:0:0:0:0:0:1  app\n"
+        "g      a      1          0               8    /10.0.0.1         app:prod:1\n",
+        "topic partition offset\na,0,5\na, 1, 0\n",
+        "Saved 2026-12-01 10:15:30\ntopic;partition;offset\na;0;5\na;1;0\n",
+        "Saved 2026-12-01 10:15:30\na;0;5\na;1;0\n",
+        "Offsets of 2 partitions,,\na,0,5\na,1,0\n",
+        "a,0,5.0\ntopic,partition,offset\na,1,0.0\n",
     ],
 )
 def test_offsets_are_found(text: str) -> None:
@@ -65,20 +73,21 @@ def test_each_skipped_line_has_a_note() -> None:
         ("[]", "no offsets for the group g"),
         ("{", "Expecting"),
         ('[{"topic": "a"}]', "has no topic, partition and offset"),
-        ('[{"topic": "a", "partition": 0, "offset": "x"}]', "'x' is no offset"),
+        ('[{"topic": "a", "partition": 0, "offset": "x"}]', "'x' is not a valid offset"),
         ("a,0,5\nhello\n", "line 2 is not topic,partition,offset"),
-        ("a,0,-1\n", "'-1' is no offset"),
+        ("a,0,x\na,1,0\n", "line 1: 'x' is not a valid offset"),
+        ("a,0,-1\n", "'-1' is not a valid offset"),
         ("a,0\na,1,0\n", "line 1 is not topic,partition,offset"),
         ("a,0,\na,1,0\n", "line 1 is not topic,partition,offset"),
         ("a,0,5\na,1,1,234\n", "line 2 is not topic,partition,offset"),
         ("a,1,1,234\na,0,5\n", "line 2 is not group,topic,partition,offset"),
-        ("a;0;1.234\n", "line 1: '1.234' is no offset"),
-        ("a;0;1,2E+06\n", "is no offset"),
+        ("a;0;1.234\n", "line 1: '1.234' is not a valid offset"),
+        ("a;0;1,2E+06\n", "is not a valid offset"),
         ("a,0,5\na,0,6\n", "line 2: a:0 is listed twice, with the offsets 5 and 6"),
         ("h,a,0,5\n", "no offsets for the group g, only h"),
         ("topic,partition,offset\na,0,1,234\n", "line 2 is not a row of the table"),
         ("TOPIC  PARTITION  END OFFSET\na  0  5\n", "has no column named offset"),
-        ('[{"topic": "a", "partition": 0.5, "offset": 1}]', "0.5 is no partition"),
+        ('[{"topic": "a", "partition": 0.5, "offset": 1}]', "0.5 is not a valid partition"),
     ],
 )
 def test_others_are_refused_in_one_sentence(text: str, why: str) -> None:

@@ -71,7 +71,7 @@ def test_a_record_written_as_json_is_read_back_whole(key, value, headers):
         pytest.param(b"[" * 100_000, "nested too deeply", id="deep"),
         (b'{"value": "", "timestampMs": 1767225600000000}', "not milliseconds"),
         (b"[]", "not a JSON object"),
-        (b'{"value": 1}', "value is 1, not a text"),
+        (b'{"value": 1}', "value is 1, not a string"),
         (b'{"valueBase64": "x"}', "not base64"),
         (b'{"value": "", "partition": -1}', "partition is -1"),
         (b'{"value": "", "timestampMs": "now"}', "timestampMs is 'now'"),
