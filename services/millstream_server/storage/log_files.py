@@ -621,8 +621,9 @@ class LogFiles:
         self.replace_segments(done)
 
     def _plan_trim(self, end_offset: int) -> SegmentTrim | None:
-        """What to keep of the oldest segment; None if it stays as it is, or is removed whole.
-        Raises DamageError, OSError."""
+        """The trim that is due for the oldest segment; None if there is none. If the disk is too
+        full to copy any batch, this may remove the whole segment instead. Raises DamageError,
+        OSError, StorageError."""
         oldest, limit = self.segments.all[0], self.config.retention_bytes
         if limit is None or oldest is self.segments.active:
             return None
@@ -639,9 +640,15 @@ class LogFiles:
         if self._parts.trash.has_due:
             self._parts.retention_due.add(self.key)
             return None
-        # The disk is full. Give up records within the limit only if most of the segment is due.
+        # The disk is full. Delete records within the limit only if most of the segment is due.
         dropped = batch_at(oldest, oldest.size - space - 1)
         if 2 * first.position < oldest.size or dropped.header.next_offset > end_offset:
+            _log.warning(
+                "disk is too full to shorten a segment to retention.bytes: free some disk space, "
+                "or lower retention.bytes further",
+                path=self.path,
+                free_bytes_needed=2 * (oldest.size - first.position),
+            )
             return None
         _log.warning(
             "disk is too full to keep retention.bytes of a log: keeping fewer records",

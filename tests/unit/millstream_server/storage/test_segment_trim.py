@@ -4,6 +4,7 @@ from dataclasses import replace
 from random import Random
 
 import pytest
+from structlog.testing import capture_logs
 
 from tests.fakes.compacting import rows_of
 from tests.fakes.memory_files import MemoryFiles
@@ -78,8 +79,10 @@ def test_raising_the_limit_again_cancels_the_trim():
 def test_a_full_disk_keeps_what_fits_if_most_of_the_segment_is_due(limit, free, kept):
     appender = filled(limit)
     appender.files.capacity_bytes = appender.files.used_bytes() + free
-    retain(appender)
+    with capture_logs() as logged:
+        retain(appender)
     assert numbers(appender) == list(range(COUNT - kept, COUNT))
+    assert [entry for entry in logged if entry["event"].startswith("disk is too full")]
 
 
 def test_deleting_all_records_frees_the_active_segment():
