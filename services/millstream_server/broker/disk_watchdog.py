@@ -1,4 +1,4 @@
-"""Tells a disk that hangs from a thread that only waits for the GIL."""
+"""Distinguishes a disk that hangs from a thread that only waits for the GIL."""
 
 from collections.abc import Callable
 
@@ -11,9 +11,9 @@ _CHECK_MS = 200
 
 class DiskWatchdog:
     """The thread of a log directory needs the GIL to finish an operation, even if the disk
-    responded long ago. So the event loop stands aside for a moment before it reports a slow
-    operation: a thread that waits only for the GIL then continues. The same holds after the whole
-    process was paused."""
+    responded long ago. So the event loop briefly releases the GIL before it reports a slow
+    operation: a thread that waits only for the GIL then continues. This also covers a pause of the
+    whole process."""
 
     def __init__(
         self, operation_ms: Callable[[], int], let_threads_run: Callable[[], None], clock: Clock

@@ -37,7 +37,7 @@ class SegmentWriter:
             self.flush()
 
     def flush(self) -> None:
-        """Write what waits. Raises OSError."""
+        """Write the buffered batches. Raises OSError."""
         if self._waiting:
             self._file.write(self._segment.size - self._waiting_bytes, self._waiting)
             self._waiting, self._waiting_bytes = [], 0

@@ -29,8 +29,8 @@ class Credit:
         self._full = max(self._full, self.bytes_left)
 
     def allows(self, size: int) -> bool:
-        """True if a run of this size may be pushed now. One that is larger than the credit may
-        when the peer need not return any more, or a large batch could never be read."""
+        """True if a run of this size may be pushed now. A run may exceed the remaining credit if
+        the peer is not obliged to return more. Otherwise a large batch could never be read."""
         return (
             size <= self.bytes_left
             or self.bytes_left >= _ALWAYS_RETURNED_BYTES
