@@ -80,17 +80,19 @@ def health_row(board: dashboard.Dashboard) -> dashboard.Dashboard:
     losses = query(f"sum(increase(millstream_possible_losses_total{{{CLUSTER}}}[$__range]))")
     return (
         board.with_row(dashboard.Row("Health"))
-        .with_panel(number("Brokers", "As many seen as expected", seen, expected))
-        .with_panel(number("Active controllers", "1", controllers))
-        .with_panel(number("Offline partitions", "0", partitions("leaderless")))
-        .with_panel(number("Under-replicated", "0", partitions("under_replicated")))
-        .with_panel(number("Under min ISR", "0", partitions("under_min_isr")))
-        .with_panel(number("At min ISR", "0 with replication factor 3", partitions("at_min_isr")))
-        .with_panel(number("Possible losses", "0: elections that may have lost records", losses))
+        .with_panel(number("Brokers", "Healthy: seen equals expected.", seen, expected))
+        .with_panel(number("Active controllers", "Healthy: 1.", controllers))
+        .with_panel(number("Offline partitions", "Healthy: 0.", partitions("leaderless")))
+        .with_panel(number("Under-replicated", "Healthy: 0.", partitions("under_replicated")))
+        .with_panel(number("Under min ISR", "Healthy: 0.", partitions("under_min_isr")))
+        .with_panel(
+            number("At min ISR", "Healthy: 0 with three replicas.", partitions("at_min_isr"))
+        )
+        .with_panel(number("Possible losses", "Elections that may have lost records.", losses))
     )
 
 
-def room_row(board: dashboard.Dashboard) -> dashboard.Dashboard:
+def resources_row(board: dashboard.Dashboard) -> dashboard.Dashboard:
     free, total = (f"millstream_disk_{what}_bytes{{{CLUSTER}}}" for what in ("free", "total"))
     errors = rate_by("api, code", "millstream_request_errors_total", CLUSTER)
     committed = f"max by (cluster) (millstream_raft_commit_index{{{CLUSTER}}})"
@@ -102,12 +104,12 @@ def room_row(board: dashboard.Dashboard) -> dashboard.Dashboard:
     descriptors = f"process_open_fds{{{CLUSTER}}} / process_max_fds{{{CLUSTER}}} {ours}"
     memory = f"process_resident_memory_bytes{{{CLUSTER}}} {ours}"
     return (
-        board.with_row(dashboard.Row("What runs out"))
+        board.with_row(dashboard.Row("Resources and errors"))
         .with_panel(
             graph(
-                "Disk room",
+                "Free disk space",
                 "percentunit",
-                "Free part of the disks of log directories; appends are refused near 0.",
+                "Free fraction of each broker's disk. Near 0, the broker rejects writes.",
                 query(f"{free} / {total}", "{{instance}}"),
             )
         )
@@ -115,7 +117,7 @@ def room_row(board: dashboard.Dashboard) -> dashboard.Dashboard:
             graph(
                 "Request errors",
                 "short",
-                "Refused requests or partitions a second, by reason.",
+                "Failed requests or partitions per second, by reason.",
                 query(errors, "{{api}} {{code}}"),
             )
         )
@@ -123,15 +125,15 @@ def room_row(board: dashboard.Dashboard) -> dashboard.Dashboard:
             graph(
                 "Raft lag",
                 "short",
-                "Entries that are committed and have no effect on a metadata node yet.",
+                "Committed entries that a metadata node has not applied yet.",
                 query(raft_lag, "{{instance}}"),
             )
         )
         .with_panel(
             graph(
-                "Certificates end in",
+                "Certificates expire in",
                 "s",
-                "Time that each node's certificate is still valid. Empty without TLS.",
+                "Time until each node's certificate expires. Empty without TLS.",
                 query(ends, "{{instance}}"),
             )
         )
@@ -139,12 +141,12 @@ def room_row(board: dashboard.Dashboard) -> dashboard.Dashboard:
             graph(
                 "File descriptors",
                 "percentunit",
-                "Open ones against the limit of each process.",
+                "Open file descriptors as a fraction of each process's limit.",
                 query(descriptors, "{{instance}}"),
             )
         )
         .with_panel(
-            graph("Memory", "bytes", "Resident, by process.", query(memory, "{{instance}}"))
+            graph("Memory", "bytes", "Resident memory by process.", query(memory, "{{instance}}"))
         )
     )
 
@@ -163,13 +165,13 @@ def throughput_row(board: dashboard.Dashboard) -> dashboard.Dashboard:
     mean = f"{total} / {calls}"
     return (
         board.with_row(dashboard.Row("Throughput"))
-        .with_panel(graph("Records", "short", "Records a second.", *flow("records")))
-        .with_panel(graph("Bytes", "Bps", "Bytes of batches a second.", *flow("bytes")))
+        .with_panel(graph("Records", "short", "Records per second.", *flow("records")))
+        .with_panel(graph("Bytes", "Bps", "Bytes of batches per second.", *flow("bytes")))
         .with_panel(
             graph(
                 "Produce latency",
                 "s",
-                "From receipt to answer.",
+                "Time from receiving a request to sending its response.",
                 query(quantile("0.5", duration, produce), "p50"),
                 query(quantile("0.99", duration, produce), "p99"),
             )
@@ -194,21 +196,24 @@ def replication_row(board: dashboard.Dashboard) -> dashboard.Dashboard:
             graph(
                 "ISR lag in seconds",
                 "s",
-                f"{worst}, against replica.lag.time.max.ms.",
+                f"{worst}. Compare with replica.lag.time.max.ms.",
                 lag("seconds"),
             )
         )
         .with_panel(graph("ISR lag in records", "short", f"{worst}.", lag("records")))
         .with_panel(
             graph(
-                "In-sync replicas", "short", "Fewest of any partition.", query(in_sync, "{{topic}}")
+                "In-sync replicas",
+                "short",
+                "Smallest ISR of each topic.",
+                query(in_sync, "{{topic}}"),
             )
         )
         .with_panel(
             graph(
                 "Sync to disk",
                 "s",
-                "One write and sync of a log directory.",
+                "Duration of one write and sync of a log directory.",
                 query(quantile("0.5", flush, CLUSTER), "p50"),
                 query(quantile("0.99", flush, CLUSTER), "p99"),
             )
@@ -219,12 +224,12 @@ def replication_row(board: dashboard.Dashboard) -> dashboard.Dashboard:
 def changes_row(board: dashboard.Dashboard) -> dashboard.Dashboard:
     copied = "millstream_replication_bytes"
     return (
-        board.with_row(dashboard.Row("Elections and copies"))
+        board.with_row(dashboard.Row("Elections and ISR changes"))
         .with_panel(
             graph(
                 "ISR changes",
                 "short",
-                "Shrinks and expands a second, by leaders.",
+                "ISR shrinks and expansions per second.",
                 query(f"sum(rate(millstream_isr_shrinks_total{{{CLUSTER}}}{RATE}))", "shrinks"),
                 query(f"sum(rate(millstream_isr_expands_total{{{CLUSTER}}}{RATE}))", "expands"),
             )
@@ -233,7 +238,7 @@ def changes_row(board: dashboard.Dashboard) -> dashboard.Dashboard:
             graph(
                 "Elections",
                 "short",
-                "Leaders elected a second, by kind.",
+                "Leader elections per second, by kind.",
                 query(rate_by("kind", "millstream_leader_elections_total", CLUSTER), "{{kind}}"),
             )
         )
@@ -241,16 +246,16 @@ def changes_row(board: dashboard.Dashboard) -> dashboard.Dashboard:
             graph(
                 "Replication traffic",
                 "Bps",
-                "Bytes copied a second, by broker.",
+                "Bytes replicated per second, by broker.",
                 query(rate_by("instance", f"{copied}_in_total", CLUSTER), "in {{instance}}"),
                 query(rate_by("instance", f"{copied}_out_total", CLUSTER), "out {{instance}}"),
             )
         )
         .with_panel(
             graph(
-                "Leaders out of place",
+                "Preferred leader imbalance",
                 "short",
-                "Partitions that their preferred replica does not lead.",
+                "Partitions whose leader is not the preferred replica.",
                 query(f"sum(millstream_preferred_leader_imbalance{{{CLUSTER}}})", "partitions"),
             )
         )
@@ -272,7 +277,7 @@ def consumer_row(board: dashboard.Dashboard) -> dashboard.Dashboard:
             graph(
                 "Consumer lag in records",
                 "short",
-                "Records that a group has still to commit.",
+                "Records after the group's committed offsets.",
                 group("sum", by_topic, "lag_records", legend),
             )
         )
@@ -292,7 +297,7 @@ def consumer_row(board: dashboard.Dashboard) -> dashboard.Dashboard:
             graph(
                 "Overload",
                 "percentunit",
-                "The fraction of the time during which clients waited for a node's processor.",
+                "The fraction of the time during which clients waited for a node's CPU.",
                 overload,
             )
         )
@@ -318,7 +323,14 @@ def overview() -> dashboard.Dashboard:
         ("group", "millstream_consumer_group_members"),
     ):
         board = board.with_variable(variable(name, f"label_values({metric}, {name})"))
-    for row in (health_row, room_row, throughput_row, replication_row, changes_row, consumer_row):
+    for row in (
+        health_row,
+        resources_row,
+        throughput_row,
+        replication_row,
+        changes_row,
+        consumer_row,
+    ):
         board = row(board)
     return board
 
