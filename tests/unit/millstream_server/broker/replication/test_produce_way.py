@@ -1,4 +1,4 @@
-"""docs/architecture.md tells the way of a produce request file by file: it is the real one."""
+"""docs/extending.md lists the source files that a real produce request runs through."""
 
 import re
 import sys
@@ -46,8 +46,8 @@ class Crossed:
 
 def documented() -> list[list[str]]:
     """The files of each step."""
-    page = (ROOT / "docs/architecture.md").read_text(encoding="utf-8")
-    table = page.partition("### A produce request, file by file\n")[2].partition("\n#")[0]
+    page = (ROOT / "docs/extending.md").read_text(encoding="utf-8")
+    table = page.partition("## Source files of a produce request\n")[2].partition("\n#")[0]
     rows = [line for line in table.splitlines() if line.startswith("| ")][1:]
     return [re.findall(r"`(\w+/[\w/]+\.py)`", row) for row in rows]
 
