@@ -39,7 +39,7 @@ def until_shared(*members):
 
 
 def test_producing(client, native):
-    """Produce; the SDK reads the same key, value, headers, time and offset"""
+    """Produce; the SDK reads the same key, value, headers, timestamp and offset"""
     topic = native.topic()
     client.produce(topic, RECORDS, {"acks": "all"})
     read = native.consume(topic)
@@ -49,14 +49,14 @@ def test_producing(client, native):
 
 
 def test_consuming(client, native):
-    """Consume what the SDK wrote, likewise"""
+    """Consume records that the SDK produced, with all their fields"""
     topic = native.topic()
     native.produce(topic, RECORDS)
     assert client.consume(topic, len(RECORDS)) == RECORDS
 
 
 def test_codecs(client, native):
-    """gzip, snappy, lz4 and zstd, stored compressed and read on both sides"""
+    """gzip, snappy, lz4 and zstd: stored compressed, and read by the client and the SDK"""
     topic, sent = native.topic(), []
     for codec in ("gzip", "snappy", "lz4", "zstd"):
         sent.append(Record(None, codec.encode().ljust(100_000, b".")))
@@ -71,7 +71,7 @@ def test_codecs(client, native):
 
 
 def test_acks(client, native):
-    """`acks` of 0 and 1, beside `all`"""
+    """Produce with `acks=0` and `acks=1`"""
     topic = native.topic()
     for acks in (0, 1):
         settings = {"acks": acks, "enable.idempotence": False}
@@ -81,7 +81,7 @@ def test_acks(client, native):
 
 
 def test_idempotence(kind, relay, relayed, tmp_path):
-    """Idempotence: what is sent again after a lost answer is stored once"""
+    """Idempotence: a retry after a lost response creates no duplicate"""
     topic, sent = relayed.topic(), [Record(None, b"%01000d" % number) for number in range(100)]
     relay.answers_to_lose = 1
     kind(relayed.kafka_bootstrap, tmp_path).produce(topic, sent, {"enable.idempotence": True})
@@ -144,17 +144,17 @@ def test_classic_groups(client, native):
 
 
 def test_cooperative_rebalancing(client, native):
-    """The same with cooperative rebalancing"""
+    """Classic groups with cooperative rebalancing"""
     assert share_a_topic(client, native, "cooperative") == 2
 
 
 def test_groups_of_kip_848(client, native):
-    """The same with `group.protocol=consumer` (KIP-848)"""
+    """KIP-848 groups (`group.protocol=consumer`)"""
     assert share_a_topic(client, native, "consumer") == 2
 
 
 def test_static_members(client, native):
-    """Static members: one is restarted, and the other notices nothing"""
+    """Static members: restarting one member does not revoke the partitions of another"""
     topic, group = native.topic(len(PARTITIONS)), new_name()
     with client.member(topic, group, instance="stays") as stays:
         until_shared(stays)
@@ -167,7 +167,7 @@ def test_static_members(client, native):
 
 
 def test_commits(client, native):
-    """Go on from the SDK's commit; the SDK sees the client's"""
+    """Resume at an offset that the SDK committed; the SDK sees the client's commits"""
     topic, group = native.topic(), new_name()
     native.produce(topic, RECORDS)
     native.commit(group, topic, 2)
@@ -242,14 +242,14 @@ def test_deleting_groups(client, native):
 
 
 def test_tls(kind, secured, tmp_path):
-    """TLS with a client's certificate"""
+    """TLS with a client certificate"""
     topic, client = secured.topic(), kind(secured.kafka_bootstrap, tmp_path, secured.tls)
     client.produce(topic, RECORDS, {})
     assert timeless(client.consume(topic, len(RECORDS))) == timeless(RECORDS)
 
 
 def test_transactions(client, native):
-    """Transactions are refused with an error, without waiting for a timeout"""
+    """Transactions fail with an error instead of a timeout"""
     topic = native.topic()
     with pytest.raises(client.error, match=r"(?i)support|authoriz") as refusal:
         client.begin_transaction(topic)
