@@ -79,7 +79,7 @@ def test_sends_the_same_key_to_the_same_partition(stage):
     assert [one["partition"] for one in results] == [crc32(key) % 7 for key in keys]
 
 
-def test_stores_each_record_once_when_answers_are_lost(stage, relay):
+def test_stores_each_record_once_when_responses_are_lost(stage, relay):
     topic, answers = stage.topic(), itertools.count()
 
     def lose_some(_):
@@ -96,7 +96,7 @@ def test_stores_each_record_once_when_answers_are_lost(stage, relay):
     assert values(driver.consumer(topic).read(600)) == numbers(600)
 
 
-def test_goes_on_after_a_record_that_is_refused(stage):
+def test_continues_after_a_record_is_rejected(stage):
     topic = stage.topic(configs={"max.message.bytes": "1024"})
     driver = stage.driver().producer()
     driver.deliver(numbered(topic, 1))
@@ -116,7 +116,7 @@ def test_sends_and_reads_a_record_of_ten_mebibytes(stage):
     assert list(map(crc32, values(driver.consumer(topic).read(3)))) == list(map(crc32, sent))
 
 
-def test_delivers_what_waits_when_it_is_closed(stage):
+def test_delivers_buffered_records_when_it_is_closed(stage):
     topic = stage.topic()
     driver = stage.driver().producer(linger_ms=60_000)
     driver.send(numbered(topic, 100))
@@ -125,7 +125,7 @@ def test_delivers_what_waits_when_it_is_closed(stage):
     assert sum(one.record_count for one in batches) == 100
 
 
-def test_reads_many_tiny_batches_and_a_large_one_with_little_credit(stage):
+def test_reads_many_tiny_batches_and_a_large_one_with_a_small_fetch_buffer(stage):
     topic, sent = stage.topic(), [*numbers(1_000), bytes(100_000), *numbers(10)]
     raw_log.append(stage.address, stage.describe(topic).topic_id, map(batch_of, sent))
     assert values(stage.driver().consumer(topic, fetch_max_bytes=1_024).read(len(sent))) == sent
@@ -145,7 +145,7 @@ def test_drops_records_of_the_old_position_after_a_seek(stage):
         assert offsets == list(range(offset, offset + len(offsets)))
 
 
-def test_follows_a_topic_that_is_deleted_and_made_again(stage, relay, language):
+def test_follows_a_topic_that_is_deleted_and_recreated(stage, relay, language):
     topic = stage.topic()
     alone = stage.driver().producer().consumer(topic)
     member = stage.driver().consumer(topic, group_id=topic)
@@ -168,7 +168,7 @@ def test_follows_a_topic_that_is_deleted_and_made_again(stage, relay, language):
     assert values(alone.read(20)) == values(member.read(20)) == numbers(100, 120)
 
 
-def test_goes_on_where_its_group_committed(stage):
+def test_resumes_at_the_committed_offset_of_its_group(stage):
     topic = stage.topic(3)
     first = stage.driver().producer().consumer(topic, group_id=topic)
     first.deliver(numbered(topic, 30, partitions=3))
@@ -185,7 +185,7 @@ def test_goes_on_where_its_group_committed(stage):
     assert committed(stage, topic) == 60
 
 
-def test_goes_on_at_the_start_of_the_log_when_its_position_was_deleted(stage):
+def test_resumes_at_the_log_start_offset_when_its_position_was_deleted(stage):
     topic = stage.topic()
     driver = stage.driver().producer()
     driver.deliver(numbered(topic, 10))
@@ -203,7 +203,7 @@ def test_commits_the_end_of_a_compacted_log_whose_last_records_are_gone(
     poll_until(lambda: driver.ask("commit") == {} and committed(stage, group) == 3, driver)
 
 
-def test_tells_its_group_that_it_leaves_because_it_did_not_poll(stage, relay):
+def test_leaves_its_group_and_reports_why_when_it_does_not_poll(stage, relay):
     topic, leaves = stage.topic(), SimpleQueue()
     relay.on_request["Session"] = lambda one: (
         leaves.put(one.leave) if one.HasField("leave") else None
@@ -236,7 +236,7 @@ def test_shares_a_topic_with_members_in_all_other_languages(stage, language):
     assert sorted((one for m in members for one in values(m.records)), key=int) == numbers(240)
 
 
-def test_takes_enum_values_and_fields_of_later_versions(stage, relay):
+def test_accepts_enum_values_and_fields_of_later_versions(stage, relay):
     def of_a_later_version(message):
         message.MergeFromString(b"\xf8\xff\x03\x01")  # field 8191
         for field in message.DESCRIPTOR.fields:
@@ -259,7 +259,7 @@ def test_takes_enum_values_and_fields_of_later_versions(stage, relay):
     driver.ask("commit")
 
 
-def test_goes_by_the_advice_when_it_does_not_know_a_reason(stage, relay):
+def test_follows_the_retry_advice_of_an_unknown_error(stage, relay):
     topic, advices = stage.topic(), ["LATER", "AFTER_REFRESH"]
     topic_id = stage.describe(topic).topic_id
 
@@ -292,7 +292,7 @@ def test_goes_by_the_advice_when_it_does_not_know_a_reason(stage, relay):
     assert values(driver.consumer(topic).read(2)) == numbers(2)
 
 
-def test_uses_mutual_tls_and_refuses_an_unknown_authority(language, tls_node, tls_driver, tmp_path):
+def test_uses_mutual_tls_and_rejects_an_unknown_ca(language, tls_node, tls_driver, tmp_path):
     (_, keys), topic = tls_node, language
     tls_driver.producer(**keys).deliver(numbered(topic, 3))
     assert values(tls_driver.consumer(topic, **keys).read(3)) == numbers(3)
@@ -339,7 +339,7 @@ class TestEmptiedCluster:
         member.ask("commit")
 
 
-def test_loses_and_repeats_nothing_when_a_leader_is_killed(cluster_stage, cluster):
+def test_loses_and_duplicates_nothing_when_a_leader_is_killed(cluster_stage, cluster):
     topic = cluster_stage.topic(3)
     # The first bootstrap server, which most clients have asked for everything else too.
     broker = cluster.plan.with_role("broker")[0]
@@ -371,7 +371,7 @@ def test_stays_in_its_group_when_the_coordinator_is_killed(cluster_stage, cluste
     assert [one.member_id for one in after.members] == [before.members[0].member_id]
 
 
-def test_reports_a_log_that_was_cut_and_has_grown_past_its_position(language, cut_log):
+def test_reports_a_log_that_was_truncated_and_has_grown_past_its_position(language, cut_log):
     drivers, topic = cut_log
     driver = drivers[language]
     with pytest.raises(DriverError, match="LOG_TRUNCATED"):
