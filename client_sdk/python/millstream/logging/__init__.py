@@ -8,8 +8,8 @@
     logging.basicConfig(level=logging.INFO, handlers=[MillstreamHandler("logs")])
 
 A log call never waits for the cluster. The handler formats the record and adds the line to a
-backlog, which is in memory or, with ``spool``, on the disk. The shipper's thread takes lines from
-the backlog and delivers them. To use structlog, let it log to the standard library.
+queue, which is in memory or, with ``spool``, on the disk. The shipper's thread takes lines from
+the queue and delivers them. To use structlog, let it log to the standard library.
 """
 
 from millstream.logging.handler import MillstreamHandler

@@ -1,4 +1,4 @@
-"""The thread that moves log lines from the backlog to the topic."""
+"""The thread that moves log lines from the queue to the topic."""
 
 import logging
 import threading
@@ -12,11 +12,11 @@ from typing import Any, NamedTuple
 
 from millstream._client.clock import Real
 from millstream._errors import UnavailableError
-from millstream.logging.backlog import Backlog
 from millstream.logging.delivery import BLOCK_S, Delivery
 from millstream.logging.destination import Destination
 from millstream.logging.json_formatter import JsonFormatter
 from millstream.logging.line import Line
+from millstream.logging.line_queue import LineQueue
 from millstream.logging.spool import Spool
 from millstream.logging.trouble import Trouble, write_to_stderr
 
@@ -69,7 +69,7 @@ class Shipper:
         self._spool = None
         if config.spool is not None:
             self._spool = Spool(config.spool, config.destination, config.spool_bytes, self._trouble)
-        self._backlog = Backlog(config.memory_bytes, self._spool)
+        self._queue = LineQueue(config.memory_bytes, self._spool)
         self._delivery = Delivery(config.destination.topic, config.producer_options, self._trouble)
         self._wakes: SimpleQueue[None] = SimpleQueue()
         self._stops: SimpleQueue[None] = SimpleQueue()
@@ -84,7 +84,7 @@ class Shipper:
         self._scan_at_s = 0.0
         self._progress_at_s = 0.0
         self._gather_until_s = 0.0
-        # The number of accepted lines when the backlog was last found empty. It exceeds the number
+        # The number of accepted lines when the queue was last found empty. It exceeds the number
         # of confirmed lines if a spool file was unreadable.
         self._drained_up_to = 0
         self._dropped_before = 0
@@ -97,11 +97,11 @@ class Shipper:
     @property
     def in_memory(self) -> int:
         """The number of lines that would be lost if the process exited now."""
-        return self._backlog.in_memory
+        return self._queue.in_memory
 
     def put(self, line: Line) -> bool:
         """Ship a line without waiting for the cluster. Returns False if the shipper has stopped."""
-        if not self._backlog.put(line):
+        if not self._queue.put(line):
             return False
         self._wake()
         return True
@@ -121,7 +121,7 @@ class Shipper:
     def flush(self, timeout_s: float) -> bool:
         """Wait until the lines so far are delivered, or are in the spool while the cluster is
         unavailable. Returns False after the timeout."""
-        flush = _Flush(self._backlog.accepted, SimpleQueue())
+        flush = _Flush(self._queue.accepted, SimpleQueue())
         self._flushes.append(flush)
         self._wake()
         try:
@@ -141,7 +141,7 @@ class Shipper:
 
     def stop(self, timeout_s: float) -> None:
         """Deliver for at most ``timeout_s``, leave the rest in the spool, and report any loss."""
-        self._backlog.seal()
+        self._queue.seal()
         if self._stop_at_s is None:
             self._stop_at_s = Real.monotonic() + timeout_s
         self._stops.put(None)
@@ -249,10 +249,10 @@ class Shipper:
         if spool is not None and not spool.has_abandoned_lines and now_s >= self._scan_at_s:
             self._scan_at_s = now_s + _SCAN_S
             spool.scan()
-        if self._notice_after is not None and self._backlog.confirmed >= self._notice_after:
+        if self._notice_after is not None and self._queue.confirmed >= self._notice_after:
             return [self._notice()]
-        accepted = self._backlog.accepted
-        lines = self._backlog.take()
+        accepted = self._queue.accepted
+        lines = self._queue.take()
         if lines != []:
             return lines
         self._drained_up_to = accepted
@@ -260,20 +260,20 @@ class Shipper:
 
     def _confirm(self, count: int) -> None:
         if not self._announcing:
-            self._backlog.confirm(count)
+            self._queue.confirm(count)
             return
         self._announced += self._announcing
         self._announcing, self._notice_after = 0, None
         self._delivery.rejected = self._rejected_before_notice  # a notice needs no notice
 
     def _unannounced(self) -> int:
-        return self._backlog.dropped + self._delivery.rejected - self._announced
+        return self._queue.dropped + self._delivery.rejected - self._announced
 
     def _note_dropped_lines(self) -> None:
         if self._notice_after is None and self._unannounced():
-            self._notice_after = self._backlog.accepted
-        if self._backlog.dropped > self._dropped_before:
-            self._dropped_before = self._backlog.dropped
+            self._notice_after = self._queue.accepted
+        if self._queue.dropped > self._dropped_before:
+            self._dropped_before = self._queue.dropped
             limit = "memory_bytes is" if self._spool is None else "the spool and memory_bytes are"
             text = f"dropping log lines because {limit} used up ({self._dropped_before} so far)"
             self._trouble.note("dropped", text)
@@ -299,14 +299,14 @@ class Shipper:
         safe = self._is_safe_in_outage()
         sends_abandoned = self._spool is not None and self._spool.has_abandoned_lines
         for flush in tuple(self._flushes):
-            delivered = max(self._backlog.confirmed, self._drained_up_to) >= flush.lines
+            delivered = max(self._queue.confirmed, self._drained_up_to) >= flush.lines
             if safe or (delivered and not sends_abandoned):
                 flush.done.put(None)
 
     def _finish(self) -> None:
         error = self._delivery.cause
         reason = "" if error is None else f" ({self._config.destination}: {error})"
-        self._backlog.save()
+        self._queue.save()
         if self._spool is not None and self._spool.close():
             write_to_stderr(f"undelivered log lines remain in {self._spool.directory}{reason}")
         if lost := self.in_memory + self._unannounced():

@@ -1,13 +1,13 @@
-"""The spool and the backlog without a broker: ownership of files, order, limits and corruption."""
+"""The spool and the queue without a broker: ownership of files, order, limits and corruption."""
 
 import os
 import shutil
 
 import pytest
 
-from millstream.logging.backlog import Backlog
 from millstream.logging.destination import Destination
 from millstream.logging.line import Line
+from millstream.logging.line_queue import LineQueue
 from millstream.logging.spool import Spool
 from millstream.logging.trouble import Trouble
 
@@ -56,11 +56,11 @@ def _drain(path, destination=LOGS, trouble=None):
     return found
 
 
-def _take_all(backlog):
+def _take_all(queue):
     found = []
-    while lines := backlog.take():
+    while lines := queue.take():
         found += lines
-        backlog.confirm(len(lines))
+        queue.confirm(len(lines))
     return found
 
 
@@ -159,15 +159,15 @@ def test_corruption_costs_only_the_affected_line_and_is_reported(tmp_path, capsy
 
 def test_a_full_spool_overflows_into_memory_in_order_and_then_counts(tmp_path):
     spool = _open(tmp_path, bytes_max=1_220)
-    backlog = Backlog(500, spool)
+    queue = LineQueue(500, spool)
     for line in _lines(*range(20)):
-        backlog.put(line)
-    assert (backlog.in_memory, backlog.dropped) == (5, 5)
-    assert _take_all(backlog) == _lines(*range(15))
+        queue.put(line)
+    assert (queue.in_memory, queue.dropped) == (5, 5)
+    assert _take_all(queue) == _lines(*range(15))
     for line in _lines(*range(100)):  # delivered lines free their space
-        backlog.put(line)
-        assert backlog.in_memory == 0
-        assert _take_all(backlog) == [line]
+        queue.put(line)
+        assert queue.in_memory == 0
+        assert _take_all(queue) == [line]
     spool.close()
 
 
@@ -181,20 +181,20 @@ def test_lines_of_exited_processes_count_towards_the_limit(tmp_path):
 def test_lines_wait_in_memory_if_the_spool_cannot_be_written(tmp_path, capsys):
     (tmp_path / "file").touch()
     trouble = Trouble()
-    backlog = Backlog(1_000, _open(tmp_path / "file/spool", trouble=trouble))
+    queue = LineQueue(1_000, _open(tmp_path / "file/spool", trouble=trouble))
     for line in _lines(1, 2):
-        backlog.put(line)
-    assert _take_all(backlog) == _lines(1, 2)
+        queue.put(line)
+    assert _take_all(queue) == _lines(1, 2)
     trouble.report()
     assert capsys.readouterr().err.count("cannot use the spool") == 1
 
 
 def test_delivery_continues_if_the_spool_is_deleted_while_in_use(tmp_path):
     spool = _open(tmp_path / "spool", bytes_max=4_000)
-    backlog = Backlog(1_000, spool)
+    queue = LineQueue(1_000, spool)
     for number, line in enumerate(_lines(*range(20))):
-        backlog.put(line)
-        assert _take_all(backlog) == [line]
+        queue.put(line)
+        assert _take_all(queue) == [line]
         if number == 1:
             shutil.rmtree(tmp_path / "spool")
     spool.close()

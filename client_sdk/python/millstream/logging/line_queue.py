@@ -17,7 +17,7 @@ _TAKE_BYTES = 4 * 1024 * 1024
 _LOCK_WAIT_S = 0.2
 
 
-class Backlog:
+class LineQueue:
     """Any thread or signal handler may call ``put``. One thread takes and confirms lines."""
 
     def __init__(self, memory_bytes: int, spool: Spool | None) -> None:
