@@ -29,8 +29,8 @@ _ADVICE = {
     "LEADER_NOT_AVAILABLE": "try again in a moment; `millstream cluster health` shows what is down",
     "QUORUM_UNAVAILABLE": "`millstream metadata quorum describe` shows the metadata nodes",
     "DISK_FULL": "make space on the broker's disk, or lower retention",
-    "RECORD_TOO_LARGE": "send smaller records, or raise max.request.size of the client (-X) and "
-    "max.message.bytes of the topic",
+    "RECORD_TOO_LARGE": "send smaller records, or raise the topic's max.message.bytes (15 MiB at "
+    "most) with `millstream topic alter-config`",
     "COORDINATOR_LOADING": "try again in a moment",
     "OFFSET_OUT_OF_RANGE": "start at `-o start`, or at an offset that the log still has",
 }
@@ -83,6 +83,8 @@ def sentence_of(error: "MillstreamError", bootstrap_servers: str) -> str:
     text = _flat(error.message or error.code.lower().replace("_", " ")).rstrip(".")
     if error.code == "TIMED_OUT":
         return f"{text}; the cluster did not answer in time; try again, or raise --timeout"
+    if error.code == "RECORD_TOO_LARGE" and "max.request.size" in text:  # the client's own limit
+        return f"{text}; send smaller records, or raise that limit (15 MiB at most) with -X"
     advice = _ADVICE.get(error.code)
     if not advice:
         return text

@@ -35,3 +35,16 @@ def test_every_sentence_is_one_line_that_says_what_to_do():
 def test_a_question_stays_a_question():
     error = millstream.InvalidConfigError("unknown key; did you mean retention.ms?")
     assert "retention.ms? `millstream" in sentence_of(error, "a:1")
+
+
+@pytest.mark.parametrize(
+    ("limit", "remedy", "other_limit"),
+    [
+        ("max.message.bytes", "topic alter-config", "max.request.size"),
+        ("max.request.size", "-X", "max.message.bytes"),
+    ],
+)
+def test_the_advice_for_a_large_record_concerns_the_exceeded_limit(limit, remedy, other_limit):
+    error = millstream.RecordTooLargeError(f"a record of 10485760 bytes exceeds {limit}=1048576")
+    assert remedy in sentence_of(error, "a:1")
+    assert other_limit not in sentence_of(error, "a:1")
