@@ -1,4 +1,4 @@
-"""The clients where time stands still, and where threads are greenlets."""
+"""The clients where time is frozen, where threads are greenlets, and while Python exits."""
 
 import subprocess
 import sys
@@ -62,3 +62,37 @@ def test_clients_work(cluster: Cluster, library: str, program: str) -> None:
     command = [sys.executable, "-c", program, cluster.bootstrap_servers]
     done = subprocess.run(command, capture_output=True, text=True, timeout=40, cwd=ROOT)
     assert done.returncode == 0, done.stderr
+
+
+_DESTRUCTOR = """
+import sys
+from millstream import Admin, Consumer, MillstreamError, Producer
+
+class Service:
+    def __init__(self, address):
+        self.producer = Producer(bootstrap_servers=address)
+        self.producer.send_and_wait("logs", b"x")
+        self.consumer = Consumer("logs", bootstrap_servers=address)
+        self.consumer.poll(0.05)
+        self.admin = Admin(bootstrap_servers=address)
+
+    def __del__(self):
+        for call in (lambda: self.producer.send_and_wait("logs", b"y"), self.producer.flush):
+            try:
+                call()
+            except MillstreamError as error:
+                print(error)
+        for client in (self.producer, self.consumer, self.admin):
+            client.close()
+        print("closed")
+
+service = Service(sys.argv[1])
+"""
+
+
+def test_clients_that_a_destructor_uses_at_exit_do_not_hang(cluster: Cluster) -> None:
+    command = [sys.executable, "-c", _DESTRUCTOR, cluster.bootstrap_servers]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=40, cwd=ROOT)
+    assert (done.returncode, done.stderr) == (0, "")
+    assert done.stdout.count("Python is exiting") == 2
+    assert done.stdout.endswith("closed\n")

@@ -10,6 +10,7 @@ import atexit
 import contextlib
 import functools
 import inspect
+import sys
 import threading
 import weakref
 from collections.abc import Callable, Coroutine, Iterator
@@ -25,7 +26,7 @@ from millstream._errors import (
     InvalidRequestError,
     MillstreamError,
 )
-from millstream.transport.event_loop import new_event_loop
+from millstream.transport.event_loop import new_event_loop, threads_are_greenlets
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -209,9 +210,14 @@ class LoopThread:
         weakref.finalize(owner, self.stop, 0).atexit = False
 
     def on_fork(self) -> None:
-        """The process forked, and the child has no such thread."""
-        if self._loop is not None:
-            self.refusal = fork_error()
+        """Reject all calls in a forked child. The loop and its sockets belong to the parent."""
+        if self._loop is None:
+            return
+        self.refusal = fork_error()
+        if threads_are_greenlets():
+            # The thread has survived the fork, and would consume the wake-ups of the parent's loop.
+            with contextlib.suppress(RuntimeError):  # the loop is closed
+                self._loop.call_soon_threadsafe(threading.Event().wait)
 
     def run(
         self, coroutine: Coroutine[Any, Any, T], undo: Callable[[], object] = lambda: None
@@ -283,6 +289,8 @@ class LoopThread:
     def _call_soon(self, function: Callable[[], object]) -> None:
         if self.refusal is not None:
             raise type(self.refusal)(self.refusal.message)  # a new one: it refers to who raises it
+        if sys.is_finalizing():  # as in a ``__del__`` method: other threads never run again
+            raise ClientClosedError("Python is exiting; close the client before the program ends")
         if self._loop is None:
             self._start()
         assert self._loop is not None
@@ -379,7 +387,7 @@ class LoopThread:
         with contextlib.suppress(RuntimeError):  # the loop is closed already
             self._loop.call_soon_threadsafe(_finish, self._stopped, None)
             self._go_on()
-        if not self._is_current:
+        if not (self._is_current or sys.is_finalizing()):
             self._thread.join(wait_s)
 
     @property

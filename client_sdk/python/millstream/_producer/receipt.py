@@ -5,6 +5,7 @@ needed for waiting is created when somebody waits.
 """
 
 import asyncio
+import sys
 from collections.abc import Callable, Generator, Iterator, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
@@ -248,6 +249,8 @@ def wait_for(batches: Sequence[Batch], timeout: float | None) -> None:
     pending = [batch for batch in batches if not batch.done]
     if not pending:
         return
+    if sys.is_finalizing():  # as in a ``__del__`` method: the producer's thread never runs again
+        raise unsettled("the record cannot be sent because Python is exiting", pending)
     # No lock: a signal handler may send and wait while this thread holds it.
     settled_batches: SimpleQueue[Batch] = SimpleQueue()
     for batch in pending:

@@ -3,6 +3,7 @@
 import logging
 import os
 import socket
+import sys
 from pathlib import Path
 from typing import Any, Unpack
 
@@ -13,11 +14,12 @@ from millstream._client.options import ProducerOptions
 from millstream.logging.delivery import import_codecs
 from millstream.logging.destination import Destination
 from millstream.logging.json_formatter import JsonFormatter
+from millstream.logging.late_lines import LateLines
 from millstream.logging.line import Line
 from millstream.logging.process_exit import process_exit
 from millstream.logging.shipper import Shipper, ShipperConfig
 from millstream.logging.shortening import shorten
-from millstream.logging.trouble import write_to_stderr
+from millstream.logging.trouble import Trouble, write_to_stderr
 
 # A line that is too large shrinks to this size, so that a burst of them does not fill the memory.
 _SHORTENED_BYTES = 128 * 1024
@@ -70,6 +72,9 @@ class MillstreamHandler(logging.Handler):
         self._shippers: dict[int, Shipper] = {}
         # True if ``logging.shutdown`` will not close this handler again.
         self._was_closed = False
+        # True once delivery has failed at exit. Later lines must not delay the exit again.
+        self._failed_at_exit = False
+        self._late_lines = LateLines(self._config.new_spool(Trouble()))
         super().__init__(level)
         self.setFormatter(JsonFormatter())
         watch_forks(self)
@@ -92,6 +97,9 @@ class MillstreamHandler(logging.Handler):
             if _is_caused_by_shipping(record, shipper):
                 return
             line = self._line(record)
+            if self._is_too_late():
+                self._late_lines.put(line)
+                return
             while shipper is None or not shipper.put(line):
                 shipper = self._replace_shipper(shipper)
             process_exit.watch_worker()
@@ -107,7 +115,9 @@ class MillstreamHandler(logging.Handler):
         While the cluster is unavailable, it is sufficient that they are in the spool.
         """
         shipper = self._shippers.get(os.getpid())
-        if shipper is not None and not shipper.flush(self._flush_timeout):
+        if shipper is None or self._is_too_late():
+            return
+        if not shipper.flush(self._flush_timeout):
             self._timed_out_at_s = Real.monotonic()
 
     def close(self) -> None:
@@ -129,6 +139,12 @@ class MillstreamHandler(logging.Handler):
         """Forget the parent's lines, which the parent ships."""
         self._shippers = {}
         self._timed_out_at_s = float("-inf")
+        self._failed_at_exit = False
+        self._late_lines = LateLines(self._config.new_spool(Trouble()))
+
+    def _is_too_late(self) -> bool:
+        """While Python destroys its objects, other threads never run, and starting one hangs."""
+        return self._failed_at_exit or sys.is_finalizing()
 
     def _line(self, record: logging.LogRecord) -> Line:
         try:
@@ -155,8 +171,10 @@ class MillstreamHandler(logging.Handler):
         self._was_closed = True
         pid = os.getpid()
         shipper = self._shippers.get(pid)
+        if sys.is_finalizing():
+            return
         if shipper is None:
-            if not Shipper(self._config).finds_abandoned_lines():
+            if self._failed_at_exit or not Shipper(self._config).finds_abandoned_lines():
                 return
             shipper = self._replace_shipper(None)  # perhaps only child processes have logged
         has_waited = Real.monotonic() - self._timed_out_at_s < _SAME_WAIT_S
@@ -172,6 +190,8 @@ class MillstreamHandler(logging.Handler):
                 shipper.stop_when_idle()
                 return
         shipper.stop(max(0.0, deadline_s - Real.monotonic()))
+        if process_exit.has_begun and shipper.has_undelivered_lines:
+            self._failed_at_exit = True
         self._remove_shipper(shipper)
         process_exit.forget(self)
         if pid in self._shippers:  # another thread has logged meanwhile

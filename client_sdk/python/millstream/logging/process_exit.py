@@ -17,6 +17,7 @@ from typing import Protocol
 
 from millstream._client.fork import watch_forks
 from millstream.logging.uvicorn_shutdown import call_after_shutdown
+from millstream.transport.event_loop import threads_are_greenlets
 
 # Run after the finalizers of multiprocessing and of the application, which may log.
 _FINALIZER_PRIORITY = -1_000_000
@@ -144,6 +145,8 @@ class _Sigterm:
         """Do nothing if the application handles or ignores SIGTERM. Call on the main thread."""
         if sys.platform == "win32" or signal.getsignal(signal.SIGTERM) != signal.SIG_DFL:
             return
+        if threads_are_greenlets():
+            return  # reading the pipe would block the whole worker
         with suppress(OSError, RuntimeError, ValueError):  # out of descriptors or threads
             reader, writer = os.pipe()
             os.set_blocking(writer, False)

@@ -1,6 +1,7 @@
 """The thread that moves log lines from the queue to the topic."""
 
 import logging
+import os
 import threading
 from collections.abc import Mapping
 from contextlib import suppress
@@ -40,6 +41,12 @@ class ShipperConfig:
     spool: Path | None
     spool_bytes: int
 
+    def new_spool(self, trouble: Trouble) -> Spool | None:
+        """Return a new writer and reader of the spool, or None if no spool is configured."""
+        if self.spool is None:
+            return None
+        return Spool(self.spool, self.destination, self.spool_bytes, trouble)
+
 
 class _State(Enum):
     """The result of one step of the shipper's thread."""
@@ -65,10 +72,9 @@ class Shipper:
 
     def __init__(self, config: ShipperConfig) -> None:
         self._config = config
+        self._pid = os.getpid()
         self._trouble = Trouble()
-        self._spool = None
-        if config.spool is not None:
-            self._spool = Spool(config.spool, config.destination, config.spool_bytes, self._trouble)
+        self._spool = config.new_spool(self._trouble)
         self._queue = LineQueue(config.memory_bytes, self._spool)
         self._delivery = Delivery(config.destination.topic, config.producer_options, self._trouble)
         self._wakes: SimpleQueue[None] = SimpleQueue()
@@ -98,6 +104,15 @@ class Shipper:
     def in_memory(self) -> int:
         """The number of lines that would be lost if the process exited now."""
         return self._queue.in_memory
+
+    @property
+    def has_undelivered_lines(self) -> bool:
+        """True if lines of this process remain in memory or in the spool."""
+        return self._delivered < self._queue.accepted
+
+    @property
+    def _delivered(self) -> int:
+        return max(self._queue.confirmed, self._drained_up_to)
 
     def put(self, line: Line) -> bool:
         """Ship a line without waiting for the cluster. Returns False if the shipper has stopped."""
@@ -185,6 +200,10 @@ class Shipper:
 
     def _run(self) -> None:
         while self._stop_at_s is None:
+            if os.getpid() != self._pid:
+                # gevent's threads survive a fork, but these lines belong to the parent. A thread
+                # that returned would fail, because the child's ``threading`` has forgotten it.
+                threading.Event().wait()
             state = self._step()
             self._release_flushes()
             if state is _State.FAILED:
@@ -293,14 +312,15 @@ class Shipper:
         """True if no broker accepts a connection, and all lines are in the spool."""
         if self._spool is None or self.in_memory or not self._delivery.is_busy:
             return False
-        return isinstance(self._delivery.error, UnavailableError)
+        # A producer that was connected reports only timeouts. It may be waiting for a failover.
+        error = self._delivery.cause if self._is_stalled() else self._delivery.error
+        return isinstance(error, UnavailableError)
 
     def _release_flushes(self) -> None:
         safe = self._is_safe_in_outage()
         sends_abandoned = self._spool is not None and self._spool.has_abandoned_lines
         for flush in tuple(self._flushes):
-            delivered = max(self._queue.confirmed, self._drained_up_to) >= flush.lines
-            if safe or (delivered and not sends_abandoned):
+            if safe or (self._delivered >= flush.lines and not sends_abandoned):
                 flush.done.put(None)
 
     def _finish(self) -> None:

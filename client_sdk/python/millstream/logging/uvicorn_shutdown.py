@@ -3,7 +3,9 @@
 After the shutdown, uvicorn restores the previous action of SIGTERM and raises the signal again, so
 the process dies without running ``atexit`` functions. A signal handler cannot prevent that: workers
 import the application after uvicorn has saved the previous action, and gunicorn resets the signals
-of a preloaded application. This module therefore wraps ``uvicorn.Server.shutdown``.
+of a preloaded application. A filter for uvicorn's last log line would depend on the log level, and
+a lifespan hook would have to be added by every application. This module therefore wraps
+``uvicorn.Server.shutdown``. The wrapper passes on the arguments, the result and any exception.
 """
 
 import functools

@@ -14,9 +14,14 @@ with contextlib.suppress(ImportError):
     _fastest = uvloop.new_event_loop
 
 
+def threads_are_greenlets() -> bool:
+    """True if gevent has replaced threads. They then share one OS thread, and survive a fork."""
+    gevent = sys.modules.get("gevent.monkey")
+    return gevent is not None and bool(gevent.is_module_patched("threading"))
+
+
 def new_event_loop() -> asyncio.AbstractEventLoop:
     """Make one."""
-    gevent = sys.modules.get("gevent.monkey")
-    if gevent is not None and gevent.is_module_patched("threading"):
+    if threads_are_greenlets():
         return asyncio.new_event_loop()  # gevent does not know uvloop, which would stop all else
     return _fastest()

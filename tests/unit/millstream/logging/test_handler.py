@@ -189,6 +189,20 @@ def test_lines_in_memory_outlive_a_close_during_an_outage(cluster, logger, capsy
     assert [line["message"] for line in _read(cluster, 2)] == ["before", "after"]
 
 
+def test_flush_returns_when_a_connection_is_lost_and_the_lines_are_spooled(
+    cluster, logger, tmp_path
+):
+    options = {"bootstrap_servers": cluster.bootstrap_servers, "flush_timeout": 3600}
+    logger.addHandler(handler := MillstreamHandler(spool=tmp_path, **options))
+    logger.info("before")
+    handler.flush()
+    cluster.kill(1)
+    logger.info("during")
+    handler.flush()
+    cluster.restart(1)
+    assert [line["message"] for line in _read(cluster, 2)] == ["before", "during"]
+
+
 def test_an_outage_with_its_cause_and_the_recovery_are_reported_once(cluster, logger, capsys):
     logger.addHandler(handler := MillstreamHandler(bootstrap_servers=cluster.bootstrap_servers))
     logger.info("before")

@@ -47,7 +47,7 @@ class Program:
                 process.kill()
         assert process.returncode == 0, errors
         assert "Traceback" not in errors
-        return output
+        return subprocess.CompletedProcess(process.args, 0, output, errors)
 
     def messages(self):
         with Producer(bootstrap_servers=self._address) as producer:
@@ -95,6 +95,78 @@ def test_a_line_that_is_logged_after_logging_has_shut_down_at_exit_is_delivered(
     before = "import atexit\natexit.register(lambda: logging.info('last'))"
     program.run("logging.info('first')", before=before)
     assert program.messages() == ["first", "last"]
+
+
+@pytest.mark.parametrize("spool", [False, True])
+def test_a_line_from_a_destructor_at_exit_goes_to_the_spool_or_to_stderr(program, spool):
+    code = """
+        class Session:
+            def __del__(self):
+                logging.info("unclosed")
+                handler.flush()
+                handler.close()
+
+        session = Session()
+        logging.info("first")
+    """
+    errors = program.run(code, spool=spool).stderr
+    assert ('"message": "unclosed"' in errors) is not spool
+    program.run(_END, spool=spool)
+    assert program.messages() == (["first", "unclosed"] if spool else ["first"])
+
+
+@pytest.mark.parametrize("spool", [False, True])
+def test_an_outage_delays_the_exit_once_and_not_for_every_late_line(tmp_path, spool):
+    before = "import atexit\natexit.register(lambda: [logging.info(n) for n in range(1, 500)])"
+    code = """
+        handler = MillstreamHandler(
+            topic, bootstrap_servers=address, spool=spool or None, flush_timeout=0.5
+        )
+        logging.basicConfig(handlers=[handler], force=True)
+        logging.info(0)
+    """
+    with Cluster(config={"num.partitions": 1}) as cluster:
+        program = Program(cluster, tmp_path)
+        cluster.kill(1)
+        errors = program.run(code, before=before, spool=spool).stderr
+        assert errors.count("because the process is exiting") == (0 if spool else 499)
+        cluster.restart(1)
+        program.run(_END, spool=spool)
+        assert program.messages() == [str(number) for number in range(500 if spool else 0)]
+
+
+_GEVENT = "from gevent import monkey\nmonkey.patch_all()"
+
+
+def test_a_daemon_worker_that_logs_is_not_blocked_under_gevent(program):
+    pytest.importorskip("gevent")
+    code = """
+        worker = context.Process(target=logging.info, args=("worker",), daemon=True)
+        worker.start()
+        worker.join(60)
+        worker.kill()
+    """
+    program.run(code, before=_GEVENT)
+    assert program.messages() == ["worker"]
+
+
+@pytest.mark.parametrize("spool", [False, True])
+def test_a_forked_child_leaves_the_parents_lines_to_the_parent_under_gevent(program, spool):
+    pytest.importorskip("gevent")
+    code = """
+        logging.info("delivered")
+        handler.flush()
+        logging.info("waiting")
+        if os.fork() == 0:
+            logging.info("child")
+            time.sleep(0.5)  # the threads that survived the fork can run now
+            handler.flush()
+            os._exit(0)
+        os.wait()
+        logging.info("parent")
+    """
+    program.run(code, before=_GEVENT, spool=spool)
+    assert sorted(program.messages()) == ["child", "delivered", "parent", "waiting"]
 
 
 @pytest.mark.parametrize("method", ["fork", "forkserver", "spawn"])
@@ -153,7 +225,7 @@ def test_terminate_still_ends_a_worker_and_the_workers_own_signal_handler_stays(
             print(worker.exitcode)
             worker.kill()
     """
-    sleeping, matching, hashing, handling = map(int, program.run(code).split())
+    sleeping, matching, hashing, handling = map(int, program.run(code).stdout.split())
     assert {sleeping, matching, hashing} <= {-signal.SIGTERM, -signal.SIGKILL}
     assert handling == 7
     assert program.messages() == ["working"] * 4
@@ -198,6 +270,27 @@ def test_lines_of_uvicorns_shutdown_arrive_before_sigterm_kills_it(program, befo
     assert program.messages() == [*first, *map(str, range(20))]
 
 
+def test_lines_of_the_lifespans_end_arrive_with_the_real_uvicorn(program):
+    pytest.importorskip("uvicorn")
+    code = """
+        import uvicorn
+
+        async def app(scope, receive, send):
+            await receive()
+            await send({"type": "lifespan.startup.complete"})
+            signal.raise_signal(signal.SIGTERM)
+            await receive()
+            logging.info("stopping")
+            await send({"type": "lifespan.shutdown.complete"})
+
+        uvicorn.run(app, host="127.0.0.1", port=0, lifespan="on")
+    """
+    with program.start(code) as process:
+        process.communicate(timeout=120)
+    assert process.returncode == -signal.SIGTERM
+    assert program.messages() == ["stopping"]
+
+
 def test_a_program_that_outlives_uvicorn_keeps_its_signal_handler_and_its_logging(program):
     code = """
         signal.signal(signal.SIGTERM, lambda *_: logging.info("signal"))
@@ -220,7 +313,7 @@ def test_the_handlers_threads_import_nothing_that_a_fork_could_interrupt(program
         logging.shutdown()
         print(*set(sys.modules) - before)
     """
-    assert program.run(code).split() == []
+    assert program.run(code).stdout.split() == []
     assert len(program.messages()) == 5
 
 
@@ -259,7 +352,7 @@ def test_threads_and_signal_handlers_lose_no_line_even_while_the_handler_closes(
             handler.close()
         print(len(signals))
     """
-    signals = int(program.run(code, spool=True))
+    signals = int(program.run(code, spool=True).stdout)
     messages = program.messages()
     assert messages.count("signal") == signals
     main, thread, closing = (

@@ -1,0 +1,29 @@
+"""Keeps the lines that are logged when the exiting process can no longer send them."""
+
+import threading
+
+from millstream.logging.line import Line
+from millstream.logging.spool import Spool
+from millstream.logging.trouble import write_to_stderr
+
+# Python may have stopped a daemon thread while it held the lock.
+_LOCK_WAIT_S = 0.05
+
+
+class LateLines:
+    """Writes lines to the spool for the next process, or else to stderr. Starts no thread."""
+
+    def __init__(self, spool: Spool | None) -> None:
+        self._spool = spool
+        self._lock = threading.Lock()
+
+    def put(self, line: Line) -> None:
+        """Keep a line. Any thread may call this."""
+        if self._spool is not None and self._lock.acquire(timeout=_LOCK_WAIT_S):
+            try:
+                if self._spool.append(line):
+                    return
+            finally:
+                self._lock.release()
+        text = line.value.decode(errors="replace")
+        write_to_stderr(f"not delivered because the process is exiting: {text}")
