@@ -16,7 +16,7 @@ from typing import Any, Protocol
 import grpc
 from google.protobuf.message import Message
 
-from millstream.transport.forwarding import CLIENT
+from millstream.transport.forwarding import CLIENT, forwarding
 from millstream.v1 import group_coordinator_service_pb2 as pb
 from millstream_metadata.image import NodeState
 from millstream_server.cluster.config import ClusterConfig
@@ -143,7 +143,7 @@ class GroupFront:
         if _is_direct(context):
             return await self._own_coordinator().answer(method, request)
         if method == "ListGroups":
-            return await self._list_groups(request, context)
+            return await self._list_groups(request)
         check_group_id(request.group_id)
         if not image.shards:
             if method in _NO_OFFSETS:
@@ -154,7 +154,7 @@ class GroupFront:
         async def ask(owner: NodeState | None) -> Any:
             if owner is None:
                 return await self._own_coordinator().answer(method, request)
-            answer = await self._forward(owner, method, request, context)
+            answer = await self._forward(owner, method, request)
             if not answer and method == "ResetOffsets" and request.HasField("to"):
                 # A coordinator whose version does not know `to` finds nothing to reset.
                 raise ServiceError(
@@ -181,23 +181,16 @@ class GroupFront:
                     raise
             await asyncio.sleep(_POLL_S)
 
-    async def _forward(
-        self, owner: NodeState, method: str, request: Any, context: _Context
-    ) -> bytes:
+    async def _forward(self, owner: NodeState, method: str, request: Any) -> bytes:
         call: Any = self._channels.to(owner.node_id, owner.address).unary_unary(_path(method))
-        limit_s = self._config.request_timeout_ms / 1000
-        left_s = context.time_remaining()
+        options = forwarding(self._config.request_timeout_ms / 1000, (DIRECT, "1"))
         try:
-            answer: bytes = await call(
-                request.SerializeToString(),
-                timeout=limit_s if left_s is None else min(left_s, limit_s),
-                metadata=self._hop_metadata(context),
-            )
+            answer: bytes = await call(request.SerializeToString(), **options)
         except grpc.RpcError as error:
             raise error_of(error) from None
         return answer
 
-    async def _list_groups(self, request: pb.ListGroupsRequest, context: _Context) -> Message:
+    async def _list_groups(self, request: pb.ListGroupsRequest) -> Message:
         """List the groups of all coordinators; waits for a limited time for those that load."""
         now_s = asyncio.get_running_loop().time
         end_s = now_s() + self._config.coordinator_wait_ms / 1000
@@ -215,7 +208,7 @@ class GroupFront:
             if node.node_id == self._node_id:
                 own: Any = await self._own_coordinator().answer("ListGroups", request)
                 return own  # type: ignore[no-any-return]
-            answer = await self._forward(node, "ListGroups", request, context)
+            answer = await self._forward(node, "ListGroups", request)
             return pb.ListGroupsResponse.FromString(answer)
 
         coordinators = [
@@ -239,7 +232,7 @@ class GroupFront:
             if isinstance(first, ServiceError):
                 raise first
             if not _is_direct(context):
-                relay = await self._open_relay(first, context)
+                relay = await self._open_relay(first)
                 if relay is not None:
                     await self._relay(*relay, context)
                     return
@@ -247,7 +240,7 @@ class GroupFront:
         except ServiceError as error:
             await abort(context, error)
 
-    async def _open_relay(self, first: Any, context: _Context) -> tuple[Any, bytes] | None:
+    async def _open_relay(self, first: Any) -> tuple[Any, bytes] | None:
         """Connect to the coordinator and send the join. Returns the stream and the answer, or None
         if this node is the coordinator."""
         if first.WhichOneof("kind") != "join":
@@ -267,9 +260,7 @@ class GroupFront:
                     f"the coordinator, {owner.address}",
                 )
             channel = self._channels.to(owner.node_id, owner.address)
-            call: Any = channel.stream_stream(_path("Session"))(
-                metadata=self._hop_metadata(context)
-            )
+            call: Any = channel.stream_stream(_path("Session"))(**forwarding(None, (DIRECT, "1")))
             self._forwarded.add(call)
             call.add_done_callback(self._forwarded.discard)
             try:
@@ -319,9 +310,6 @@ class GroupFront:
         if forwarded_for and self._callers.is_a_node(context):
             return forwarded_for
         return context.peer()
-
-    def _hop_metadata(self, context: _Context) -> tuple[tuple[str, str], ...]:
-        return ((DIRECT, "1"), (CLIENT, context.peer()))
 
 
 async def _forward_messages(call: Any, answer: bytes, context: _Context) -> None:

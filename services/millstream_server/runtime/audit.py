@@ -16,6 +16,7 @@ import structlog
 from google.protobuf import descriptor_pool, message_factory
 from google.protobuf.message import Message
 
+from millstream.transport.forwarding import CLIENT
 from millstream.v1 import metadata_service_pb2 as metadata
 from millstream_server.runtime.errors import ServiceError, error_of, reason_name
 from millstream_server.runtime.method_handlers import behaviour_of, rebuild
@@ -43,8 +44,6 @@ EVERYDAY = frozenset(
         "FindCoordinator",
     }
 )
-# Metadata key of a call that was forwarded to the node that serves it.
-_FORWARDED = "millstream-client"
 # After these errors the call may still have taken effect.
 _UNKNOWN = frozenset({"TIMED_OUT", "QUORUM_UNAVAILABLE", "UNAVAILABLE", "INTERNAL"})
 # After these errors the client calls another node, or calls again soon. Only that call is logged.
@@ -210,7 +209,7 @@ class AuditInterceptor(grpc.aio.ServerInterceptor):
         return call
 
     def _is_forwarded(self, request: Any, context: Context) -> bool:
-        marked = any(key == _FORWARDED for key, _ in context.invocation_metadata() or ())
+        marked = any(key == CLIENT for key, _ in context.invocation_metadata() or ())
         return (marked or getattr(request, "forwarded", False)) and self._callers.is_a_node(context)
 
 

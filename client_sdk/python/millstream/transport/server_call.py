@@ -167,10 +167,10 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
         if self._timeout_s is not None and waited_s > _WAIT_PART_MAX * self._timeout_s:
             self._send_status(_S.UNAVAILABLE, _OVERLOADED)
         else:
-            origin.set((self._connection.peer, self._deadline_s))
             await self._serve(find_handler)
 
     async def _serve(self, find_handler: FindHandler) -> None:
+        origin.set((self._connection.peer, self._deadline_s))
         try:
             self._handler = await find_handler(self.method, self._metadata)
             if self._handler is None:

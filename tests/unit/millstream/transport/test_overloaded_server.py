@@ -50,7 +50,7 @@ async def served():
             state.requests.append(len(request))
 
     async def forward(request, context):
-        state.requests.append((context.peer(), forwarding(3_600)))
+        state.requests.append((context.peer(), forwarding(3_600, ("key", "value"))))
         return request
 
     def priority_of(call):
@@ -166,7 +166,7 @@ async def test_a_forwarded_call_names_its_client_and_keeps_its_deadline(served):
     async with served.channel() as client:
         await client.unary_unary("/test.Service/Forward")(b"", timeout=600)
     [(peer, options)] = served.requests
-    assert options["metadata"] == ((CLIENT, peer),)
+    assert options["metadata"] == ((CLIENT, peer), ("key", "value"))
     assert options["timeout"] <= 601
 
 

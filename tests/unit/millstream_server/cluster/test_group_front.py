@@ -8,11 +8,12 @@ from typing import Any
 import grpc
 import pytest
 
+from millstream.transport.forwarding import CLIENT
 from millstream.v1 import broker_service_pb2 as broker_pb
 from millstream.v1 import group_coordinator_service_pb2 as pb
 from millstream.v1 import group_coordinator_service_pb2_grpc as pb_grpc
 from millstream_server.cluster.config import ClusterConfig
-from millstream_server.cluster.group_front import CLIENT, DIRECT, GroupFront
+from millstream_server.cluster.group_front import DIRECT, GroupFront
 from millstream_server.runtime.callers import UnknownCallers
 from millstream_server.runtime.errors import ServiceError, error_of
 from tests.fakes.cluster import FakeMetadata
