@@ -104,12 +104,14 @@ class ControllerClient:
                     return task.result()
                 if self._leader != address:
                     raise ServiceError("UNAVAILABLE", "another controller was elected")
-        finally:
+        # Not ``finally``: a coroutine that is closed with its event loop must not await.
+        except (Exception, asyncio.CancelledError):
             if not task.done():
                 task.cancel()
                 await asyncio.gather(task, return_exceptions=True)
             elif not task.cancelled():
                 task.exception()  # seen, also if this call is cancelled at the same moment
+            raise
 
     async def pause(self, milliseconds: float) -> None:
         """Wait before the next attempt, but not longer than until the next election."""

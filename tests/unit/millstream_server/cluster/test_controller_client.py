@@ -206,3 +206,13 @@ async def test_a_callers_request_id_is_not_changed(nodes: list[Scripted]) -> Non
     await RequestSessions(client, 1).execute(request, 5_000)
     assert one.requests == [request]
     await channels.close()
+
+
+async def test_a_call_that_is_closed_with_its_event_loop_awaits_nothing() -> None:
+    channels, client = client_of("127.0.0.1:1")
+    released = asyncio.Event()
+    call = client.while_active("127.0.0.1:1", released.wait())
+    call.send(None)
+    call.close()  # raises RuntimeError if the coroutine awaits
+    released.set()
+    await channels.close()
