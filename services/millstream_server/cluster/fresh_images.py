@@ -11,13 +11,13 @@ _BARRIER_MS = 500
 
 
 class FreshImages:
-    """Asks the controller how far the metadata is. Callers share one question at a time, so a
-    thousand clients that look for a missing topic cost the quorum no more than one."""
+    """Brings the node's image up to date with read barriers. Only one is in flight and callers
+    share it, so a thousand clients that look for a missing topic cost the quorum as much as one."""
 
     def __init__(self, plane: MetadataPlane) -> None:
         self._plane = plane
         self._asking = asyncio.Lock()
-        # Questions are numbered: the last one that began, and the last one that ended.
+        # Barriers are numbered: the last one that began, and the last one that completed.
         self._begun = 0
         self._ended = 0
         self._answered = False

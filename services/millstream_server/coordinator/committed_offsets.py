@@ -2,8 +2,8 @@
 
 A committed offset stands for a set of processed offsets: [0, offset) and separate ranges after it.
 A commit adds to this set and never removes anything. Only a reset replaces the set, and increments
-its generation. If the log lost records, or never had those that the offset covers, the set begins
-anew with what exists.
+its generation. If the log lost records, or never had those that the offset covers, the next commit
+replaces the set too.
 
 Kafka's protocol has one request for both, which overwrites the offset.
 """

@@ -1,4 +1,4 @@
-"""Callers share questions to the controller, but never one that began before they came."""
+"""Callers share read barriers, but never one that began before their call."""
 
 import asyncio
 
@@ -19,7 +19,7 @@ class SlowPlane:
         await self.barriers[-1]
 
 
-async def test_those_who_come_during_a_question_share_the_next_one():
+async def test_callers_during_a_read_barrier_share_the_next_one():
     plane = SlowPlane()
     images = FreshImages(plane)
     first, leaving, *others = (asyncio.create_task(images.catch_up()) for _ in range(10))
