@@ -21,10 +21,15 @@ class Admission:
     def __init__(self, config: CoordinatorConfig) -> None:
         self._config = config
 
-    def check_group_id(self, group_id: str) -> None:
-        """Raises Refusal INVALID_GROUP_ID."""
+    def check_group_id(self, group_id: str, *, allow_empty: bool = False) -> None:
+        """Raises Refusal INVALID_GROUP_ID.
+
+        The empty id was the default of Java's consumer before Kafka 2.2. Kafka therefore allows it
+        for committing and fetching offsets, and for describing and deleting the group. That group
+        never has members.
+        """
         size = len(group_id.encode())
-        if not 0 < size <= self._config.id_bytes_max:
+        if size > self._config.id_bytes_max or not (size or allow_empty):
             raise Refusal(
                 "INVALID_GROUP_ID",
                 f"the group id has {size} bytes; 1 to {self._config.id_bytes_max} are allowed",

@@ -96,7 +96,7 @@ class CoordinatorConfig:
 
     def entries_max(self, usual: int, group_id: str) -> int:
         """How many members or offsets this group may have, if the limit for most is ``usual``."""
-        return min(usual, self.repeated_id_bytes_max // len(group_id.encode()))
+        return min(usual, self.repeated_id_bytes_max // max(1, len(group_id.encode())))
 
     def validate(self) -> None:
         """Raises ValueError that names the wrong field."""

@@ -34,7 +34,7 @@ from millstream_server.coordinator.shard_state import ShardState
 from millstream_server.runtime.shortening import shortened
 
 _log = structlog.get_logger()
-# Deletes a group that cannot exist, so it changes nothing.
+# Changes nothing: the group with the empty id never has members, so it has no metadata to delete.
 _PROOF = (GroupMetadataRecord("", None),)
 Bounds = Mapping[Partition, LogBounds]
 # One for each requested offset, in order; None: stored.
@@ -150,8 +150,8 @@ class OffsetRequests:
     ) -> Result[CommittedOffsets]:
         """The committed offsets of these partitions; None: all of the group.
 
-        They are told once a record was stored after the question, because the log takes none from a
-        former owner, who may not know yet that it is one.
+        The response waits for a write to the shard's log, which proves that this node still owns
+        the shard: the log rejects writes from a former owner.
         """
         group = self._state.group(group_id)
         known = {} if group is None else group.committed_offsets
@@ -283,7 +283,7 @@ class OffsetRequests:
         if after.offset < before.offset:
             _log.warning(
                 "a log lost records that a group had processed; its commits go on from what exists",
-                group=group_id,
+                group=shortened(group_id),
                 topic=self._topic_name(partition),
                 partition=partition[1],
                 committed_before=before.offset,

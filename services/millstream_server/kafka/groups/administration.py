@@ -79,7 +79,9 @@ async def describe(
 
     async def answer(group_id: str) -> classic.DescribedGroup:
         try:
-            found = await groups.call(group_id, partial(_as_classic_group, group_id))
+            found = await groups.call(
+                group_id, partial(_as_classic_group, group_id), allow_empty_id=True
+            )
         except Refusal as refusal:
             unknown = refusal.reason == "UNKNOWN_GROUP"
             found = classic.DescribedGroup(group_id=group_id, group_state="Dead" if unknown else "")
@@ -211,7 +213,12 @@ async def delete(
         twin = pb.DeleteGroupRequest(group_id=group_id)
         try:
             await groups.call_audited(
-                group_id, lambda core, _: core.groups.delete(group_id), "DeleteGroup", twin, call
+                group_id,
+                lambda core, _: core.groups.delete(group_id),
+                "DeleteGroup",
+                twin,
+                call,
+                allow_empty_id=True,
             )
         except Refusal as refusal:
             return DeletableGroupResult(group_id=group_id, error_code=code_for(refusal))

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 import structlog
 
 from millstream_metadata.image import Image, ShardLease
-from millstream_server.cluster.coordinators import check_group_id, coordinator_of, ensure_shards
+from millstream_server.cluster.coordinators import coordinator_of, ensure_shards
 from millstream_server.cluster.dead_nodes import DeadNodes
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
@@ -92,10 +92,6 @@ class CoordinatorFinder:
 
     def _of_group(self, image: Image, group_id: str) -> Coordinator:
         try:
-            check_group_id(group_id)
-        except ServiceError as error:
-            return _nobody(group_id, ErrorCode.INVALID_GROUP_ID, error.message)
-        try:
             _, owner = coordinator_of(image, group_id)
         except ServiceError as error:
             return _nobody(group_id, ErrorCode.COORDINATOR_NOT_AVAILABLE, error.message)
@@ -108,7 +104,7 @@ class CoordinatorFinder:
             _log.warning(
                 "Kafka clients cannot use a group: its coordinator has no Kafka listener",
                 action="set kafka.listener on every coordinator",
-                group=group_id,
+                group=shortened(group_id),
                 target_node_id=owner.node_id,
             )
         why = f"the group's coordinator, node {owner.node_id}, has no kafka.listener"

@@ -55,13 +55,22 @@ class LocalGroups:
         except ServiceError as error:
             raise Refusal(error.reason, error.message) from None
 
-    async def call(self, group_id: str, handler: Handler[T], *, essential: bool = False) -> T:
-        """See ``ShardRuntime.call``."""
+    async def call(
+        self,
+        group_id: str,
+        handler: Handler[T],
+        *,
+        essential: bool = False,
+        allow_empty_id: bool = False,
+    ) -> T:
+        """Run a handler on the group's shard, and wait until its records are stored."""
+        self.admission.check_group_id(group_id, allow_empty=allow_empty_id)
         replying = partial(_refusal_as_reply, handler)
         return await _outcome(lambda: self._shard(group_id).call(replying, essential=essential))
 
     async def hold(self, group_id: str, handler_for: Callable[[int], Handler[Any]]) -> Any:
-        """See ``ShardRuntime.hold``."""
+        """Run a handler whose reply may have to wait for other members of the group."""
+        self.admission.check_group_id(group_id)
         return await _outcome(
             lambda: self._shard(group_id).hold(
                 lambda ticket: partial(_refusal_as_reply, handler_for(ticket))
@@ -69,9 +78,17 @@ class LocalGroups:
         )
 
     async def call_audited(
-        self, group_id: str, handler: Handler[T], method: str, twin: Message, call: Call
+        self,
+        group_id: str,
+        handler: Handler[T],
+        method: str,
+        twin: Message,
+        call: Call,
+        *,
+        allow_empty_id: bool = False,
     ) -> T:
         """Like ``call``, with the line in the audit log that the gRPC request ``twin`` gets."""
+        self.admission.check_group_id(group_id, allow_empty=allow_empty_id)
         return await _outcome(
             lambda: audited(
                 method,
@@ -95,7 +112,6 @@ class LocalGroups:
         return self._coordinator
 
     def _shard(self, group_id: str) -> ShardRuntime:
-        self.admission.check_group_id(group_id)
         if not self._plane.image.shards:  # looking for the coordinator creates them
             raise ServiceError("NOT_COORDINATOR", "no group has been used in this cluster yet")
         return self._own_coordinator().shards.of_group(group_id)

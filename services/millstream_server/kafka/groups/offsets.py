@@ -52,7 +52,7 @@ async def commit(
             (topic.name, (one.partition_index for one in topic.partitions))
             for topic in request.topics
         )
-        codes = await groups.call(request.group_id, partial(_commit, request))
+        codes = await groups.call(request.group_id, partial(_commit, request), allow_empty_id=True)
     except Refusal as refusal:
         otherwise = _COMMIT_CODES.get(refusal.reason) or code_for(refusal)
     return offset_commit.OffsetCommitResponse(
@@ -149,7 +149,9 @@ async def _fetched(
     try:
         await groups.catch_up((one.name, one.partition_indexes) for one in asked or ())
         known = await groups.call(
-            group_id, partial(_fetch, group_id, None if asked is None else found)
+            group_id,
+            partial(_fetch, group_id, None if asked is None else found),
+            allow_empty_id=True,
         )
         found.update(known)
     except Refusal as refusal:

@@ -20,7 +20,7 @@ def test_the_kafka_listener_is_named(cluster, group, version):
     found = group.find(version)
     assert (found.node_id, f"{found.host}:{found.port}") == (1, cluster.kafka_bootstrap)
     group.id = ""
-    assert group.find(version).error_code is ErrorCode.invalid_group_id
+    assert group.find(version).node_id == 1
 
 
 @pytest.mark.parametrize(("key_type", "word"), [(1, "transactions"), (2, "share"), (9, "type 9")])

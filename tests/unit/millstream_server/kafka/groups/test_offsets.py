@@ -27,6 +27,20 @@ def test_offsets_are_stored_and_told_in_every_version(group, version):
     assert [one.name for one in group.fetch(max(2, version), topic=None).topics] == ["logs"]
 
 
+def test_the_group_with_the_empty_id_has_offsets_but_no_members(admin, group):
+    group.id = ""
+    assert not group.commit(5)
+    assert not group.commit(6, topic="jobs")
+    assert [group.committed(topic=one).committed_offset for one in ("logs", "jobs")] == [5, 6]
+    assert group.describe().group_state == "Empty"
+    assert "" in [one.group_id for one in group.ask("list_groups").groups]
+    assert "" not in [one.group_id for one in admin.list_groups()]  # gRPC cannot address it
+    rejected = group.join(), group.poll(0), group.delete_offsets("logs")
+    assert {one.error_code for one in rejected} == {ErrorCode.invalid_group_id}
+    assert not group.delete()
+    assert group.committed().committed_offset == -1
+
+
 def test_offsets_of_one_side_are_read_on_the_other(admin, group):
     group.commit(7, committed_metadata="theirs", committed_leader_epoch=3)
     seen = admin.list_group_offsets(group.id)[PLACE]
