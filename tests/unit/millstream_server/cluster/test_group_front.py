@@ -8,7 +8,7 @@ from typing import Any
 import grpc
 import pytest
 
-from millstream.transport.forwarding import CLIENT
+from millstream.transport.forwarding import CLIENT, origin
 from millstream.v1 import broker_service_pb2 as broker_pb
 from millstream.v1 import group_coordinator_service_pb2 as pb
 from millstream.v1 import group_coordinator_service_pb2_grpc as pb_grpc
@@ -176,6 +176,21 @@ async def test_reading_does_not_create_the_topic_of_the_coordinators() -> None:
         described = broker.stub.DescribeGroup(pb.DescribeGroupRequest(group_id="g"))
         assert (await reason_of(described)).reason == "UNKNOWN_GROUP"
         assert not (await broker.stub.ListGroups(pb.ListGroupsRequest())).groups
+
+
+async def test_a_forwarded_member_has_the_address_of_its_client(
+    cluster: CoordinatorCluster,
+) -> None:
+    async with CoordinatorNode(cluster, callers=Strangers(True)) as coordinator:
+        token = origin.set(("ipv4:10.0.0.9:5", None))  # as a node's server does for each call
+        async with Broker(cluster) as broker:
+            origin.reset(token)
+            member = Member(broker, "g", [TOPIC])  # type: ignore[arg-type]
+            await member.join()
+            request = pb.DescribeGroupRequest(group_id="g")
+            described = await coordinator.ask("DescribeGroup", request)
+            assert described.members[0].client_host == "10.0.0.9"
+            await member.close()
 
 
 @pytest.mark.parametrize(("from_node", "host"), [(True, "10.0.0.9"), (False, "127.0.0.1")])
