@@ -202,6 +202,8 @@ def _is_caused_by_shipping(record: logging.LogRecord, shipper: Shipper | None) -
     """True for the shipper's own records. Shipping them could cause more of them without end."""
     if not str(record.name).startswith(("millstream", "asyncio", "hpack")):
         return False
+    if record.name == "asyncio" and record.levelno >= logging.ERROR:
+        return False  # the garbage collector reports the application's failed tasks on any thread
     if process_exit.has_begun and record.name == "millstream.logging":
         return True  # at exit, the calling thread may do the shipper's work
     return shipper is not None and shipper.is_own_thread()

@@ -25,5 +25,7 @@ class LateLines:
                     return
             finally:
                 self._lock.release()
+        if threading.current_thread().daemon:
+            return  # Python aborts if it has stopped a daemon thread that was writing to stderr
         text = line.value.decode(errors="replace")
         write_to_stderr(f"not delivered because the process is exiting: {text}")

@@ -135,6 +135,33 @@ def test_an_outage_delays_the_exit_once_and_not_for_every_late_line(tmp_path, sp
         assert program.messages() == [str(number) for number in range(500 if spool else 0)]
 
 
+def test_a_failed_task_that_is_collected_on_the_handlers_thread_is_logged(program):
+    code = """
+        import asyncio, gc
+
+        def collect(value):  # runs on the handler's thread
+            gc.collect()
+            return value
+
+        async def fail():
+            task = asyncio.current_task()  # a cycle through the traceback
+            raise LookupError
+
+        async def main():
+            asyncio.create_task(fail())
+            await asyncio.sleep(0)
+
+        gc.disable()
+        asyncio.run(main())
+        options = {"bootstrap_servers": address, "flush_timeout": 30, "value_serializer": collect}
+        logging.basicConfig(handlers=[MillstreamHandler(topic, **options)], force=True)
+        logging.info("first")
+    """
+    program.run(code)
+    first_lines = [message.splitlines()[0] for message in program.messages()]
+    assert first_lines == ["first", "Task exception was never retrieved"]
+
+
 _GEVENT = "from gevent import monkey\nmonkey.patch_all()"
 
 
