@@ -7,6 +7,11 @@ and reorders records.
 
 The node therefore closes such a connection in time, after it has answered every request that it
 began. The client sends the other records again, in their order and in large batches.
+
+The client's next connection has to wait for a moment. A librdkafka producer that has lost all its
+connections starts over from its bootstrap servers, on another thread than the one that reconnects.
+If that thread is late, it closes the new connection while a batch is in flight, and the batch is
+stored twice.
 """
 
 # Clients that limit their requests in flight allow five. Their queue cannot grow.
@@ -43,3 +48,20 @@ class Backlog:
             self._since_s = now_s
         self._sampled_s, self._requests, self._bytes = now_s, 0, 0
         return now_s - self._since_s
+
+
+class ReconnectPauses:
+    """The hosts whose new connections have to wait, because a producer there was disconnected."""
+
+    def __init__(self, pause_s: float) -> None:
+        self._pause_s = pause_s
+        self._ends_s: dict[str, float] = {}
+
+    def begin(self, host: str, now_s: float) -> None:
+        """A producer on this host is being disconnected."""
+        self._ends_s = {other: end_s for other, end_s in self._ends_s.items() if end_s > now_s}
+        self._ends_s[host] = now_s + self._pause_s
+
+    def left_s(self, host: str, now_s: float) -> float:
+        """Return how long a new connection of this host waits before its first request begins."""
+        return max(0.0, self._ends_s.get(host, now_s) - now_s)

@@ -21,7 +21,7 @@ from millstream.transport.connection import shared_buffer
 from millstream.transport.intake import SMALL_READ_BYTES
 from millstream.transport.peers import address_of
 from millstream.transport.time_budget import TimeBudget
-from millstream_server.kafka.port.backlog import Backlog
+from millstream_server.kafka.port.backlog import Backlog, ReconnectPauses
 from millstream_server.kafka.port.exchange import DirectRoute, Exchange
 from millstream_server.kafka.port.frames import Frames
 from millstream_server.kafka.port.limits import Limits
@@ -58,6 +58,7 @@ class Port(Protocol):
     limits: Limits
     budget: TimeBudget
     request_memory: RequestMemory
+    reconnect_pauses: ReconnectPauses
     routes: Routes
     held_bytes: int
     # Logs and counts why a client's connection is closed; takes its address and the reason.
@@ -102,6 +103,10 @@ class Connection(asyncio.BufferedProtocol):
         self._writing = True
         # True while requests are being begun, or are about to be.
         self._has_turn = False
+        # True until the reconnect pause of the client's host is over.
+        self._held_back = False
+        # True if the connection is being closed because of its backlog.
+        self._fell_behind = False
         self._client_left = False
         self._closing = False
         self._closed = False
@@ -114,7 +119,14 @@ class Connection(asyncio.BufferedProtocol):
         self._has_tls = transport.get_extra_info("ssl_object") is not None
         if (endpoint := transport.get_extra_info("socket")) is not None:
             endpoint.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if pause_s := self._port.reconnect_pauses.left_s(self._address[0], self._loop.time()):
+            self._held_back = True
+            self._loop.call_later(pause_s, self._pause_ended)
         self._port.admit(self)
+
+    def _pause_ended(self) -> None:
+        self._held_back = False
+        self.ask_for_turn()
 
     def get_buffer(self, sizehint: int) -> memoryview:
         """See ``asyncio.BufferedProtocol``."""
@@ -226,6 +238,7 @@ class Connection(asyncio.BufferedProtocol):
         return (
             self._current is None
             and self._writing
+            and not self._held_back
             and len(self._exchanges) < self._port.limits.unanswered_max
         )
 
@@ -325,6 +338,7 @@ class Connection(asyncio.BufferedProtocol):
         if self._exchanges or self._waiting:
             queued_bytes += self._unread_bytes()
         if 1000 * self._backlog.sample(queued_bytes, now_s) > limit_ms:
+            self._fell_behind = True
             self.refuse(
                 f"the node has been behind with this producer's requests for {limit_ms} ms; the "
                 "producer will send the unanswered ones again, in larger batches"
@@ -355,6 +369,8 @@ class Connection(asyncio.BufferedProtocol):
         """Close after the responses. Closing a socket with unread input resets the connection, and
         a client that then misses a response would send a stored batch again."""
         transport = self._transport
+        if self._fell_behind:
+            self._port.reconnect_pauses.begin(self._address[0], self._loop.time())
         if transport.is_closing() or not (self._waiting or self._unread_bytes()):
             transport.close()
             return

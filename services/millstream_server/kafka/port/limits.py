@@ -15,6 +15,8 @@ class Limits:
     # How long a client may keep the node behind with a deep queue of requests: see ``Backlog``.
     # Half of the shortest default request timeout among Kafka's clients.
     backlog_ms_max: int = 15_000
+    # After such a client is disconnected, new connections of its host are not served for this long.
+    reconnect_pause_ms: int = 2_000
     # Requests that have not begun and responses that were not taken, of all connections. Above half
     # of it fetches get one batch each; above it, the connection that holds the most is closed.
     # ``RequestMemory`` keeps requests well below it.

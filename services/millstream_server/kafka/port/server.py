@@ -9,6 +9,7 @@ from prometheus_client.registry import Collector
 
 from millstream.transport.listener import Listener, TlsContext
 from millstream.transport.time_budget import TimeBudget
+from millstream_server.kafka.port.backlog import ReconnectPauses
 from millstream_server.kafka.port.connection import Connection
 from millstream_server.kafka.port.exchange import DirectRoute
 from millstream_server.kafka.port.limits import Limits
@@ -41,6 +42,7 @@ class KafkaServer(Collector):
         self.port = self._listener.port
         self._connections: dict[Connection, None] = {}
         self.request_memory = RequestMemory(limits.held_bytes_max)
+        self.reconnect_pauses = ReconnectPauses(limits.reconnect_pause_ms / 1000)
         self._all_closed = asyncio.Event()
         self._timer: asyncio.TimerHandle | None = None
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from millstream_server.kafka.port.backlog import Backlog
+from millstream_server.kafka.port.backlog import Backlog, ReconnectPauses
 
 
 def behind_s(seconds):
@@ -34,3 +34,11 @@ def test_catching_up_once_resets_the_time():
 )
 def test_other_queues_are_never_behind(second):
     assert behind_s([second] * 20) == 0
+
+
+def test_a_reconnect_pause_applies_to_one_host_until_it_is_over():
+    pauses = ReconnectPauses(2.0)
+    pauses.begin("a", 10.0)
+    pauses.begin("b", 11.0)
+    assert [pauses.left_s(host, 11.5) for host in "abc"] == [0.5, 1.5, 0.0]
+    assert pauses.left_s("a", 12.5) == 0.0
