@@ -30,8 +30,11 @@ _URGENT_PART = 0.75
 # The processor time that an idle client may save up, so that all steps of its next request run
 # ahead of the busy clients.
 _CREDIT_S = 0.010
-# One job is charged no more than this, because it may have included a garbage collection.
+# One turn is charged no more than this, because it may have included a garbage collection.
 _CHARGE_S_MAX = 0.005
+# A client with a single job is charged this part of its time. It sends one request at a time, so it
+# needs a larger share than the clients that keep many in flight to get a similar latency.
+_SINGLE_JOB_PART = 0.25
 
 
 class _FairQueue:
@@ -119,27 +122,32 @@ class TimeBudget:
         served_ordinary = False
         while True:
             if urgent.heap and now_s < end_s and (urgent_left_s > 0 or not ordinary.heap):
-                self._run_job(urgent, now_s)
+                self._run_turn(urgent, now_s)
                 began_s, now_s = now_s, self._timer()
                 urgent_left_s -= now_s - began_s
             elif ordinary.heap and (now_s < end_s or not served_ordinary):
-                self._run_job(ordinary, now_s)
+                self._run_turn(ordinary, now_s)
                 now_s, served_ordinary = self._timer(), True
             else:
                 break
         self._end_round(now_s, end_s)
 
-    def _run_job(self, queue: _FairQueue, now_s: float) -> None:
-        share = queue.pop()
+    def _run_turn(self, queue: _FairQueue, now_s: float) -> None:
+        """Run the jobs of one client for a quantum, so that its responses share one write."""
+        share, job_count = queue.pop(), 0
         self._deadline_s = now_s + _QUANTUM_S
         began_s = self._processor_timer()
-        try:
-            share.take_job()()
-        except Exception as error:  # noqa: BLE001 - the other clients must still be served
-            report = {"message": "the work for a client failed", "exception": error}
-            asyncio.get_running_loop().call_exception_handler(report)
+        while not job_count or (share.has_jobs and not self.time_is_up()):
+            job_count += 1
+            try:
+                share.take_job()()
+            except Exception as error:  # noqa: BLE001 - the other clients must still be served
+                report = {"message": "the work for a client failed", "exception": error}
+                asyncio.get_running_loop().call_exception_handler(report)
         self._deadline_s = None
-        share.job_ended(min(self._processor_timer() - began_s, _CHARGE_S_MAX))
+        took_s = min(self._processor_timer() - began_s, _CHARGE_S_MAX)
+        is_single = job_count == 1 and not share.has_jobs
+        share.turn_ended(_SINGLE_JOB_PART * took_s if is_single else took_s)
 
     def _end_round(self, now_s: float, end_s: float) -> None:
         if self._overloaded_at_s is not None:
@@ -198,6 +206,11 @@ class Share:
             self._fair_queue.push(self)
             self.budget.fall_behind()
 
+    @property
+    def has_jobs(self) -> bool:
+        """True if a job is waiting."""
+        return bool(self._jobs)
+
     def take_job(self) -> Job:
         """For the budget: remove the next job."""
         job, new = self._jobs.popleft()
@@ -207,9 +220,9 @@ class Share:
                 self._jobs.append((self._new_jobs[0], True))
         return job
 
-    def job_ended(self, took_s: float) -> None:
-        """For the budget: charge the time of the job that ``take_job`` returned."""
-        self.used_s += took_s
-        self._queued = bool(self._jobs)
+    def turn_ended(self, charge_s: float) -> None:
+        """For the budget: charge the time of the jobs that ``take_job`` returned."""
+        self.used_s += charge_s
+        self._queued = self.has_jobs
         if self._queued:
             self._fair_queue.push(self)

@@ -6,7 +6,7 @@ from typing import Any, Protocol
 
 import structlog
 
-from millstream.transport.client_tasks import start_client_task
+from millstream.transport.client_tasks import give_way, start_client_task
 from millstream.transport.time_budget import Share
 from millstream_server.kafka.protocol.encoding.api import Api, Request
 from millstream_server.kafka.protocol.encoding.wire import Pieces
@@ -126,17 +126,40 @@ class DirectRoute:
 
 
 def by_tasks(route: Route) -> DirectRoute:
-    """Runs an asynchronous handler as a task for each request."""
+    """Runs an asynchronous handler in a task."""
+    return DirectRoute(route.api, lambda: _TaskHandler(route).begin)
 
-    async def answer(request: Any, exchange: Exchange) -> None:
-        response = None
-        try:
-            response = await route.handler(request, exchange.call)
-        except ConnectionAbortedError as reason:
-            exchange.connection.refuse(str(reason))
-        exchange.answer(response)
 
-    def begin(request: Any, exchange: Exchange) -> None:
-        exchange.go_on_with(answer(request, exchange))
+class _TaskHandler:
+    """Serves one kind of request for one connection.
 
-    return DirectRoute(route.api, lambda: begin)
+    A new task cannot start before the client's next turn. While the node is behind, consecutive
+    requests therefore share a task, so that one turn serves many of them.
+    """
+
+    def __init__(self, route: Route) -> None:
+        self._route = route
+        # The task that has answered a request and would take another.
+        self._idle_task: asyncio.Task[None] | None = None
+        self._next: tuple[Any, Exchange] | None = None
+
+    def begin(self, request: Any, exchange: Exchange) -> None:
+        self._next = request, exchange
+        if self._idle_task is None:
+            exchange.go_on_with(self._serve())
+        else:
+            exchange.on_abandoned = self._idle_task.cancel
+
+    async def _serve(self) -> None:
+        while self._next is not None:
+            (request, exchange), self._next = self._next, None
+            response = None
+            try:
+                response = await self._route.handler(request, exchange.call)
+            except ConnectionAbortedError as reason:
+                exchange.connection.refuse(str(reason))
+            exchange.answer(response)
+            if exchange.connection.share.has_jobs:  # one of them may begin the next request
+                self._idle_task = asyncio.current_task()
+                await give_way()
+                self._idle_task = None

@@ -61,6 +61,25 @@ async def test_all_steps_of_a_light_client_run_ahead_of_busy_clients(budget):
     stop()
 
 
+async def test_a_turn_runs_the_short_jobs_of_one_client_together(budget):
+    order = []
+    for name in "ab":
+        share = budget.new_share()
+        for _ in range(6):
+            share.queue(lambda name=name: (budget.spend(0.4), order.append(name)))
+    await until(lambda: not budget.behind)
+    assert "".join(order) == "aaabbbaaabbb"
+
+
+async def test_a_client_with_one_job_at_a_time_is_charged_less(budget):
+    single, double = budget.new_share(), budget.new_share()
+    single.queue(lambda: budget.spend(0.8))
+    for _ in range(2):
+        double.queue(lambda: budget.spend(0.4))
+    await until(lambda: not budget.behind)
+    assert 4 * single.used_s == pytest.approx(double.used_s)
+
+
 async def test_urgent_clients_go_first_but_leave_time_for_the_others(budget):
     order = []
     for name in ("ordinary", "urgent"):

@@ -23,6 +23,7 @@ from millstream.transport.time_budget import TimeBudget
 from millstream_server.kafka.port.exchange import DirectRoute, by_tasks
 from millstream_server.kafka.port.frames import Frames
 from millstream_server.kafka.port.limits import Limits
+from millstream_server.kafka.port.routes import Routes
 from millstream_server.kafka.port.server import KafkaServer
 from millstream_server.kafka.protocol.messages import (
     describe_configs,
@@ -347,6 +348,28 @@ async def test_a_producer_with_a_deep_queue_gets_all_begun_responses_and_is_then
     assert len(port.exchanges) == 1
 
 
+async def test_the_next_connection_of_a_closed_producer_begins_no_request_during_the_pause(
+    open_port,
+):
+    port = open_port(backlog_ms_max=100, reconnect_pause_ms=600_000)
+    reader = await port.send(produced(20_000))
+    await until(lambda: port.reasons)
+    port.exchanges.pop().answer(produce.ProduceResponse())
+    await reader.read()
+    await port.send(produced(1))
+    await until(lambda: port.server.held_bytes)
+    await asyncio.sleep(0.05)
+    assert not port.exchanges
+
+
+async def test_a_connection_is_served_when_the_reconnect_pause_is_over(open_port):
+    port = open_port(reconnect_pause_ms=200)
+    port.server.reconnect_pauses.begin("127.0.0.1", asyncio.get_running_loop().time())
+    reader = await port.send(held(1))
+    answer(*await port.begun(1))
+    assert (await response(reader))[0] == 1
+
+
 @pytest.mark.parametrize(("count", "acks"), [(20_000, 0), (5, -1)])
 async def test_a_producer_without_acks_or_with_few_requests_is_never_closed(open_port, count, acks):
     port = open_port(backlog_ms_max=20)
@@ -380,3 +403,28 @@ async def test_a_request_that_is_read_on_a_thread_is_served_or_rejected_as_any_o
     assert await closed(await port.send(framed(data[:-10])))
     [reason] = port.reasons
     assert reason.startswith("a request DescribeConfigs of version 1 is malformed")
+
+
+async def test_pipelined_requests_share_a_task_while_the_server_is_behind(open_port):
+    budget, tasks = ManualBudget(), []
+
+    async def list_no_groups(request, call):
+        tasks.append(asyncio.current_task())
+        if len(tasks) == 20:
+            await asyncio.Event().wait()
+        return list_groups.ListGroupsResponse()
+
+    port = open_port(budget=budget)
+    port.server.routes = Routes([by_tasks(Route(list_groups.API, list_no_groups))])
+    stop = budget.keep_busy(5)
+    reader = await port.send(
+        b"".join(framed(struct.pack(">hhih", 16, 0, n, -1)) for n in range(20))
+    )
+    for number in range(19):
+        frame = await reader.readexactly(int.from_bytes(await reader.readexactly(4)))
+        assert int.from_bytes(frame[:4]) == number
+    await until(lambda: len(tasks) == 20)
+    [task] = set(tasks)
+    port.writers[0].transport.abort()
+    await until(task.cancelled)
+    stop()
