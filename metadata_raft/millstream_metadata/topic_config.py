@@ -7,6 +7,7 @@ configuration, and that one over the default in this table.
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from difflib import get_close_matches
+from functools import lru_cache
 from types import MappingProxyType
 from typing import NamedTuple
 
@@ -336,12 +337,21 @@ def min_insync_replicas(
     return min(int(config_key(MIN_INSYNC_REPLICAS).parse(text)), replication_factor)
 
 
+_Items = tuple[tuple[str, str], ...]
+
+
 def settings(configs: Mapping[str, str], defaults: Mapping[str, str]) -> TopicSettings:
     """The effective configuration of a topic with ``configs`` in a cluster with ``defaults``.
     Raises Refused INVALID_CONFIG if these were not validated before."""
-    values = {
-        name: config_key(name).parse(text) for name, text in effective(configs, defaults).items()
-    }
+    return _settings(tuple(configs.items()), tuple(defaults.items()))
+
+
+# A broker needs the settings for every partition that it opens, and for every OTLP export.
+@lru_cache(maxsize=256)
+def _settings(own: _Items, defaults: _Items) -> TopicSettings:
+    configs = dict(own)
+    texts = effective(configs, dict(defaults))
+    values = {name: config_key(name).parse(text) for name, text in texts.items()}
     policy = str(values["cleanup.policy"]).split(",")
     flush_messages, flush_ms = int(values["flush.messages"]), int(values["flush.ms"])
     syncs_always = flush_messages == 1 or flush_ms < _BACKGROUND_FLUSH_MS_MIN

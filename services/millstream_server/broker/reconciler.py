@@ -71,8 +71,6 @@ class Reconciler:
         self._refused: dict[_Key, None] = {}
         self._undeleted: dict[bytes, TopicState] = {}
         self._wake = asyncio.Event()
-        # Of the topic looked at last: its partitions come in a row, and share them.
-        self._settings_of: tuple[TopicState | None, TopicSettings | None] = (None, None)
         self._orphans_reported = False
 
     def image_changed(self, delta: Delta) -> None:
@@ -284,11 +282,7 @@ class Reconciler:
         return await self._open(topic, state)
 
     def _settings(self, topic: TopicState) -> TopicSettings:
-        known, found = self._settings_of
-        if found is None or known is None or known.configs is not topic.configs:
-            found = settings(topic.configs, self._context.config.topic_defaults)
-            self._settings_of = (topic, found)
-        return found
+        return settings(topic.configs, self._context.config.topic_defaults)
 
     def _log_config(self, topic: TopicState, state: PartitionState) -> LogConfig:
         return log_config(self._context.config.log_defaults, self._settings(topic), topic, state)
