@@ -3,7 +3,8 @@
 For each workload (ONLY) and each size of cluster (NODES), new nodes are started. SENDERS senders
 first send as fast as the nodes respond, which gives the peak. Then ten times as many senders each
 offer the rate that a sender reached at the peak, for SECONDS. A light client sends ten requests a
-second of the same kind meanwhile, and two group members keep their sessions.
+second of the same kind meanwhile, and two group members keep their sessions. The peak is measured
+again afterwards, and throughput is compared with the mean of both measurements.
 
 librdkafka would absorb any rate in large batches, so it has no peak. It runs as 100 producers with
 200 lines a second each.
@@ -58,13 +59,16 @@ def _run_together(
 def measure(nodes: Observed, processes: Executor, name: str, senders: int, seconds: int):
     workload, targets = WORKLOADS[name], nodes.targets
     acknowledged: Counter[str] = Counter()
-    before, peak, peak_megabytes = nodes.events(), 0.0, 0.0
-    for depth in workload.peak_depths:
-        phase = Phase(name, f"peak{depth}", targets, senders, math.inf, depth, max(2, seconds / 10))
+    before = nodes.events()
+
+    def at_full_speed(label: str, depth: int) -> tuple[float, float, int]:
+        phase = Phase(name, label, targets, senders, math.inf, depth, max(2, seconds / 10))
         [(tally, rate)], megabytes = _run_together(nodes, processes, phase)
-        acknowledged += tally.acknowledged
-        if rate > peak:
-            peak, peak_megabytes = rate, megabytes
+        acknowledged.update(tally.acknowledged)
+        return rate, megabytes, depth
+
+    tried = [at_full_speed(f"peak{depth}", depth) for depth in workload.peak_depths]
+    peak, peak_megabytes, peak_depth = max(tried, default=(0.0, 0.0, 0))
     count, rate = _FACTOR * senders, peak / senders
     if not workload.peak_depths:
         count, rate = _LIBRDKAFKA_PRODUCERS, _LIBRDKAFKA_RATE
@@ -74,6 +78,8 @@ def measure(nodes: Observed, processes: Executor, name: str, senders: int, secon
         Phase(name, "heavy", targets, count, rate, workload.depth, seconds),
         Phase(name, "light", targets[:1], 1, _LIGHT_RATE, 1, seconds, timed=True),
     )
+    if peak:  # the speed of a shared machine drifts within a minute
+        peak = (peak + at_full_speed("after", peak_depth)[0]) / 2
     events = nodes.events()
     events.subtract(before)
     latencies_s = sorted(light.latencies_s) or [seconds]

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from millstream.transport.event_loop import new_event_loop
 from millstream_server.runtime.descriptors import raise_descriptor_limit
+from millstream_server.runtime.memory import collect_garbage_rarely
 from tests.campaigns.overload import grpc_load, kafka_load
 from tests.campaigns.overload.sender import Sender, Tally, Target
 
@@ -55,6 +56,8 @@ class Phase:
 def run_phase(phase: Phase) -> tuple[Tally, float]:
     """Return the results, and the responses a second."""
     raise_descriptor_limit()
+    # With thousands of calls in flight, the collector would take processor time from the nodes.
+    collect_garbage_rarely()
     with asyncio.Runner(loop_factory=new_event_loop) as runner:
         return runner.run(_run(phase))
 
