@@ -52,7 +52,7 @@ class Mutant:
     path: Path
     # What it does wrong.
     bug: str
-    # Rules of the design that it breaks, and rows of the table of known bugs.
+    # The invariants that it breaks (docs/invariants.md), and rows of the table of known bugs.
     rules: str
     rows: str
     # The schedule that shows it.

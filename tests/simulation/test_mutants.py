@@ -8,7 +8,7 @@ import pytest
 from tests.campaigns.mutants import Mutant, all_mutants, apply, copy_packages, simulate
 
 MUTANTS = all_mutants()
-# Of the design's §1: what the data plane, the metadata plane and the storage must keep.
+# The invariants of metadata, replication, producers and recovery (docs/invariants.md).
 RULES = {*(str(number) for number in range(1, 23)), "34"}
 # Mutants that every run of the tests plays. Where a change of the simulator draws other
 # schedules, ``make mutants ONLY=<name>`` tells another seed.

@@ -1,4 +1,4 @@
-"""A fetch response put together from file bytes, without parsing them (architecture §2).
+"""A fetch response put together from file bytes, without parsing them (docs/storage.md).
 
 A run of framed batches is the tail of a serialised ``FetchedPartition``, so an entry is the
 header's bytes followed by the file's::

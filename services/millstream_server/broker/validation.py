@@ -1,4 +1,4 @@
-"""What a broker checks of a batch before it may enter a log (architecture §2, invariant 31).
+"""What a broker checks of a batch before it may enter a log (docs/storage.md, invariant 31).
 
 Everything that would poison a log is checked: canonical header, checksum, attributes, counts,
 columns, sizes; a batch that no consumer can decode would stop them all. That costs some 10 ns a

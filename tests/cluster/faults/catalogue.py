@@ -1,4 +1,4 @@
-"""The classes of faults by the numbers of the design's catalogue, and which of them work here."""
+"""The classes of faults by their names in ``make faults FAULTS=``, and which of them work here."""
 
 from tests.cluster.faults.client_faults import Clients, Membership
 from tests.cluster.faults.disk_faults import (

@@ -1,5 +1,5 @@
-"""What must hold at every moment, read from the state of all nodes (rules 1, 2, 6, 9, 10, 16, 17,
-19, 20 and 22 of the design). Nothing here asks production code whether all is well.
+"""What must hold at every moment, read from the state of all nodes (invariants 1, 2, 6, 9, 10, 16,
+17, 19, 20 and 22 in docs/invariants.md). Nothing here asks production code whether all is well.
 """
 
 from collections.abc import Iterator

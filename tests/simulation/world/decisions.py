@@ -1,5 +1,6 @@
-"""Judges every committed step of the metadata by rules 1 to 7 of the design, from the image before
-and after it. It knows the commands, and nothing of how production code decides on them.
+"""Judges every committed step of the metadata by invariants 1 to 7 (docs/invariants.md), from the
+image before and after it. It knows the commands, and nothing of how production code decides on
+them.
 """
 
 from collections.abc import Callable, Iterator

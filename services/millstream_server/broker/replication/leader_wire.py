@@ -1,4 +1,4 @@
-"""A `ReplicateResponse` put together from file bytes, without parsing them (architecture §2)::
+"""A `ReplicateResponse` put together from file bytes, without parsing them (docs/storage.md)::
 
 ReplicateResponse   entry…
 entry               0x12  varint length  header  [0x7a  varint length  frames]
