@@ -6,7 +6,7 @@ them and compare them. Ignoring any of them loses no data.
 
 from millstream_metadata.config_key import INT32_MAX, INT64_MAX, ConfigKey
 
-_FILES = "it tunes Kafka's files"
+_FILES = "it applies only to Kafka's storage format"
 _LEVELS = "brokers compress at the codec's default level"
 _TIERS = "there is no tiered storage, so all records stay on the brokers"
 _THROTTLE = "reassignments are throttled with 'millstream partition reassign --throttle'"

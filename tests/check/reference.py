@@ -109,13 +109,13 @@ def client_keys(table: type[ClientConfig]) -> Iterator[tuple[str, str, str, str]
 
 
 def configuration() -> str:
-    titles = ("key", "default", "allowed", "meaning")
+    titles = ("setting", "default", "allowed", "meaning")
     return f"""\
 # Configuration
 
 {NOTE}
 
-Keys have Kafka's names where the meaning is the same. An unknown key is an error that names the nearest known one.
+Settings have Kafka's names where the meaning is the same. An unknown setting causes an error, which suggests the most similar known name.
 
 - [Nodes](#nodes)
 - [Topics](#topics)
@@ -123,24 +123,24 @@ Keys have Kafka's names where the meaning is the same. An unknown key is an erro
 
 ## Nodes
 
-A node takes each key from the first of these that has it:
+A node reads its settings from these sources, in order of precedence:
 
-1. a flag: `-X KEY=VALUE`, or one of those that `millstream serve --help` lists
+1. the command line: `-X KEY=VALUE`, or an option that `millstream serve --help` lists
 2. the environment: `node.id` is `MILLSTREAM_NODE__ID` or `MILLSTREAM_NODE_ID`
-3. the file named by `--config`: TOML, or Java's format if its name ends in `.properties`
+3. the file named by `--config`: TOML, or a Java properties file if its name ends in `.properties`
 4. the default
 
-`millstream config show --effective` shows the values in force, and where each comes from. A change takes effect when the node
-is started again.
+`millstream config show --effective` shows the effective value and the source of each setting. A change takes effect when the node
+restarts.
 
-Variables that begin with `MILLSTREAM_` but resemble no key are ignored, with a warning. In `.properties` files a backslash at the end of a
-line joins the next one to it, and `#` or `!` begins a comment, as in Java. Quotes are part of the value.
+A node warns about environment variables that start with `MILLSTREAM_` but do not resemble a setting, and ignores them. As in Java, a
+backslash at the end of a line in a `.properties` file continues the line, `#` or `!` starts a comment, and quotes are part of the value.
 
 {table(titles, node_keys())}
 ## Topics
 
-What is set on the topic counts, then what the node's configuration says for the whole cluster (`log.retention.ms` for
-`retention.ms`, and so on), then the default. Changes take effect at once.
+A topic's own setting takes precedence. Otherwise the corresponding node setting applies, such as `log.retention.ms` for
+`retention.ms`, and otherwise the default. Changes to a topic's settings take effect immediately.
 
 ```console
 $ millstream topic create payments -p 3 -c retention.ms=3600000
@@ -152,8 +152,8 @@ payments: retention.ms changed
 {table(titles, topic_keys())}
 ## Clients
 
-Keyword arguments take the keys with underscores, `from_config` takes them with dots, and the command line takes `-X KEY=VALUE`
-or a file (`--config`, `MILLSTREAM_CONFIG`). See [clients](clients.md#configuration).
+In Python, pass a setting as a keyword argument with underscores, or to `from_config` with dots. On the command line, use
+`-X KEY=VALUE` or a file (`--config` or `MILLSTREAM_CONFIG`). See also [clients](clients.md#configuration).
 
 ### All clients
 
@@ -284,14 +284,14 @@ def metrics() -> str:
 
 {NOTE}
 
-Every node answers `/metrics` on its admin port (`admin.listener`, 9644) in the format of Prometheus. Histograms have the
-series `_bucket`, `_sum` and `_count`. How to scrape them, the alerts and the dashboard: [monitoring](deploy.md#monitoring).
+Every node serves Prometheus metrics at `/metrics` on its admin port. Histograms have the series `_bucket`, `_sum` and
+`_count`. For the scrape configuration, the alerts and the dashboard, see [monitoring](deploy.md#monitoring).
 
-A broker tells of each partition unless `metrics.level` is `topic` or `cluster`. Partitions and nodes are counted by the active
-controller as well, since what is down tells nothing.
+A broker reports metrics for each partition unless `metrics.level` is `topic` or `cluster`. The active controller also counts
+partitions and nodes, because a broker that is down reports nothing.
 
-The metrics of groups include Kafka's classic groups: the state `assigning` is their PreparingRebalance, and `reconciling` their
-CompletingRebalance.
+The group metrics include groups that use Kafka's classic protocol. For these groups, the state `assigning` corresponds to
+PreparingRebalance, and `reconciling` to CompletingRebalance.
 
 {chr(10).join(sections)}"""
 

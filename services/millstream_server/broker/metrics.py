@@ -22,31 +22,35 @@ _PARTITION = ("topic", "partition")
 _PARTITION_GAUGES: tuple[tuple[str, str, Callable[[Replica], float]], ...] = (
     ("log_start_offset", "First offset that may be read.", lambda r: r.log.start_offset),
     ("log_end_offset", "Offset after the last record.", lambda r: r.state.written_end_offset),
-    ("high_watermark", "Offset below which consumers read.", lambda r: r.state.high_watermark),
-    ("leader_epoch", "Leader epoch that this replica is in.", lambda r: r.state.leader_epoch),
+    (
+        "high_watermark",
+        "High watermark. Consumers read only offsets below it.",
+        lambda r: r.state.high_watermark,
+    ),
+    ("leader_epoch", "Current leader epoch of this replica.", lambda r: r.state.leader_epoch),
     ("size_bytes", "Bytes of the log's segments.", lambda r: r.log.size_bytes),
     ("replicas", "Replicas of the partition.", lambda r: len(r.state.replicas)),
     (
         "in_sync_replicas",
-        "In-sync replicas, as the metadata has them.",
+        "Size of the ISR according to the metadata.",
         lambda r: len(r.state.in_sync.committed),
     ),
     (
         "under_replicated",
-        "1 at the leader if a replica is not in sync.",
+        "1 on the leader if a replica is not in the ISR.",
         lambda r: r.state.leading and len(r.state.in_sync.committed) < len(r.state.replicas),
     ),
     (
         "under_min_isr",
-        "1 at the leader if acks=all is refused.",
+        "1 on the leader if the ISR is smaller than min.insync.replicas.",
         lambda r: r.state.leading and not r.state.in_sync.enough,
     ),
     (
         "at_min_isr",
-        "1 at the leader if no replica may leave without refusing acks=all.",
+        "1 on the leader if the ISR has exactly min.insync.replicas replicas.",
         lambda r: r.state.leading and len(r.state.in_sync.committed) == r.state.in_sync.min_size,
     ),
-    ("offline", "1 if it is not served here as it should.", lambda r: not r.online),
+    ("offline", "1 if this replica is offline.", lambda r: not r.online),
 )
 
 
@@ -80,7 +84,9 @@ class BrokerMetrics(Collector):
         """All series."""
         identity = self._identity
         info = GaugeMetricFamily(
-            "millstream_broker_info", "The broker.", labels=("broker_id", "rack", "role")
+            "millstream_broker_info",
+            "Broker id, rack and roles.",
+            labels=("broker_id", "rack", "role"),
         )
         info.add_metric((str(identity.node_id), identity.rack, ",".join(sorted(identity.roles))), 1)
         yield info
@@ -96,19 +102,20 @@ class BrokerMetrics(Collector):
         counters = self._counters
         yield _histograms(
             "millstream_request_duration_seconds",
-            "From a request to its answer.",
+            "Time from receiving a request to sending its response.",
             "api",
             counters.durations,
         )
         yield _histograms(
             "millstream_request_stage_seconds",
-            "Parts of an append: waiting for its turn, write and sync, replication, answer.",
+            "Duration of each stage of a write: queue, append (write and sync), replicate and "
+            "respond.",
             "stage",
             counters.stages,
         )
         errors = CounterMetricFamily(
             "millstream_request_errors",
-            "Requests that failed, or partitions of them, by the reason in errors.proto.",
+            "Failed requests, or failed partitions of a request, by the reason in errors.proto.",
             labels=("api", "code"),
         )
         for labels, count in tuple(counters.errors.items()):
@@ -116,23 +123,23 @@ class BrokerMetrics(Collector):
         yield errors
         yield CounterMetricFamily(
             "millstream_throttle_seconds",
-            "Waiting that throttled clients were told.",
+            "Total throttle time that was returned to clients.",
             counters.throttle_ms / 1000,
         )
         for name, text, count in (
             (
                 "isr_shrinks",
-                "Replicas put out of in-sync sets by this leader.",
+                "Replicas that this leader removed from an ISR.",
                 counters.isr_shrinks,
             ),
             (
                 "isr_expands",
-                "Replicas taken into in-sync sets by this leader.",
+                "Replicas that this leader added to an ISR.",
                 counters.isr_expands,
             ),
             (
                 "replication_bytes_in",
-                "Bytes copied from leaders to this broker.",
+                "Bytes replicated from leaders to this broker.",
                 counters.replication_bytes_in,
             ),
             (
@@ -147,7 +154,7 @@ class BrokerMetrics(Collector):
             ),
             (
                 "replication_bytes_out",
-                "Bytes copied from this broker to followers.",
+                "Bytes replicated from this broker to followers.",
                 counters.replication_bytes_out,
             ),
         ):
@@ -164,9 +171,9 @@ class BrokerMetrics(Collector):
     def _topics(self) -> Iterator[Metric]:
         for name, text in (
             ("bytes_in", "Bytes of batches that producers appended."),
-            ("bytes_out", "Bytes of batches that consumers were sent."),
+            ("bytes_out", "Bytes of batches sent to consumers."),
             ("records_in", "Records that producers appended."),
-            ("records_out", "Records that consumers were sent."),
+            ("records_out", "Records sent to consumers."),
         ):
             family = CounterMetricFamily(f"millstream_topic_{name}", text, labels=("topic",))
             for topic, counters in tuple(self._counters.topics.items()):
@@ -177,7 +184,7 @@ class BrokerMetrics(Collector):
         labels = ("dir",)
         flushes = HistogramMetricFamily(
             "millstream_log_flush_duration_seconds",
-            "One write and sync of the log directory, for all appends that waited.",
+            "Duration of one write and sync of all pending appends in the log directory.",
             labels=labels,
         )
         flushes.add_metric((self._path,), _buckets(self.flushes), self.flushes.sum_s)
@@ -187,18 +194,18 @@ class BrokerMetrics(Collector):
             ("log_segments", "Segment files.", sum(log.segment_count for log in logs)),
             (
                 "log_reserved_bytes",
-                "Room that open segments take on the disk beyond what they hold.",
+                "Disk space that is preallocated for active segments.",
                 sum(log.reserved_bytes for log in logs),
             ),
             (
                 "log_dir_offline",
-                "1 if the log directory failed and nothing in it is served.",
+                "1 if the log directory has failed and none of its partitions are served.",
                 int(replicas.context.directory.offline_reason is not None),
             ),
         ]
         if self.disk_usage is not None:
             total, free = self.disk_usage
-            gauges.append(("disk_free_bytes", "Free room on the disk.", free))
+            gauges.append(("disk_free_bytes", "Free space on the disk.", free))
             gauges.append(("disk_total_bytes", "Size of the disk.", total))
         for name, text, value in gauges:
             gauge = GaugeMetricFamily(f"millstream_{name}", text, labels=labels)
@@ -222,11 +229,13 @@ class BrokerMetrics(Collector):
             yield gauge
         labels = (*_PARTITION, "replica")
         records = GaugeMetricFamily(
-            "millstream_replica_lag_records", "Records behind the leader's end.", labels=labels
+            "millstream_replica_lag_records",
+            "Records by which a follower is behind the leader's log end offset.",
+            labels=labels,
         )
         seconds = GaugeMetricFamily(
             "millstream_replica_lag_seconds",
-            "Time since the replica had all that its leader had.",
+            "Time since a follower was last caught up with its leader.",
             labels=labels,
         )
         now_ms = replicas.context.clock.monotonic_ms()

@@ -24,7 +24,7 @@ class CoordinatorMetrics:
         self.rebalances: dict[str, int] = defaultdict(int)
         self._durations = Histogram(
             "millstream_consumer_group_rebalance_duration_seconds",
-            "Time from a change of a group until it was stable again.",
+            "Time from the start of a rebalance until the group is stable.",
             ["group"],
             buckets=_BUCKETS_S,
             registry=registry,
@@ -91,7 +91,9 @@ class _GroupCollector(Collector):
         prefix = "millstream_consumer_group_"
         members = GaugeMetricFamily(prefix + "members", "Members of a group.", labels=["group"])
         states = GaugeMetricFamily(
-            prefix + "state", "1 for the state of a group, else 0.", labels=["group", "state"]
+            prefix + "state",
+            "1 for the current state of a group, and 0 for the other states.",
+            labels=["group", "state"],
         )
         rebalances = CounterMetricFamily(
             prefix + "rebalances", "Rebalances since the process started.", labels=["group"]
@@ -111,7 +113,7 @@ class _GroupCollector(Collector):
         """Shards by state. Groups of a shard that stays in loading cannot work."""
         phases = GaugeMetricFamily(
             "millstream_coordinator_shards",
-            "Shards of groups on this node, by whether they are served or still being loaded.",
+            "Shards of consumer groups on this node, by whether they are serving or loading.",
             labels=["state"],
         )
         for state, count in zip(("serving", "loading"), self._shards.count(), strict=True):
@@ -124,11 +126,11 @@ class _GroupCollector(Collector):
             prefix + "committed_offset", "Offset of the next record to process.", labels=labels
         )
         records = GaugeMetricFamily(
-            prefix + "lag_records", "Records not committed yet.", labels=labels
+            prefix + "lag_records", "Records after the committed offset.", labels=labels
         )
         seconds = GaugeMetricFamily(
             prefix + "lag_seconds",
-            "Time since the log was first seen to end beyond the committed offset.",
+            "Time since the coordinator first saw a record at or after the committed offset.",
             labels=labels,
         )
         topics = self._shards.topics.by_id

@@ -23,7 +23,7 @@ class MetadataMetrics:
         self._registry = registry
         self.commit_seconds = Histogram(
             "millstream_raft_commit_duration_seconds",
-            "Time from the proposal of an entry until it took effect on this node.",
+            "Time from proposing a Raft entry to applying it on this node.",
             ["group"],
             buckets=_COMMIT_BUCKETS_S,
             registry=registry,
@@ -36,15 +36,16 @@ class MetadataMetrics:
         ).labels(_GROUP)
         self.nodes_fenced = Counter(
             "millstream_nodes_fenced_total",
-            "Sessions of brokers and coordinators that this controller ended.",
+            "Brokers and coordinators that this controller fenced, including those that stopped "
+            "cleanly.",
             registry=registry,
         )
 
         self.leader_elections = Counter(
             "millstream_leader_elections_total",
-            "Leaders elected by this controller: clean ones from in-sync or eligible replicas, "
-            "preferred ones to balance leaders, unclean ones on an operator's request, and "
-            "recovered ones by comparing logs when no replica was in sync or eligible.",
+            "Leader elections by this controller. clean: from in-sync or eligible replicas. "
+            "preferred: to balance leaders. unclean: requested by an operator. recovered: by "
+            "comparing logs, because no replica was in sync or eligible.",
             ["kind"],
             registry=registry,
         )
@@ -52,7 +53,7 @@ class MetadataMetrics:
             self.leader_elections.labels(kind)
         self.possible_losses = Counter(
             "millstream_possible_losses_total",
-            "Leaders elected by this controller whose logs may lack acknowledged records.",
+            "Elections by this controller in which the new leader may lack acknowledged records.",
             registry=registry,
         )
 
@@ -99,7 +100,7 @@ class _QuorumCollector(Collector):
             ("term", "Raft term.", status.term),
             ("commit_index", "Highest index known to be committed.", status.commit_index),
             ("last_log_index", "Last index of this node's log.", status.last_index),
-            ("applied_index", "Last index that took effect on this node.", status.applied_index),
+            ("applied_index", "Last Raft index that this node has applied.", status.applied_index),
             ("snapshot_size_bytes", "Size of the last snapshot.", self._snapshot_bytes()),
         ):
             gauge = GaugeMetricFamily(f"millstream_raft_{name}", text, labels=["group"])
@@ -122,11 +123,11 @@ class _QuorumCollector(Collector):
         )
         yield GaugeMetricFamily(
             "millstream_metadata_watchers",
-            "Nodes that follow the metadata image of this node.",
+            "Nodes that receive metadata updates from this node.",
             value=self._watchers(),
         )
         yield GaugeMetricFamily(
             "millstream_refusing_disks",
-            "Brokers whose disks refuse appends, as reported to this controller.",
+            "Brokers that reported a full or read-only disk to this controller.",
             value=self._refusing_disks(),
         )

@@ -31,8 +31,9 @@ class NodeCollector(Collector):
         """The current values."""
         up = GaugeMetricFamily(
             "millstream_node_up",
-            "1 while the node has a session with the active controller, or for a metadata node a "
-            "connection; 0 for an expected node that is missing. Only on the active controller.",
+            "1 if the node has a session (a metadata node: a connection) with the active "
+            "controller, and 0 if an expected node is missing. Only the active controller reports "
+            "it.",
             # Not "role": scrape configurations set a target label of that name.
             labels=["node_id", "node_role"],
         )

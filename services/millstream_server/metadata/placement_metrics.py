@@ -18,17 +18,17 @@ _GAUGES = (
     ),
     (
         "millstream_under_min_isr_partitions",
-        "Partitions with fewer in-sync replicas than min.insync.replicas, which refuse acks=all; "
-        "0 except on the active controller.",
+        "Partitions whose ISR is smaller than min.insync.replicas, so that writes with acks=all "
+        "are rejected; 0 except on the active controller.",
     ),
     (
         "millstream_at_min_isr_partitions",
-        "Partitions that refuse acks=all if one more replica leaves the in-sync set; 0 except on "
-        "the active controller.",
+        "Partitions whose ISR has exactly min.insync.replicas replicas; 0 except on the active "
+        "controller.",
     ),
     (
         "millstream_under_replicated_partitions",
-        "Partitions with a replica that is not in sync; 0 except on the active controller.",
+        "Partitions with a replica that is not in the ISR; 0 except on the active controller.",
     ),
     (
         "millstream_reassigning_partitions",

@@ -41,62 +41,64 @@ class NodeConfig(BaseModel):
     advertised_listeners: str = _key(
         "advertised.listeners",
         "",
-        "host:port that clients and other nodes connect to; empty: as listeners.",
+        "host:port that clients and other nodes connect to. Empty: the same as listeners.",
     )
     kafka_listener: str = _key(
         "kafka.listener",
         "",
-        "host:port at which a broker or coordinator speaks Kafka's protocol; empty: none; port 0: "
-        "any free port. Set it on all of them. Nodes with neither role ignore kafka.*.",
+        "host:port of the Kafka port. Empty: disabled; port 0: any free port. Set it on every "
+        "broker and coordinator. Nodes with neither role ignore kafka.* settings.",
     )
     kafka_advertised_listener: str = _key(
         "kafka.advertised.listener",
         "",
-        "host:port that Kafka clients connect to; empty: as kafka.listener, but with the host of "
-        "advertised.listeners if both ports listen on the same host, or this one on all.",
+        "host:port that Kafka clients connect to. Empty: the same as kafka.listener, but with the "
+        "host from advertised.listeners if the Kafka port listens on all interfaces or on the "
+        "same host as the gRPC port.",
     )
     kafka_max_connections: int = _key(
-        "kafka.max.connections", 10_000, "Most connections to the Kafka port.", ge=1
+        "kafka.max.connections", 10_000, "Maximum number of connections to the Kafka port.", ge=1
     )
     kafka_request_max_bytes: int = _key(
         "kafka.request.max.bytes",
         100 * 1024 * 1024,
-        "Largest request on the Kafka port, as Kafka's socket.request.max.bytes.",
+        "Maximum size of a request on the Kafka port, like Kafka's socket.request.max.bytes.",
         ge=64 * 1024,
         le=256 * 1024 * 1024,
     )
     kafka_connections_max_idle_ms: int = _key(
         "kafka.connections.max.idle.ms",
         600_000,
-        "A connection to the Kafka port is closed if it is not used for this long.",
+        "The node closes a connection to the Kafka port that is idle for this long.",
         ge=1,
     )
     admin_listener: str = _key(
         "admin.listener",
         "127.0.0.1:9644",
-        "host:port of metrics and probes over plain HTTP; empty: none.",
+        "host:port for metrics and health probes over plain HTTP. Empty: disabled.",
     )
     plaintext_allow: bool = _key(
         "plaintext.allow",
         False,
-        "Allow plaintext on addresses other than loopback: for the admin port, and without tls.* "
-        "for the gRPC and Kafka ports, where anyone can then read and write.",
+        "Allow plaintext on non-loopback addresses. The admin port needs this on any such "
+        "address. The gRPC and Kafka ports need it if TLS is off, and anyone who can reach them "
+        "can then read and write.",
     )
     tls_certificate_file: str = _key(
         "tls.certificate.file",
         "",
-        "The node's certificate chain, PEM. With all three tls.* keys set, the gRPC port, the "
-        "Kafka port and all connections between nodes use mutual TLS, and clients need a "
-        "certificate too.",
+        "PEM file with the node's certificate chain. If all three tls.* settings are set, the "
+        "gRPC port, the Kafka port and all connections between nodes use mutual TLS, and clients "
+        "need a certificate too.",
     )
     tls_key_file: str = _key(
-        "tls.key.file", "", "The certificate's private key, PEM without a password."
+        "tls.key.file", "", "PEM file with the certificate's private key, without a password."
     )
     tls_ca_file: str = _key(
         "tls.ca.file",
         "",
-        "Certificates of the authorities that are trusted for nodes and clients, PEM. Those of the "
-        "operating system are not trusted, so that no public authority can give access.",
+        "PEM file with the certificate authorities (CAs) that are trusted for nodes and clients. "
+        "The operating system's CAs are not trusted, so a public CA cannot grant access.",
     )
     reflection_enable: bool = _key(
         "reflection.enable", True, "Serve gRPC reflection, for command-line tools."
@@ -104,39 +106,42 @@ class NodeConfig(BaseModel):
     cors_allowed_origins: tuple[str, ...] = _key(
         "cors.allowed.origins",
         (),
-        "Origins of the web pages that may call the node, each as scheme://host[:port]. They can "
-        "do all that clients can. Empty: no page may.",
+        "Origins of the web pages that may call the node, each as scheme://host[:port]. These "
+        "pages have the same access as any client. Empty: no web page has access.",
     )
     rack: str = _key("broker.rack", "", "Rack or zone of the node. Replicas are spread over racks.")
     controller_quorum_voters: tuple[str, ...] = _key(
         "controller.quorum.voters",
         (),
-        "The metadata nodes as id@host:port; the same on every node. Empty: only this node.",
+        "The metadata nodes, each as id@host:port. Use the same value on every node. Empty: only "
+        "this node.",
     )
     cluster_id: str = _key(
         "cluster.id",
         "",
-        "Id of the cluster. Compared with the data folder, which gets it at the first start or "
-        "from `millstream format`.",
+        "Id of the cluster. `millstream format` or the first start stores it in the data folder, "
+        "and later starts check that it matches.",
     )
 
     auto_create_topics_enable: bool = _key(
         "auto.create.topics.enable", False, "Create missing topics when clients write to them."
     )
     num_partitions: int = _key(
-        "num.partitions", 1, "Partitions of topics created without a number.", ge=1, le=10_000
+        "num.partitions", 1, "Default number of partitions of a new topic.", ge=1, le=10_000
     )
     default_replication_factor: int = _key(
         "default.replication.factor",
         0,
-        "Replicas of topics created without a number; 0: three, or all brokers if fewer.",
+        "Default replication factor of a new topic. 0: three, or the number of brokers if there "
+        "are fewer.",
         ge=0,
         le=1000,
     )
     offsets_topic_replication_factor: int = _key(
         "offsets.topic.replication.factor",
         0,
-        "Replicas of the topic for committed offsets; 0: three, or all brokers if fewer.",
+        "Replication factor of __consumer_offsets. 0: three, or the number of brokers if there "
+        "are fewer.",
         ge=0,
         le=1000,
     )
@@ -155,8 +160,8 @@ class NodeConfig(BaseModel):
     offsets_topic_num_partitions: int = _key(
         "offsets.topic.num.partitions",
         16,
-        "Partitions of the topic for committed offsets, which the group coordinators share. Cannot "
-        "be changed once the topic exists.",
+        "Number of partitions of __consumer_offsets, which are divided among the coordinators. It "
+        "cannot be changed once the topic exists.",
         ge=1,
         le=1000,
     )
@@ -169,21 +174,21 @@ class NodeConfig(BaseModel):
     offsets_retention_check_interval_ms: int = _key(
         "offsets.retention.check.interval.ms",
         600_000,
-        "Time between looks for committed offsets that are too old.",
+        "How often coordinators check for expired offsets.",
         ge=1,
     )
     group_empty_retention_ms: int = _key(
         "group.empty.retention.ms",
         0,
-        "How long a group without members and committed offsets is kept at least. It is deleted "
-        "at the first check of the offsets after that time.",
+        "Minimum time for which a group without members and committed offsets is kept. The next "
+        "check for expired offsets after that time deletes the group.",
         ge=0,
     )
     flush_mode: FlushMode = _key(
         "flush.mode",
         "fsync",
-        "Default for topics: fsync acknowledges an append when it is on the disks of the replicas, "
-        "page_cache when it is in their memory.",
+        "Default flush.mode of topics. fsync: a write is acknowledged when the replicas have "
+        "synced it to disk. page_cache: when they have it in memory.",
     )
     log_retention_ms: int = _key(
         "log.retention.ms", 604_800_000, "Default retention by time; -1: forever.", ge=-1
@@ -197,64 +202,64 @@ class NodeConfig(BaseModel):
     log_retention_check_interval_ms: int = _key(
         "log.retention.check.interval.ms",
         30_000,
-        "Time between looks for records that are too old or too many.",
+        "How often brokers check for segments that exceed the retention time or size.",
         ge=1,
     )
     log_segment_bytes: int = _key(
         "log.segment.bytes",
         256 * 1024 * 1024,
-        "Default size at which a segment is closed.",
+        "Default size at which a segment is rolled.",
         ge=64 * 1024,
         le=2**31 - 1,
     )
     log_roll_ms: int = _key(
-        "log.roll.ms", 604_800_000, "Default age at which a segment is closed.", ge=1000
+        "log.roll.ms", 604_800_000, "Default age at which a segment is rolled.", ge=1000
     )
     log_preallocate_bytes: int = _key(
         "log.preallocate.bytes",
         8 * 1024 * 1024,
-        "Most disk space that is reserved for future records of a partition, which makes syncs "
-        "cheaper. An open segment reserves as much as its size, but nothing below 64 KiB; 0: never "
-        "reserve any.",
+        "Maximum disk space that is preallocated per partition, which speeds up syncs. An active "
+        "segment of at least 64 KiB reserves as much space as its current size. 0: no "
+        "preallocation.",
         ge=0,
         le=1024 * 1024 * 1024,
     )
     log_scrub_interval_ms: int = _key(
         "log.scrub.interval.ms",
         604_800_000,
-        "How often all records on the disk are read and their checksums verified; -1: never.",
+        "How often the scrub reads all stored records and verifies their checksums; -1: never.",
         ge=-1,
     )
     log_scrub_bytes_per_second: int = _key(
         "log.scrub.bytes.per.second",
         8 * 1024 * 1024,
-        "How fast records are read for that.",
+        "Read rate of the scrub.",
         ge=1024,
     )
     log_cleaner_backoff_ms: int = _key(
         "log.cleaner.backoff.ms",
         15_000,
-        "How often partitions with cleanup.policy=compact are looked at for compaction.",
+        "How often brokers check whether partitions with cleanup.policy=compact need compaction.",
         ge=100,
     )
     log_cleaner_dedupe_buffer_size: int = _key(
         "log.cleaner.dedupe.buffer.size",
         100 * 1024 * 1024,
-        "Most memory in which compaction notes keys, at some 200 bytes each. A partition with more "
-        "keys is compacted in several rounds, each of which reads all of it.",
+        "Maximum memory for the keys during compaction, at about 200 bytes per key. A partition "
+        "with more keys takes several passes, and each pass reads the whole partition.",
         ge=1024 * 1024,
     )
     message_max_bytes: int = _key(
         "message.max.bytes",
         1024 * 1024,
-        "Default for the largest record.",
+        "Default max.message.bytes of topics: the maximum size of a record.",
         ge=1024,
         le=15 * 1024 * 1024,
     )
     request_max_bytes: int = _key(
         "request.max.bytes",
         15 * 1024 * 1024,
-        "Largest request on the gRPC port.",
+        "Maximum size of a request on the gRPC port.",
         ge=64 * 1024,
         le=15 * 1024 * 1024,
     )
@@ -276,7 +281,7 @@ class NodeConfig(BaseModel):
     replica_lag_time_max_ms: int = _key(
         "replica.lag.time.max.ms",
         10_000,
-        "How long a follower may lag behind its leader before it leaves the in-sync replicas.",
+        "How long a follower may lag behind its leader before it leaves the ISR.",
         ge=500,
         le=3_600_000,
     )
@@ -291,63 +296,64 @@ class NodeConfig(BaseModel):
         "group.heartbeat.interval.ms",
         3000,
         "How often group members send heartbeats. Kafka clients with group.protocol=consumer may "
-        "be told to send them more often.",
+        "get a shorter interval.",
         ge=50,
     )
     raft_election_timeout_ms: int = _key(
         "raft.election.timeout.ms",
         300,
-        "Shortest time without a message from the Raft leader before an election; the longest is "
-        "twice that.",
+        "A metadata node starts an election after it receives nothing from the Raft leader for a "
+        "random time between this value and twice this value.",
         ge=100,
         le=60_000,
     )
     raft_snapshot_entries: int = _key(
         "raft.snapshot.entries",
         5_000,
-        "Entries of the Raft log after which a metadata node writes a snapshot and trims the log.",
+        "Number of Raft log entries after which a metadata node writes a snapshot and trims the "
+        "log.",
         ge=10,
         le=1_000_000,
     )
     ready_timeout_ms: int = _key(
         "ready.timeout.ms",
         1_800_000,
-        "How long a starting node may wait until its replicas are in sync and its groups are "
-        "loaded. Then it reports that it is ready anyway. A rolling restart waits for that.",
+        "How long a starting node waits for its replicas to join the ISR and its groups to load. "
+        "After this time, it reports ready anyway, and a rolling restart continues.",
         ge=0,
         le=86_400_000,
     )
     shutdown_timeout_ms: int = _key(
         "shutdown.timeout.ms",
         30_000,
-        "Longest time for a graceful shutdown. For up to half of it, a broker waits until its "
-        "partitions have min.insync.replicas in-sync replicas on other nodes.",
+        "Time limit for a graceful shutdown. For up to half of this time, a broker waits until "
+        "its partitions have min.insync.replicas in-sync replicas on other nodes.",
         ge=1000,
     )
 
     metrics_level: Literal["cluster", "topic", "partition"] = _key(
         "metrics.level",
         "partition",
-        "Most detailed labels of the broker's metrics. With many partitions, less detail is "
-        "cheaper.",
+        "Finest level at which a broker reports metrics. With many partitions, a coarser level "
+        "makes scrapes cheaper.",
     )
     otlp_logs_topic: str = _key(
         "otlp.logs.topic",
         _BROKER_DEFAULTS.otlp_logs_topic,
-        "Topic for logs that OpenTelemetry sends. {NAME} stands for an attribute of their "
-        "resource, as in logs.{service.name}. Empty: they are refused.",
+        "Topic for OpenTelemetry logs. {NAME} is replaced by that resource attribute, as in "
+        "logs.{service.name}. Empty: the broker rejects OpenTelemetry logs.",
     )
     otlp_logs_key: str = _key(
         "otlp.logs.key",
         _BROKER_DEFAULTS.otlp_logs_key,
-        "Key of these records, with {NAME} as above. Records with the same key stay in order. "
-        "Empty: no key.",
+        "Record key for OpenTelemetry logs. {NAME} is replaced by that resource attribute. "
+        "Records with the same key stay in order. Empty: no key.",
     )
     log_format: Literal["auto", "json", "console"] = _key(
         "log.format", "auto", "Format of the log lines on stderr."
     )
     log_level: Literal["debug", "info", "warning", "error"] = _key(
-        "log.level", "info", "Least severe log lines written."
+        "log.level", "info", "Minimum level of the lines that the node logs."
     )
 
     @field_validator(

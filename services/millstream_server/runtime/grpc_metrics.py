@@ -26,7 +26,7 @@ class GrpcServerMetrics:
     def __init__(self, registry: CollectorRegistry) -> None:
         self.started = Counter("grpc_server_started", "Calls started.", _LABELS, registry=registry)
         self.handled = Counter(
-            "grpc_server_handled", "Calls ended.", (*_LABELS, "grpc_code"), registry=registry
+            "grpc_server_handled", "Calls completed.", (*_LABELS, "grpc_code"), registry=registry
         )
         self.received = Counter(
             "grpc_server_msg_received", "Messages received.", _LABELS, registry=registry

@@ -46,7 +46,7 @@ class RefusedPeers:
     def __init__(self, registry: CollectorRegistry) -> None:
         self._counter = Counter(
             "millstream_refused_peers",
-            "Connections and calls of internal methods that were refused.",
+            "Rejected connections, and rejected calls of internal methods.",
             ("reason",),
             registry=registry,
         )

@@ -50,6 +50,6 @@ class OverloadMetrics(Collector):
         )
         yield GaugeMetricFamily(
             "millstream_waiting_clients",
-            "Client connections with work that waits for the node's processor time.",
+            "Client connections with requests that are waiting for the node's CPU.",
             self._budget.waiting_clients,
         )

@@ -42,7 +42,7 @@ class RenewedTls:
         self._period_s = period_s
         self._expiry = Gauge(
             "millstream_certificate_expiry_timestamp_seconds",
-            "When the node's certificate expires, Unix time.",
+            "Expiry of the node's certificate, as Unix time.",
             registry=registry,
         )
         # Why the newest files are unusable, and how many checks in a row found that.

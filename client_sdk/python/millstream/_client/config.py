@@ -22,20 +22,27 @@ class ClientConfig:
     """Keys of every client."""
 
     bootstrap_servers: tuple[str, ...] = key(
-        ("127.0.0.1:9092",), "Addresses (host:port) of some brokers; one that answers is enough."
+        ("127.0.0.1:9092",),
+        "Addresses (host:port) of one or more brokers. One reachable broker is enough.",
     )
     client_id: str = key("millstream-python", "Name of this client in logs and descriptions.")
-    client_rack: str = key("", "Rack or zone of this client; consumers read from a replica there.")
+    client_rack: str = key(
+        "", "Rack or zone of this client. Consumers prefer a replica in the same rack."
+    )
     request_timeout_ms: int = key(
-        30_000, "How long to wait for the answer to one request.", minimum=1
+        30_000, "How long to wait for the response to one request.", minimum=1
     )
     default_api_timeout_ms: int = key(
         60_000, "Time limit of a call with all its retries, unless the call sets one.", minimum=1
     )
     retries: int = key(2_147_483_647, "Maximum retries of a request or batch.", minimum=0)
-    retry_backoff_ms: int = key(100, "Delay before the first retry; it doubles.", minimum=0)
+    retry_backoff_ms: int = key(
+        100, "Delay before the first retry. It doubles with each further retry.", minimum=0
+    )
     retry_backoff_max_ms: int = key(250, "Longest delay between retries.", minimum=0)
-    reconnect_backoff_ms: int = key(50, "Delay before the first reconnect; it grows.", minimum=1)
+    reconnect_backoff_ms: int = key(
+        50, "Delay before the first reconnect. It grows with each further attempt.", minimum=1
+    )
     reconnect_backoff_max_ms: int = key(250, "Longest delay between reconnects.", minimum=1)
     connections_max_idle_ms: int = key(
         540_000, "Close a connection after being idle for this long. 0: never.", minimum=0
@@ -50,7 +57,9 @@ class ClientConfig:
         minimum=100,
     )
     metadata_max_age_ms: int = key(
-        300_000, "Stop watching a topic after sending nothing to it for this long.", minimum=1_000
+        300_000,
+        "Stop watching a topic's metadata after sending nothing to the topic for this long.",
+        minimum=1_000,
     )
     message_max_bytes: int = key(
         16 * 1024 * 1024, "Largest gRPC message sent or received.", minimum=64 * 1024
@@ -63,7 +72,7 @@ class ClientConfig:
     security_protocol: str = key(
         "PLAINTEXT", "PLAINTEXT or SSL.", choices=("PLAINTEXT", "SSL"), upper=True
     )
-    ssl_ca_location: str = key("", "File with the certificates of trusted authorities, PEM.")
+    ssl_ca_location: str = key("", "PEM file with the trusted certificate authorities (CAs).")
     ssl_certificate_location: str = key("", "File with this client's certificate chain, PEM.")
     ssl_key_location: str = key("", "File with this client's private key, PEM.")
 
@@ -105,30 +114,32 @@ class ProducerConfig(ClientConfig):
 
     acks: int = key(
         -1,
-        "When a send succeeds: 0 at once, 1 when the leader has the record, all (-1) when every"
-        " in-sync replica has it.",
+        "When a send succeeds. 0: immediately. 1: when the leader has the record. all or -1: when "
+        "every in-sync replica has it.",
         values={"all": -1, "-1": -1, "0": 0, "1": 1},
     )
     enable_idempotence: bool | None = key(
         None, "Write every record once and in order, even with retries. Unset: on if acks=all."
     )
     max_in_flight_requests_per_connection: int = key(
-        5, "Maximum unanswered batches per partition; at most 5 with idempotence.", minimum=1
+        5, "Maximum unacknowledged batches per partition; at most 5 with idempotence.", minimum=1
     )
     linger_ms: float = key(
         0.0, "Wait up to this long for more records before sending a batch.", minimum=0
     )
     linger_in_flight_ms: float = key(
         10.0,
-        "Wait up to this long for more records while an earlier batch of the partition is"
-        " unanswered, even if linger.ms is shorter.",
+        "Wait up to this long for more records while an earlier batch of the partition is in "
+        "flight, even if linger.ms is shorter.",
         minimum=0,
     )
     batch_size: int = key(
         256 * 1024, "Send a batch when it reaches this size in bytes, uncompressed.", minimum=1
     )
     max_request_size: int = key(
-        1024 * 1024, "Largest record: key, value and headers, bytes.", minimum=1_024
+        1024 * 1024,
+        "Maximum size of a record in bytes, including its key and headers.",
+        minimum=1_024,
     )
     buffer_memory: int = key(
         32 * 1024 * 1024, "Bytes of records that may wait for acknowledgement.", minimum=16 * 1024
@@ -147,8 +158,9 @@ class ProducerConfig(ClientConfig):
     )
     partitioner: str = key(
         "consistent_random",
-        "How keys map to partitions: CRC-32 as in librdkafka, or murmur2 as in Kafka's Java client."
-        " Records without a key fill a batch of one partition, then one of another.",
+        "How keys map to partitions: CRC-32 as in librdkafka, or murmur2 as in Kafka's Java "
+        "client. Records without a key go to one partition until its batch is full, and then to "
+        "another.",
         choices=("consistent_random", "murmur2_random"),
     )
     key_serializer: Callable[[Any], bytes] | None = field(
@@ -191,7 +203,7 @@ class ConsumerConfig(ClientConfig):
     group_instance_id: str = key("", "Id that stays the same across restarts (static membership).")
     auto_offset_reset: str = key(
         "latest",
-        "Where to start without a committed offset; none raises an error.",
+        "Where to start without a committed offset. With none, the consumer raises an error.",
         choices=("earliest", "latest", "none"),
         lower=True,
     )
@@ -204,7 +216,9 @@ class ConsumerConfig(ClientConfig):
         lower=True,
     )
     session_timeout_ms: int = key(
-        10_000, "A member that is silent for this long loses its partitions.", minimum=1_000
+        10_000,
+        "A member that sends no heartbeat for this long loses its partitions.",
+        minimum=1_000,
     )
     heartbeat_interval_ms: int = key(
         0, "Time between heartbeats. 0: the coordinator decides.", minimum=0
@@ -217,7 +231,10 @@ class ConsumerConfig(ClientConfig):
         1, "Brokers send records once this many bytes are available.", minimum=0
     )
     fetch_max_wait_ms: int = key(
-        500, "They send fewer bytes than fetch.min.bytes after this time.", minimum=0
+        500,
+        "After this time, brokers send the available records even if they are below "
+        "fetch.min.bytes.",
+        minimum=0,
     )
     fetch_max_bytes: int = key(
         16 * 1024 * 1024,
