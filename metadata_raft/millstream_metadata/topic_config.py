@@ -43,17 +43,18 @@ _KEYS = (
     ConfigKey(
         "cleanup.policy",
         "delete",
-        "What happens to old records: delete drops whole segments by age and size; compact keeps "
-        "the newest record of each key, and all records without a key. An empty policy keeps "
-        "every record.",
+        "How old records are removed. delete: whole segments are deleted by age and size. "
+        "compact: the newest record of each key is kept, and so are all records without a key. "
+        "Empty: every record is kept.",
         words=("compact", "delete"),
         several=True,
     ),
     ConfigKey(
         "compression.type",
         "producer",
-        "Codec of stored batches. producer: as the producer compressed them, which costs brokers "
-        "nothing; any other: brokers compress what comes with another codec again.",
+        "Codec of stored batches. producer: batches are stored as the producer compressed them, "
+        "at no cost to the broker. With any other value, the broker recompresses batches that use "
+        "a different codec.",
         words=("producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"),
     ),
     _number(
@@ -61,8 +62,9 @@ _KEYS = (
         _DAY_MS,
         0,
         INT64_MAX,
-        "How long a record without a value, which deletes its key, is left once its segment was "
-        "compacted. Whoever reads the topic from the start within that time misses no deletion.",
+        "How long a tombstone (a record without a value, which deletes its key) is kept after its "
+        "segment was compacted. A consumer that reads the whole topic within this time sees every "
+        "deletion.",
     ),
     _number(
         "flush.messages",
@@ -75,8 +77,8 @@ _KEYS = (
     ConfigKey(
         "flush.mode",
         FLUSH_FSYNC,
-        "Where a record is when it is acknowledged: fsync, on the disks of the in-sync replicas; "
-        "page_cache, in their memory.",
+        "When a write is acknowledged. fsync: when the in-sync replicas have synced it to disk. "
+        "page_cache: when they have it in memory.",
         words=(FLUSH_FSYNC, FLUSH_PAGE_CACHE),
     ),
     _number(
@@ -92,16 +94,16 @@ _KEYS = (
         INT64_MAX,
         1,
         INT64_MAX,
-        "A partition is compacted when a record has been uncompacted for this long, whatever "
-        "min.cleanable.dirty.ratio and segment.ms say.",
+        "A partition is compacted when a record has been uncompacted for this long, regardless of "
+        "min.cleanable.dirty.ratio and segment.ms.",
     ),
     _number(
         "max.message.bytes",
         1024 * 1024,
         0,
         INT32_MAX,
-        "Largest record, with its key and headers, before compression. Records above 15 MiB are "
-        "rejected whatever the value.",
+        "Maximum size of a record with its key and headers, before compression. Records above 15 "
+        "MiB are always rejected.",
     ),
     _number(
         "message.timestamp.after.max.ms",
@@ -137,8 +139,8 @@ _KEYS = (
     ConfigKey(
         "min.cleanable.dirty.ratio",
         "0.5",
-        "A partition is compacted when this part of its closed segments is new: less saves space, "
-        "more saves work.",
+        "A partition is compacted when this fraction of its rolled segments is uncompacted. A "
+        "lower value saves disk space, and a higher value saves work.",
         is_part=True,
     ),
     _number(
@@ -146,29 +148,30 @@ _KEYS = (
         0,
         0,
         INT64_MAX,
-        "How long after its append a record is left by compaction in any case.",
+        "Minimum time after its append before compaction may remove a record.",
     ),
     _number(
         MIN_INSYNC_REPLICAS,
         1,
         1,
         1000,
-        "Writes with acks=all are refused while fewer replicas than this are in sync. If it is not "
-        "set: 2 with three or more replicas, otherwise 1.",
+        "Writes with acks=all are rejected while the ISR has fewer replicas than this. If unset, "
+        "it is 2 for topics with three or more replicas, and otherwise 1. A value above the "
+        "replication factor counts as the replication factor.",
     ),
     _number(
         "retention.bytes",
         -1,
         -1,
         INT64_MAX,
-        "Size of a partition above which its oldest segments are dropped; -1: no limit.",
+        "Size of a partition above which its oldest segments are deleted; -1: no limit.",
     ),
     _number(
         "retention.ms",
         7 * _DAY_MS,
         -1,
         INT64_MAX,
-        "How long after its last append a segment is kept; -1: without limit.",
+        "How long a segment is kept after its last append; -1: no limit.",
     ),
     _number(
         "segment.bytes",
