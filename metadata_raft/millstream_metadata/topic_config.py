@@ -178,15 +178,16 @@ _KEYS = (
         256 * 1024 * 1024,
         14,
         INT32_MAX,
-        "Size at which a segment is rolled. Values below 64 KiB count as 64 KiB. A segment is also "
-        "rolled at a quarter of retention.bytes, or at 1 MiB if that is more.",
+        "Size at which a segment is rolled. Values below 64 KiB count as 64 KiB. With "
+        "retention.bytes, a segment is rolled earlier if it reaches both 1 MiB and a quarter of "
+        "retention.bytes.",
     ),
     _number(
         "segment.ms",
         7 * _DAY_MS,
         1,
         INT64_MAX,
-        "Age at which a segment is rolled; at most retention.ms.",
+        "Age at which a segment is rolled. If retention.ms is shorter, that time applies instead.",
     ),
 )
 

@@ -133,14 +133,17 @@ A node reads its settings from these sources, in order of precedence:
 `millstream config show --effective` shows the effective value and the source of each setting. A change takes effect when the node
 restarts.
 
-A node warns about environment variables that start with `MILLSTREAM_` but do not resemble a setting, and ignores them. As in Java, a
-backslash at the end of a line in a `.properties` file continues the line, `#` or `!` starts a comment, and quotes are part of the value.
+An unknown environment variable that starts with `MILLSTREAM_` causes an error if it contains `__` or looks like a misspelled setting.
+Otherwise the node ignores it and logs a warning.
+
+As in Java, a backslash at the end of a line in a `.properties` file continues the line, `#` or `!` starts a comment, and quotes are
+part of the value.
 
 {table(titles, node_keys())}
 ## Topics
 
-A topic's own setting takes precedence. Otherwise the corresponding node setting applies, such as `log.retention.ms` for
-`retention.ms`, and otherwise the default. Changes to a topic's settings take effect immediately.
+If a topic does not set a value, the corresponding node setting applies, such as `log.retention.ms` for `retention.ms`. If neither is
+set, the default below applies. Changes to a topic's settings take effect immediately.
 
 ```console
 $ millstream topic create payments -p 3 -c retention.ms=3600000
@@ -152,7 +155,7 @@ payments: retention.ms changed
 {table(titles, topic_keys())}
 ## Clients
 
-In Python, pass a setting as a keyword argument with underscores, or to `from_config` with dots. On the command line, use
+In Python, pass a setting as a keyword argument (`linger_ms=5`), or under its dotted name to `from_config`. On the command line, use
 `-X KEY=VALUE` or a file (`--config` or `MILLSTREAM_CONFIG`). See also [clients](clients.md#configuration).
 
 ### All clients
@@ -287,11 +290,12 @@ def metrics() -> str:
 Every node serves Prometheus metrics at `/metrics` on its admin port. Histograms have the series `_bucket`, `_sum` and
 `_count`. For the scrape configuration, the alerts and the dashboard, see [monitoring](deploy.md#monitoring).
 
-A broker reports metrics for each partition unless `metrics.level` is `topic` or `cluster`. The active controller also counts
-partitions and nodes, because a broker that is down reports nothing.
+A broker reports metrics for each partition unless `metrics.level` is `topic` or `cluster`. A broker that is down reports nothing, so
+the active controller reports the cluster-wide counts, such as the number of under-replicated partitions.
 
-The group metrics include groups that use Kafka's classic protocol. For these groups, the state `assigning` corresponds to
-PreparingRebalance, and `reconciling` to CompletingRebalance.
+The consumer group metrics include groups that use Kafka's classic protocol. For these groups, the state `assigning` corresponds to
+PreparingRebalance, and `reconciling` to CompletingRebalance. In the Raft metrics, the label `group` names the Raft group, not a
+consumer group.
 
 {chr(10).join(sections)}"""
 
@@ -303,14 +307,14 @@ def errors() -> str:
         one = getattr(millstream, name)
         if "code" not in vars(one) or one is MillstreamError:
             continue
-        again = "yes" if one.retriable else "no"
+        retriable = "yes" if one.retriable else "no"
         if one.refresh_metadata:
-            again = "yes, with new metadata"
+            retriable = "yes, after a metadata refresh"
         if one.fatal:
-            again = "no; make a new client"
+            retriable = "no, fatal"
         meaning = " ".join((one.__doc__ or "").partition("\n\n")[0].split())
-        rows.append((f"`{name}`", again, "perhaps" if one.indeterminate else "no", meaning))
-    return table(("error", "try again", "took effect", "meaning"), rows)
+        rows.append((f"`{name}`", retriable, "yes" if one.indeterminate else "no", meaning))
+    return table(("error", "retriable", "indeterminate", "meaning"), rows)
 
 
 # -- options of the clients ------------------------------------------------------------------------

@@ -115,7 +115,8 @@ class BrokerMetrics(Collector):
         )
         errors = CounterMetricFamily(
             "millstream_request_errors",
-            "Failed requests, or failed partitions of a request, by the reason in errors.proto.",
+            "Failed requests, or failed partitions of a request. The code is an ErrorReason from "
+            "errors.proto.",
             labels=("api", "code"),
         )
         for labels, count in tuple(counters.errors.items()):
@@ -123,7 +124,7 @@ class BrokerMetrics(Collector):
         yield errors
         yield CounterMetricFamily(
             "millstream_throttle_seconds",
-            "Total throttle time that was returned to clients.",
+            "Total time that the broker has asked throttled producers to wait before a retry.",
             counters.throttle_ms / 1000,
         )
         for name, text, count in (

@@ -31,9 +31,8 @@ class NodeCollector(Collector):
         """The current values."""
         up = GaugeMetricFamily(
             "millstream_node_up",
-            "1 if the node has a session (a metadata node: a connection) with the active "
-            "controller, and 0 if an expected node is missing. Only the active controller reports "
-            "it.",
+            "1 if the node is up, and 0 if it is a fenced broker or coordinator, or a metadata "
+            "node without a connection to the controller. Only the active controller reports it.",
             # Not "role": scrape configurations set a target label of that name.
             labels=["node_id", "node_role"],
         )

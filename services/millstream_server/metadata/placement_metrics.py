@@ -36,7 +36,8 @@ _GAUGES = (
     ),
     (
         "millstream_recovering_partitions",
-        "Partitions whose leader may lack records; 0 except on the active controller.",
+        "Partitions that are recovering from an unclean or recovered election, until the new "
+        "leader confirms its ISR; 0 except on the active controller.",
     ),
 )
 

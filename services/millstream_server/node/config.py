@@ -191,12 +191,12 @@ class NodeConfig(BaseModel):
         "synced it to disk. page_cache: when they have it in memory.",
     )
     log_retention_ms: int = _key(
-        "log.retention.ms", 604_800_000, "Default retention by time; -1: forever.", ge=-1
+        "log.retention.ms", 604_800_000, "Default retention.ms of topics; -1: no limit.", ge=-1
     )
     log_retention_bytes: int = _key(
         "log.retention.bytes",
         -1,
-        "Default retention by size per partition; -1: no limit.",
+        "Default retention.bytes of topics, per partition; -1: no limit.",
         ge=-1,
     )
     log_retention_check_interval_ms: int = _key(
@@ -350,7 +350,9 @@ class NodeConfig(BaseModel):
         "Records with the same key stay in order. Empty: no key.",
     )
     log_format: Literal["auto", "json", "console"] = _key(
-        "log.format", "auto", "Format of the log lines on stderr."
+        "log.format",
+        "auto",
+        "Format of the log lines on stderr. auto: console on a terminal, and otherwise json.",
     )
     log_level: Literal["debug", "info", "warning", "error"] = _key(
         "log.level", "info", "Minimum level of the lines that the node logs."

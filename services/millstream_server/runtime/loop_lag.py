@@ -13,7 +13,7 @@ class LoopLag:
     def __init__(self, registry: CollectorRegistry) -> None:
         self._gauge = Gauge(
             "millstream_event_loop_lag_seconds",
-            "How late the last timer of the event loop ran.",
+            "Delay of the event loop, measured as how late a periodic timer last ran.",
             registry=registry,
         )
         self._timer: asyncio.TimerHandle | None = None

@@ -129,7 +129,7 @@ class UnknownTopicError(PlacementError):
 
 
 class UnknownPartitionError(PlacementError):
-    """The topic has no partition of this number."""
+    """The topic has no partition with this number."""
 
     code = "UNKNOWN_PARTITION"
     retriable = True
@@ -145,7 +145,7 @@ class NotLeaderError(PlacementError):
 
 
 class LeaderNotAvailableError(PlacementError):
-    """The partition has no leader now."""
+    """The partition currently has no leader."""
 
     code = "LEADER_NOT_AVAILABLE"
     retriable = True
@@ -153,7 +153,7 @@ class LeaderNotAvailableError(PlacementError):
 
 
 class FencedLeaderEpochError(PlacementError):
-    """The request has an old leader epoch."""
+    """The request's leader epoch is older than the broker's."""
 
     code = "FENCED_LEADER_EPOCH"
     retriable = True
@@ -161,7 +161,7 @@ class FencedLeaderEpochError(PlacementError):
 
 
 class UnknownLeaderEpochError(PlacementError):
-    """The broker does not know the leader epoch yet."""
+    """The request's leader epoch is newer than the broker's."""
 
     code = "UNKNOWN_LEADER_EPOCH"
     retriable = True
@@ -169,14 +169,14 @@ class UnknownLeaderEpochError(PlacementError):
 
 
 class NotEnoughReplicasError(PlacementError):
-    """Too few in-sync replicas; nothing was appended."""
+    """The ISR is smaller than min.insync.replicas, so nothing was appended."""
 
     code = "NOT_ENOUGH_REPLICAS"
     retriable = True
 
 
 class NotEnoughReplicasAfterAppendError(PlacementError):
-    """The in-sync set shrank after the append."""
+    """The ISR shrank below min.insync.replicas after the batch was appended."""
 
     code = "NOT_ENOUGH_REPLICAS_AFTER_APPEND"
     retriable = True
@@ -184,7 +184,7 @@ class NotEnoughReplicasAfterAppendError(PlacementError):
 
 
 class StaleNodeEpochError(PlacementError):
-    """The node has restarted and registered again."""
+    """The node's registration is out of date: it has registered again, or its session expired."""
 
     code = "STALE_NODE_EPOCH"
     retriable = True
@@ -192,7 +192,7 @@ class StaleNodeEpochError(PlacementError):
 
 
 class NodeIdInUseError(PlacementError):
-    """Another live node uses this id."""
+    """Another running node has the same node.id."""
 
     code = "NODE_ID_IN_USE"
 
@@ -216,14 +216,14 @@ class InternalServerError(ServerError):
 
 
 class ThrottledError(ServerError):
-    """A limit of the server is reached; `retry_after_ms` says how long to wait."""
+    """The server has reached a limit; `retry_after_ms` says how long to wait."""
 
     code = "THROTTLED"
     retriable = True
 
 
 class TimedOutError(ServerError, TimeoutError):
-    """The deadline passed."""
+    """The call did not complete within its timeout."""
 
     code = "TIMED_OUT"
     retriable = True
@@ -239,7 +239,7 @@ class NodeShuttingDownError(ServerError):
 
 
 class StorageError(ServerError):
-    """The disk refused a write or a sync."""
+    """A write or sync failed on the server's disk."""
 
     code = "STORAGE_ERROR"
     retriable = True
@@ -254,7 +254,7 @@ class DiskFullError(ServerError):
 
 
 class LogDamagedError(ServerError):
-    """The log is damaged and no other copy exists; an operator has to act."""
+    """The log is corrupt and has no intact replica. An operator must elect a leader."""
 
     code = "LOG_DAMAGED"
 
@@ -300,7 +300,7 @@ class ForkedError(ClientError):
 
 
 class BufferFullError(ClientError, BufferError):
-    """buffer.memory is used up, and no memory was freed in time; nothing was sent."""
+    """The producer's buffer.memory stayed full for too long, so the record was not sent."""
 
     code = "BUFFER_FULL"
     retriable = True

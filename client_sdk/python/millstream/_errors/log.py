@@ -21,7 +21,7 @@ class OffsetNotAvailableError(OffsetError):
 
 
 class LogTruncatedError(OffsetError):
-    """The log was truncated below the reader's position."""
+    """The log was truncated below the consumer's position."""
 
     code = "LOG_TRUNCATED"
 
@@ -33,7 +33,8 @@ class NoCommittedOffsetError(OffsetError):
 
 
 class InvalidCommitOffsetError(OffsetError):
-    """The offset is after the end of the log or before a committed one, or the group was reset."""
+    """The commit was rejected: its offset is beyond the log end offset or below the committed
+    offset, or the group's offsets were reset after the consumer began to read."""
 
     code = "INVALID_COMMIT_OFFSET"
 
@@ -43,19 +44,20 @@ class ProducerStateError(MillstreamError):
 
 
 class OutOfOrderSequenceError(ProducerStateError):
-    """The sequence number is neither the next one nor that of a duplicate."""
+    """The batch's sequence number is not the next one, and the batch is not a retry."""
 
     code = "OUT_OF_ORDER_SEQUENCE"
 
 
 class DuplicateSequenceError(ProducerStateError):
-    """The batch was appended before; its offset is no longer known."""
+    """The batch is a retry of one that is already stored, so it was not appended again. Its offset
+    is no longer known. The producer treats this as a success."""
 
     code = "DUPLICATE_SEQUENCE"
 
 
 class UnknownProducerError(ProducerStateError):
-    """The partition does not know this producer."""
+    """The partition has no state for this producer id."""
 
     code = "UNKNOWN_PRODUCER"
 
@@ -80,20 +82,20 @@ class NotCoordinatorError(GroupError):
 
 
 class CoordinatorLoadingError(GroupError):
-    """No coordinator owns the group yet, or it is still loading."""
+    """No coordinator owns the group yet, or the coordinator is still loading it."""
 
     code = "COORDINATOR_LOADING"
     retriable = True
 
 
 class UnknownMemberError(GroupError):
-    """The member id is unknown or its session ended: join again."""
+    """The member id is unknown or its session has expired. The member must rejoin."""
 
     code = "UNKNOWN_MEMBER"
 
 
 class FencedMemberEpochError(GroupError):
-    """The member's epoch differs from the coordinator's: join again."""
+    """The member's epoch differs from the coordinator's. The member must rejoin."""
 
     code = "FENCED_MEMBER_EPOCH"
 
@@ -113,7 +115,7 @@ class FencedInstanceError(GroupError):
 
 
 class UnreleasedInstanceError(GroupError):
-    """Another live member has this group.instance.id."""
+    """A member with this group.instance.id is still in the group."""
 
     code = "UNRELEASED_INSTANCE"
     retriable = True
@@ -132,7 +134,7 @@ class UnknownGroupError(GroupError):
 
 
 class GroupNotEmptyError(GroupError):
-    """The group has members."""
+    """The operation requires an empty group, but the group has members."""
 
     code = "GROUP_NOT_EMPTY"
 
@@ -144,6 +146,6 @@ class GroupFullError(GroupError):
 
 
 class UnsupportedAssignorError(GroupError):
-    """There is no assignor of this name."""
+    """The coordinator has no assignor with this name."""
 
     code = "UNSUPPORTED_ASSIGNOR"

@@ -14,7 +14,7 @@ class InvalidRequestError(RequestError):
 
 
 class TopicAlreadyExistsError(RequestError):
-    """A topic of this name exists already."""
+    """A topic with this name already exists."""
 
     code = "TOPIC_ALREADY_EXISTS"
 
@@ -26,19 +26,19 @@ class InvalidTopicNameError(RequestError):
 
 
 class InvalidPartitionCountError(RequestError):
-    """The number of partitions is out of range, or would shrink."""
+    """The number of partitions is out of range, or lower than the topic's current number."""
 
     code = "INVALID_PARTITION_COUNT"
 
 
 class InvalidReplicationFactorError(RequestError):
-    """The replication factor is out of range or exceeds the usable brokers."""
+    """The replication factor is out of range, or exceeds the number of usable brokers."""
 
     code = "INVALID_REPLICATION_FACTOR"
 
 
 class InvalidConfigError(RequestError):
-    """A configuration key is unknown or its value is not allowed."""
+    """A setting is unknown, or its value is not allowed."""
 
     code = "INVALID_CONFIG"
 
@@ -74,31 +74,32 @@ class UnsupportedError(RequestError):
 
 
 class PermissionDeniedError(RequestError):
-    """The caller may not do this."""
+    """The caller is not allowed to make this call."""
 
     code = "PERMISSION_DENIED"
 
 
 class UnauthenticatedError(PermissionDeniedError):
-    """The caller is not authenticated; proxies in front of the brokers raise this."""
+    """A proxy in front of the brokers could not authenticate the caller."""
 
     code = "UNAUTHENTICATED"
 
 
 class InternalTopicError(RequestError):
-    """Only the owner of an internal topic may write to it."""
+    """Clients cannot write to or change an internal topic such as __consumer_offsets."""
 
     code = "INTERNAL_TOPIC"
 
 
 class UnknownSessionError(RequestError):
-    """The request session expired; the request was not executed."""
+    """The session that deduplicates this client's administrative requests has expired, or the
+    cluster was restored from a backup. The request was not executed."""
 
     code = "UNKNOWN_SESSION"
 
 
 class VersionConflictError(RequestError):
-    """The object changed since it was read."""
+    """The metadata that the request depends on changed concurrently."""
 
     code = "VERSION_CONFLICT"
     retriable = True
@@ -111,19 +112,20 @@ class UnknownNodeError(RequestError):
 
 
 class NodeInUseError(RequestError):
-    """The node is in its session, has replicas or owns shards."""
+    """The node cannot be unregistered, because it is still running, has replicas or owns shards."""
 
     code = "NODE_IN_USE"
 
 
 class ElectionNotNeededError(RequestError):
-    """The partition has the wanted leader already, or one that has all records."""
+    """The preferred leader already leads the partition, or an unclean election was requested for a
+    partition that has a leader."""
 
     code = "ELECTION_NOT_NEEDED"
 
 
 class EligibleLeadersNotAvailableError(RequestError):
-    """No replica that can be elected is available."""
+    """No available replica is eligible to become the leader."""
 
     code = "ELIGIBLE_LEADERS_NOT_AVAILABLE"
     retriable = True
@@ -136,7 +138,7 @@ class NoReassignmentInProgressError(RequestError):
 
 
 class InvalidReplicaAssignmentError(RequestError):
-    """The list of replicas is empty, or has one that is repeated, unknown or being
+    """The replica list is empty, has a duplicate, or names a broker that is unknown or being
     decommissioned."""
 
     code = "INVALID_REPLICA_ASSIGNMENT"
