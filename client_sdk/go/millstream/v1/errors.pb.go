@@ -135,7 +135,7 @@ const (
 	ErrorReason_ERROR_REASON_FENCED_INSTANCE ErrorReason = 45
 	// Another live member holds this group.instance.id; definite, retriable after it left.
 	ErrorReason_ERROR_REASON_UNRELEASED_INSTANCE ErrorReason = 46
-	// The group id is empty or longer than 255 bytes; definite.
+	// The group id is empty or longer than 32,767 bytes; definite.
 	ErrorReason_ERROR_REASON_INVALID_GROUP_ID ErrorReason = 47
 	// No group has this id; definite.
 	ErrorReason_ERROR_REASON_UNKNOWN_GROUP ErrorReason = 48

@@ -607,7 +607,7 @@ type Partition struct {
 	UnderMinInSyncReplicas bool `protobuf:"varint,10,opt,name=under_min_in_sync_replicas,json=underMinInSyncReplicas,proto3" json:"under_min_in_sync_replicas,omitempty"`
 	// Node ids of which one is elected once all told how far their logs reach: all replicas stopped without warning.
 	LastKnownEligibleLeaderIds []uint32 `protobuf:"varint,11,rep,packed,name=last_known_eligible_leader_ids,json=lastKnownEligibleLeaderIds,proto3" json:"last_known_eligible_leader_ids,omitempty"`
-	// True after an election that may have lost records, until its leader leads.
+	// True after an election that may have lost records, until the new leader first updates the ISR.
 	Recovering bool `protobuf:"varint,12,opt,name=recovering,proto3" json:"recovering,omitempty"`
 	// Node ids whose logs are damaged.
 	DamagedReplicaIds []uint32 `protobuf:"varint,13,rep,packed,name=damaged_replica_ids,json=damagedReplicaIds,proto3" json:"damaged_replica_ids,omitempty"`

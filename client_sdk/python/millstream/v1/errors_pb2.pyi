@@ -121,7 +121,7 @@ class _ErrorReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ErrorReas
     ERROR_REASON_UNRELEASED_INSTANCE: _ErrorReason.ValueType  # 46
     """Another live member holds this group.instance.id; definite, retriable after it left."""
     ERROR_REASON_INVALID_GROUP_ID: _ErrorReason.ValueType  # 47
-    """The group id is empty or longer than 255 bytes; definite."""
+    """The group id is empty or longer than 32,767 bytes; definite."""
     ERROR_REASON_UNKNOWN_GROUP: _ErrorReason.ValueType  # 48
     """No group has this id; definite."""
     ERROR_REASON_GROUP_NOT_EMPTY: _ErrorReason.ValueType  # 49
@@ -274,7 +274,7 @@ ERROR_REASON_FENCED_INSTANCE: ErrorReason.ValueType  # 45
 ERROR_REASON_UNRELEASED_INSTANCE: ErrorReason.ValueType  # 46
 """Another live member holds this group.instance.id; definite, retriable after it left."""
 ERROR_REASON_INVALID_GROUP_ID: ErrorReason.ValueType  # 47
-"""The group id is empty or longer than 255 bytes; definite."""
+"""The group id is empty or longer than 32,767 bytes; definite."""
 ERROR_REASON_UNKNOWN_GROUP: ErrorReason.ValueType  # 48
 """No group has this id; definite."""
 ERROR_REASON_GROUP_NOT_EMPTY: ErrorReason.ValueType  # 49

@@ -308,7 +308,7 @@ class Partition(_message.Message):
     under_min_in_sync_replicas: _builtins.bool
     """True while acks=all is refused."""
     recovering: _builtins.bool
-    """True after an election that may have lost records, until its leader leads."""
+    """True after an election that may have lost records, until the new leader first updates the ISR."""
     @_builtins.property
     def replica_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """Node ids that hold the partition; the first is the preferred leader."""

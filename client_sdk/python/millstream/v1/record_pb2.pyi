@@ -95,8 +95,8 @@ class RecordBatch(_message.Message):
     """Wall-clock time of the leader's append, milliseconds since 1970 UTC. Written by the leader; zero in a produce request."""
     crc: _builtins.int
     """CRC-32C (Castagnoli) over the encoded bytes of fields 7 to 15, tags and length included: everything from byte 42 of the batch
-    to its end, the payload as it is sent, that is, compressed. Written by the producer; no broker changes a byte of that part, so
-    readers check what the producer wrote.
+    to its end, the payload as it is sent, that is, compressed. Written by the producer, so readers verify what the producer
+    wrote. A broker computes it again only if it changes that part, as when it recompresses or compacts the batch.
     """
     attributes: _builtins.int
     """Bits 0 to 2: codec (`Codec`). Bit 4: transactional. Bit 5: control batch. All other bits are zero, but for bit 7 in

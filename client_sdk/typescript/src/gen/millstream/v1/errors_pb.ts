@@ -363,7 +363,7 @@ export enum ErrorReason {
   UNRELEASED_INSTANCE = 46,
 
   /**
-   * The group id is empty or longer than 255 bytes; definite.
+   * The group id is empty or longer than 32,767 bytes; definite.
    *
    * @generated from enum value: ERROR_REASON_INVALID_GROUP_ID = 47;
    */

@@ -291,7 +291,7 @@ export type Partition = Message<"millstream.v1.Partition"> & {
   lastKnownEligibleLeaderIds: number[];
 
   /**
-   * True after an election that may have lost records, until its leader leads.
+   * True after an election that may have lost records, until the new leader first updates the ISR.
    *
    * @generated from field: bool recovering = 12;
    */

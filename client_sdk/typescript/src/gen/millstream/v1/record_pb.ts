@@ -66,8 +66,8 @@ export type RecordBatch = Message<"millstream.v1.RecordBatch"> & {
 
   /**
    * CRC-32C (Castagnoli) over the encoded bytes of fields 7 to 15, tags and length included: everything from byte 42 of the batch
-   * to its end, the payload as it is sent, that is, compressed. Written by the producer; no broker changes a byte of that part, so
-   * readers check what the producer wrote.
+   * to its end, the payload as it is sent, that is, compressed. Written by the producer, so readers verify what the producer
+   * wrote. A broker computes it again only if it changes that part, as when it recompresses or compacts the batch.
    *
    * @generated from field: optional fixed32 crc = 6;
    */
