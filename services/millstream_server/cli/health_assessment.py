@@ -78,6 +78,11 @@ def assess(
         (topic["name"], partition) for topic in topics for partition in topic["partitions"]
     ]
     leaderless = [place for place in partitions if place[1].get("leaderId") is None]
+    under_min_isr = [
+        place
+        for place in partitions
+        if place[1]["underMinInSyncReplicas"] and place[1].get("leaderId") is not None
+    ]
     lagging = [
         place
         for place in partitions
@@ -87,6 +92,11 @@ def assess(
         *_check_nodes("broker", brokers),
         *_check_nodes("coordinator", coordinators),
         *_check_partitions(Severity.CRITICAL, "without a leader", leaderless),
+        *_check_partitions(
+            Severity.CRITICAL,
+            "below min.insync.replicas and rejecting writes with acks=all",
+            under_min_isr,
+        ),
         *_check_partitions(Severity.WARNING, "under-replicated", lagging),
         *_check_quorum(cluster, quorum),
         *_check_disks(refusing_disks or {}),

@@ -13,12 +13,15 @@ def cluster(*nodes: dict[str, Any]) -> dict[str, Any]:
     return {"controllerId": 1, "nodes": list(nodes)}
 
 
-def topic(leader: int | None = 1, in_sync: int = 1) -> dict[str, Any]:
+def topic(
+    leader: int | None = 1, in_sync: int = 1, replicas: int = 1, min_isr: int = 1
+) -> dict[str, Any]:
     partition = {
         "partition": 0,
         "leaderId": leader,
-        "replicaIds": [1, 2][: max(in_sync, 1)] if in_sync else [1],
+        "replicaIds": list(range(1, replicas + 1)),
         "inSyncReplicaIds": [1, 2][:in_sync],
+        "underMinInSyncReplicas": in_sync < min_isr,
     }
     return {"name": "logs", "partitions": [partition]}
 
@@ -39,15 +42,23 @@ def test_a_healthy_cluster_is_ok():
 
 
 def test_a_partition_without_a_leader_is_critical():
-    verdict = assess(GOOD, [topic(leader=None)], QUORUM)
+    verdict = assess(GOOD, [topic(leader=None, in_sync=0)], QUORUM)
     assert verdict.severity is Severity.CRITICAL
     assert verdict.summary == "1 partition is without a leader (logs:0)"
 
 
 def test_a_lagging_replica_is_a_warning():
-    verdict = assess(GOOD, [topic(in_sync=0)], QUORUM)
+    verdict = assess(GOOD, [topic(in_sync=2, replicas=3, min_isr=2)], QUORUM)
     assert verdict.severity is Severity.WARNING
     assert "under-replicated" in verdict.summary
+
+
+def test_a_partition_below_min_insync_replicas_is_critical():
+    verdict = assess(GOOD, [topic(in_sync=2, replicas=3, min_isr=3)], QUORUM)
+    assert verdict.severity is Severity.CRITICAL
+    assert verdict.summary == (
+        "1 partition is below min.insync.replicas and rejecting writes with acks=all (logs:0)"
+    )
 
 
 def test_a_broker_that_is_down_is_a_warning_and_all_of_them_critical():
