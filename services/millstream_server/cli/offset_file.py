@@ -166,7 +166,8 @@ def _from_lines(text: str, notes: list[str]) -> Iterator[_Entry]:
         if new_header := _header(where, line):
             header = new_header
             continue
-        cells = _row_cells(line, header)
+        # An empty offset cell is kept, even at the end of the line.
+        cells = _row_cells(line, header, header.offset + 1 if header else width or 3)
         width = width or len(cells)
         columns = header or _WITHOUT_HEADER.get(width)
         if columns is None or not _fits(cells, columns):
@@ -176,13 +177,14 @@ def _from_lines(text: str, notes: list[str]) -> Iterator[_Entry]:
             elif width == 4:
                 shape = f"group,{shape}"
             raise ValueError(f"{where} is not {shape}: {line.strip()!r}")
-        offset = cells[columns.offset]
+        partition, offset = cells[columns.partition], cells[columns.offset]
+        has_no_offset = offset == "-" or (not offset and _WHOLE_NUMBER.fullmatch(partition))
         yield _Entry(
             where,
             None if columns.group is None else cells[columns.group],
             cells[columns.topic],
-            cells[columns.partition],
-            None if offset == "-" else offset,
+            partition,
+            None if has_no_offset else offset,
         )
 
 
@@ -212,13 +214,13 @@ def _is_row(line: str) -> bool:
     )
 
 
-def _row_cells(line: str, header: _Columns | None) -> list[str]:
+def _row_cells(line: str, header: _Columns | None, keep: int) -> list[str]:
     """In an aligned table, a cell such as an IPv6 address or a client id may contain delimiters."""
     if header is not None and header.is_aligned:
         cells = line.split()
         if len(cells) > header.partition and cells[header.partition].isdigit():
             return cells
-    return _cells(line)
+    return _cells(line, keep)
 
 
 def _fits(cells: list[str], columns: _Columns) -> bool:
@@ -253,11 +255,13 @@ def _header(where: str, line: str) -> _Columns | None:
 
 def _delimiter(line: str) -> str:
     """The delimiter that occurs at least twice in a line; empty if there is none."""
-    return next((one for one in _DELIMITERS if line.strip().count(one) >= 2), "")
+    # A tab at the end of the line counts only if the line also has one between its cells.
+    inner = (one for one in _DELIMITERS if one in line.strip())
+    return next((one for one in inner if line.lstrip().count(one) >= 2), "")
 
 
-def _cells(line: str) -> list[str]:
-    """The cells of a line, without empty ones at its end."""
+def _cells(line: str, keep: int = 0) -> list[str]:
+    """The cells of a line. Empty cells at its end are removed, except among the first ``keep``."""
     delimiter = _delimiter(line)
     if not delimiter:
         return line.split()
@@ -266,6 +270,6 @@ def _cells(line: str) -> list[str]:
     except csv.Error as error:
         raise ValueError(str(error)) from None
     cells = [cell.strip() for cell in row]
-    while cells and not cells[-1]:
+    while len(cells) > keep and not cells[-1]:
         cells.pop()
     return cells

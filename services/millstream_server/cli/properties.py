@@ -33,7 +33,7 @@ def read_properties_file(path: str) -> dict[str, str]:
     try:
         if path.lower().endswith(".toml"):
             return _from_toml(decode_text(data))
-        return parse_properties(decode_text(data, or_latin1=True))
+        return parse_properties(decode_text(data, fallback="latin-1"))
     except (ValueError, tomllib.TOMLDecodeError) as error:
         raise UsageError(f"--config {path}: {error}") from None
 

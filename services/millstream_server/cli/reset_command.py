@@ -156,7 +156,10 @@ def choose_target(given: dict[str, Any], now: int, group: str = "") -> ResetTarg
         if name == "by_duration":
             return ResetTarget("time", now - parse_duration_ms(given[name]))
         if name == "from_file":
-            found = parse_offsets(decode_text(given[name].read_bytes()), group)
+            # Excel saves CSV in the system's code page. Topic names and numbers are ASCII, so they
+            # are read correctly even if that is not Windows-1252.
+            text = decode_text(given[name].read_bytes(), fallback="cp1252")
+            found = parse_offsets(text, group)
             return ResetTarget("listed", offsets=found.offsets, notes=found.notes)
     except (OSError, ValueError) as error:
         raise UsageError(f"--{name.replace('_', '-')}: {error}") from None

@@ -78,7 +78,7 @@ def _read_file(path: str) -> dict[str, Any]:
         raise ConfigError(f"cannot read {path}: {error.strerror}") from None
     is_toml = not path.lower().endswith(".properties")
     try:
-        text = decode_text(data, or_latin1=not is_toml)
+        text = decode_text(data, fallback="" if is_toml else "latin-1")
         return _flatten(tomllib.loads(text)) if is_toml else dict(parse_properties(text))
     except ValueError as error:
         if not isinstance(error, tomllib.TOMLDecodeError):

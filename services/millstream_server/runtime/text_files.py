@@ -19,9 +19,9 @@ def marked_encoding(data: bytes) -> tuple[str, int] | None:
     return next(((name, len(mark)) for mark, name in _MARKS if data.startswith(mark)), None)
 
 
-def decode_text(data: bytes, *, or_latin1: bool = False) -> str:
-    """Decode a file: as its byte-order mark says, otherwise UTF-8. ``or_latin1``: what is not UTF-8
-    is Latin-1, Java's encoding of .properties files.
+def decode_text(data: bytes, *, fallback: str = "") -> str:
+    """Decode a file: as its byte-order mark says, otherwise UTF-8. A file without a mark that is
+    not UTF-8 is decoded as ``fallback``, such as Latin-1, Java's encoding of .properties files.
 
     Raises ValueError, which names the encoding.
     """
@@ -31,8 +31,8 @@ def decode_text(data: bytes, *, or_latin1: bool = False) -> str:
     try:
         return data[start:].decode(encoding)
     except UnicodeDecodeError as error:
-        if or_latin1 and not start:
-            return data.decode("latin-1")
+        if fallback and not start:
+            return data.decode(fallback, errors="replace")
         raise ValueError(
             f"it is not valid {encoding.upper()} at byte {start + error.start}"
         ) from None

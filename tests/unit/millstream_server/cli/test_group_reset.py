@@ -106,3 +106,11 @@ def test_no_target_and_two_targets_are_refused():
 def test_a_wrong_time_names_its_flag():
     with pytest.raises(UsageError, match="--by-duration"):
         choose_target({**NONE_GIVEN, "by_duration": "soon"}, NOW)
+
+
+def test_a_file_of_offsets_may_be_in_windows_1252(tmp_path):
+    # 0x85 would be a line break in Latin-1, and 0x81 is not assigned in Windows-1252.
+    path = tmp_path / "offsets.csv"
+    path.write_bytes(b"group,topic,partition,offset,note\r\nb\xfcro,t,0,7,a\x85b\x81\r\n")
+    target = choose_target({**NONE_GIVEN, "from_file": path}, NOW, "büro")
+    assert (target.offsets, target.notes) == ({("t", 0): 7}, [])

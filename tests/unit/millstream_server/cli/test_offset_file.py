@@ -33,6 +33,7 @@ COMMITTED = [
         "sep=;\na;0;5\na;1;0\n",
         "a\t0\t5\ra\t1\t0\r",
         "a:0:5\na:1:0\n",
+        "a,0,5\t\t\na,1,0\t\t\n",
         "a 0 5\n# the second partition\na 1 0\na 1 0\n",
         "a,0,5.0\na,1,0.0\n",
         "Thema;Teil;Position\na;0;5\na;1;0\n",
@@ -67,6 +68,22 @@ def test_each_skipped_line_has_a_note() -> None:
 
 
 @pytest.mark.parametrize(
+    "text",
+    [
+        "topic,partition,offset\na,2,\na,0,5\na,1,0\n",
+        "topic;partition;offset;note\na;2;;new\na;0;5;\na;1;0;\n",
+        "topic\tpartition\toffset\na\t2\t\na\t0\t5\na\t1\t0\n",
+        "\na,2,\na,0,5\na,1,0\n",
+        "g,a,0,5\ng,a,2,,\ng,a,1,0\n",
+    ],
+)
+def test_a_row_with_an_empty_offset_is_skipped_with_a_note(text: str) -> None:
+    found = parse_offsets(text, "g")
+    assert found.offsets == WANTED
+    assert found.notes == ["skipped line 2: it has no committed offset"]
+
+
+@pytest.mark.parametrize(
     ("text", "why"),
     [
         ("", "no offsets for the group g"),
@@ -78,7 +95,8 @@ def test_each_skipped_line_has_a_note() -> None:
         ("a,0,x\na,1,0\n", "line 1: 'x' is not a valid offset"),
         ("a,0,-1\n", "'-1' is not a valid offset"),
         ("a,0\na,1,0\n", "line 1 is not topic,partition,offset"),
-        ("a,0,\na,1,0\n", "line 1 is not topic,partition,offset"),
+        ("a,0,5\nTotal,,\n", "line 2: '' is not a valid partition"),
+        ("topic,partition,offset\na,0\n", "line 2 is not a row of the table"),
         ("a,0,5\na,1,1,234\n", "line 2 is not topic,partition,offset"),
         ("a,1,1,234\na,0,5\n", "line 2 is not group,topic,partition,offset"),
         ("a;0;1.234\n", "line 1: '1.234' is not a valid offset"),
