@@ -24,6 +24,7 @@ class Shell:
     def __init__(self, folder: Path, port: int) -> None:
         self.folder = folder
         self.address = f"127.0.0.1:{port}"
+        self.kafka_address = f"127.0.0.1:{port + 1}"
         self._up = [*MILLSTREAM, "up", "--format", "jsonl", "--data", str(folder)]
         self._up += ["--port", str(port)]
         self._process: subprocess.Popen[str] | None = None
@@ -178,6 +179,13 @@ def test_errors_are_one_sentence(shell: Shell):
     code, _, err = shell.run("topic", "list", "-b", "127.0.0.1:1", "--timeout", "5")
     assert (code, "start one with `millstream up`" in err) == (64 + 14, True)
     assert shell.run("health", "-b", "127.0.0.1:1", "--timeout", "1")[0] == 2
+
+
+def test_the_kafka_port_as_bootstrap_address_is_explained(shell: Shell):
+    code, _, err = shell.run("topic", "list", "-b", shell.kafka_address, "--timeout", "2")
+    assert code == 64 + 14
+    assert "may be the Kafka port" in err.splitlines()[-1]
+    assert "millstream up" not in err
 
 
 def test_a_second_process_on_the_folder_is_refused(shell: Shell):

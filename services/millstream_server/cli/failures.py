@@ -76,6 +76,8 @@ def sentence_of(error: "MillstreamError", bootstrap_servers: str) -> str:
     if "advertised_address" in error.details:
         return _flat(error.message)
     if error.code == "UNAVAILABLE":
+        if "sent no HTTP/2 settings" in error.message:  # a server is listening at the address
+            return f"cannot reach the cluster at {bootstrap_servers}: {_flat(error.message)}"
         return (
             f"cannot reach the cluster at {bootstrap_servers}; start one with `millstream up`, or "
             f"name its brokers with -b host:port ({_flat(error.message or error.code)})"

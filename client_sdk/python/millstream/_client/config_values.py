@@ -166,6 +166,11 @@ def _addresses(value: Any) -> tuple[str, ...]:
     for address in found:
         match = _ADDRESS.fullmatch(address)
         if match is None or not 0 < int(match[2]) < 65_536:
-            hint = "; write IPv6 as [::1]:9092" if address.count(":") > 1 else ""
+            scheme, separator, _ = address.partition("://")
+            hint = ""
+            if separator:
+                hint = f"; leave out the scheme {scheme}://"
+            elif address.count(":") > 1:
+                hint = "; write IPv6 as [::1]:9092"
             raise InvalidConfigError(f"bootstrap.servers needs host:port, not {address!r}{hint}")
     return found

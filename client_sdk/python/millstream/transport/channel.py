@@ -24,6 +24,10 @@ from millstream.transport.windows import HeldBytes
 _S = grpc.ChannelConnectivity
 Options = Sequence[tuple[str, Any]]
 _USER_AGENT = "millstream-transport"
+_NO_SETTINGS_HINT = (
+    "the peer sent no HTTP/2 settings, so the address may be the Kafka port instead of the gRPC "
+    "port, or the TLS settings of client and server may differ"
+)
 _held = HeldBytes(1024 * 1024 * 1024)
 
 
@@ -275,7 +279,7 @@ class Channel(grpc.aio.Channel):
 
         def on_lost(reason: str) -> None:
             if not ready.done():
-                ready.set_exception(ConnectionError(reason))
+                ready.set_exception(ConnectionError(f"{reason}; {_NO_SETTINGS_HINT}"))
             elif connection is self._connection:
                 self._disconnected()
 

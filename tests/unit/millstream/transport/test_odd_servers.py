@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 
 import grpc
+import pytest
 
 from millstream.transport import Channel
 from millstream.transport.frames import (
@@ -69,6 +70,17 @@ async def test_a_server_that_leaves_at_once_is_connected_again() -> None:
         call = channel.unary_unary("/test.Service/Any")(b"", wait_for_ready=True, timeout=10)
         assert await call == b"ok"
     assert connections == 2
+
+
+async def test_a_close_before_the_settings_suggests_the_kafka_port_and_tls() -> None:
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.read(1)
+        writer.close()
+
+    async with channel_to(serve) as channel:
+        with pytest.raises(grpc.aio.AioRpcError, match=r"may be the Kafka port .* TLS") as raised:
+            await channel.unary_unary("/test.Service/Any")(b"", timeout=10)
+    assert raised.value.code() is grpc.StatusCode.UNAVAILABLE
 
 
 async def test_calls_go_on_when_the_server_takes_more_of_them() -> None:
