@@ -18,6 +18,10 @@ _HELD_BYTES_MAX = 4 * 1024 * 1024
 _UNREAD_PAUSE_S = 1.0
 # Input that is read this soon after a pause may have been in the socket since the pause began.
 _AFTER_PAUSE_S = 0.05
+# The processor time that input will need, if it consists of small calls. The limit keeps the wait
+# of large messages short, which cost much less per byte.
+_EXPECTED_S_PER_BYTE = 2e-6
+_EXPECTED_S_MAX = 0.004
 
 
 class Intake:
@@ -90,7 +94,8 @@ class Intake:
     def _defer(self, data: bytes) -> None:
         self.unparsed = data
         self._pause()
-        self.share.queue(self._parse_deferred, new=True)
+        expected_s = min(_EXPECTED_S_PER_BYTE * len(data), _EXPECTED_S_MAX)
+        self.share.queue(self._parse_deferred, new=True, expected_s=expected_s)
 
     def _parse_deferred(self) -> None:
         data, self.unparsed = self.unparsed, b""

@@ -46,13 +46,13 @@ class _FairQueue:
         self.used_s = 0.0
         self._arrivals = count()
 
-    def push(self, share: "Share") -> None:
+    def push(self, share: "Share", expected_s: float = 0.0) -> None:
         share.used_s = max(share.used_s, self.used_s - _CREDIT_S)
-        heapq.heappush(self.heap, (share.used_s, next(self._arrivals), share))
+        heapq.heappush(self.heap, (share.used_s + expected_s, next(self._arrivals), share))
 
     def pop(self) -> "Share":
-        used_s, _, share = heapq.heappop(self.heap)
-        self.used_s = max(self.used_s, used_s)
+        _, _, share = heapq.heappop(self.heap)
+        self.used_s = max(self.used_s, share.used_s)
         return share
 
 
@@ -194,16 +194,21 @@ class Share:
         else:
             asyncio.get_running_loop().call_soon(self.run, job)
 
-    def queue(self, job: Job, *, new: bool = False) -> None:
+    def queue(self, job: Job, *, new: bool = False, expected_s: float = 0.0) -> None:
         """Run a job in a round. Jobs that begin ``new`` work run in their order, and take turns
-        with the other jobs, so that requests in progress finish before many more begin."""
+        with the other jobs, so that requests in progress finish before many more begin.
+
+        ``expected_s`` is the time that the job and the work that it begins will need. An idle
+        client waits as if it had used that time already. The work then runs without waiting for
+        all other clients at each step, while its objects are still in the processor's caches.
+        """
         if new:
             self._new_jobs.append(job)
         if not new or len(self._new_jobs) == 1:
             self._jobs.append((job, new))
         if not self._queued:
             self._queued = True
-            self._fair_queue.push(self)
+            self._fair_queue.push(self, expected_s)
             self.budget.fall_behind()
 
     @property

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections import Counter
+from functools import partial
 
 import pytest
 
@@ -78,6 +79,22 @@ async def test_a_client_with_one_job_at_a_time_is_charged_less(budget):
         double.queue(lambda: budget.spend(0.4))
     await until(lambda: not budget.behind)
     assert 4 * single.used_s == pytest.approx(double.used_s)
+
+
+async def test_work_that_waited_for_its_expected_time_runs_its_steps_together(budget):
+    order = []
+
+    def step(share, name, left):
+        budget.spend(1)
+        order.append(name)
+        if left:
+            share.queue(lambda: step(share, name, left - 1))
+
+    for name, steps in (("a", 3), ("b", 3), ("c", 1)):
+        share = budget.new_share()
+        share.queue(partial(step, share, name, steps - 1), new=True, expected_s=0.001 * steps)
+    await until(lambda: not budget.behind)
+    assert "".join(order) == "caaabbb"
 
 
 async def test_urgent_clients_go_first_but_leave_time_for_the_others(budget):
