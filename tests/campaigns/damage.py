@@ -212,7 +212,7 @@ class DamageCampaign:
             self.refused += 1
             if self.refused % 2:
                 path.write_bytes(kept)
-            else:  # as ``docs/troubleshooting.md`` says: begin anew, with an empty directory
+            else:  # restart with an empty directory, as ``docs/troubleshooting.md`` advises
                 folder.rename(folder.with_name(f"log.lost-{self.refused}"))
         return 1
 
