@@ -26,19 +26,19 @@ $(VENV)/.installed: pyproject.toml
 
 .PHONY: proto
 proto: setup ## Generate the Python code of the protos
-	@tests/check/generate_protos $(BIN) .
+	@tools/generators/protos $(BIN) .
 
 .PHONY: sdks
 sdks: proto ## Generate the code of the protos for every SDK
-	@tests/check/sdks $(BIN) generate
+	@tools/checks/sdks $(BIN) generate
 
 .PHONY: kafka-messages
 kafka-messages: setup ## Generate the readers and writers of Kafka's messages
-	@$(BIN)/python -m tests.check.kafka_messages
+	@$(BIN)/python -m tools.generators.kafka_messages
 
 .PHONY: release-protos
 release-protos: setup ## Part of a release: keep its protos, for `make check` to compare later ones with
-	@$(BIN)/buf build --exclude-source-info --output tests/check/released_protos.binpb
+	@$(BIN)/buf build --exclude-source-info --output tools/checks/released_protos.binpb
 
 .PHONY: fmt
 fmt: setup ## Format the code and mend what the linter can mend
@@ -46,7 +46,7 @@ fmt: setup ## Format the code and mend what the linter can mend
 
 .PHONY: check
 check: setup ## Run every static check: format, lint, types, imports, protos, SDKs, manifests, dashboards, tidy
-	@tests/check/run $(BIN)
+	@tools/checks/run $(BIN)
 
 # Tests that start no cluster of processes, so that many can run side by side. Of the others, whose
 # processes mostly wait for one another, two files do.
@@ -56,7 +56,7 @@ IN_PROCESS := tests/unit tests/simulation tests/conformance tests/test_tidy.py
 test: setup ## Run the whole test suite
 	@$(BIN)/python -m pytest --numprocesses auto $(IN_PROCESS)
 	@$(BIN)/python -m pytest --numprocesses 2 --dist loadfile tests/compatibility tests/cluster tests/sdks tests/kafka
-	@tests/check/sdks $(BIN) test
+	@tools/checks/sdks $(BIN) test
 
 .PHONY: conformance
 conformance: setup ## Run the same scenarios for every SDK, and print their table
@@ -64,7 +64,7 @@ conformance: setup ## Run the same scenarios for every SDK, and print their tabl
 
 .PHONY: kafka-suites
 kafka-suites: setup ## Run the own tests of Kafka's clients: AIOKAFKA CONFLUENT_KAFKA ONLY PROGRAMS KGO_TEST_RECORDS
-	@$(BIN)/python -m tests.kafka.suites
+	@$(BIN)/python -m tools.kafka_suites
 
 .PHONY: test-unit
 test-unit: setup ## Run the fast tests only
@@ -76,7 +76,7 @@ test-paused: setup ## Find tests that need a fast machine, by pausing them again
 
 .PHONY: reference
 reference: setup ## Write the pages of docs/ that list keys, metrics and errors from the code
-	@$(BIN)/python -m tests.check.reference
+	@$(BIN)/python -m tools.generators.reference
 
 .PHONY: dashboards
 dashboards: setup ## Generate the Grafana dashboards from code
@@ -90,115 +90,115 @@ alerts: setup ## Write the alert rules for the Prometheus operator of Kubernetes
 
 .PHONY: demo
 demo: setup ## Ship real logs through a cluster of eight processes: RECORDS LOGS KEEP KILL DEMO_TAMPER
-	@$(BIN)/python -m tests.cluster.demo
+	@$(BIN)/python -m tools.demo
 
 .PHONY: bench
 bench: setup ## Rates, CPU and latency, beside a bare path: RECORDS REPEAT SECONDS RATES MODES REPLICAS BARE
-	@$(BIN)/python -m tests.benchmarks.bench
+	@$(BIN)/python -m tools.benchmarks.bench
 
 .PHONY: bench-peers
 bench-peers: setup ## Beside Kafka, RabbitMQ, NATS and Redis: RECORDS REPEAT SECONDS READS ONLY PROGRAMS
-	@$(BIN)/python -m tests.benchmarks.peers
+	@$(BIN)/python -m tools.benchmarks.peers
 
 .PHONY: bench-transport
 bench-transport: setup ## What a message costs on an open stream, by grpcio and by our transport: REPEAT
-	@$(BIN)/python -m tests.benchmarks.transport
+	@$(BIN)/python -m tools.benchmarks.transport
 
 .PHONY: crash-embedded
 crash-embedded: setup ## kill -9 of the embedded node while producing: ROUNDS SEED
-	@$(BIN)/python -m tests.campaigns.crash_embedded
+	@$(BIN)/python -m tools.campaigns.crash_embedded
 
 .PHONY: restart
 restart: setup ## Start-up after kill -9 with a small and a large log: MEGABYTES
-	@$(BIN)/python -m tests.campaigns.restart
+	@$(BIN)/python -m tools.campaigns.restart
 
 .PHONY: retention
 retention: setup ## How fast retention gives the disk back: SECONDS MEGABYTES
-	@$(BIN)/python -m tests.campaigns.retention
+	@$(BIN)/python -m tools.campaigns.retention
 
 .PHONY: idle
 idle: setup ## CPU and memory of the embedded node and of the demo's cluster at rest: SECONDS
-	@$(BIN)/python -m tests.campaigns.idle
+	@$(BIN)/python -m tools.campaigns.idle
 
 .PHONY: partitions
 partitions: setup ## Many partitions: time until they serve, after kill -9, and cost at rest: PARTITIONS SECONDS
-	@$(BIN)/python -m tests.campaigns.partitions
+	@$(BIN)/python -m tools.campaigns.partitions
 
 .PHONY: raft-crash
 raft-crash: setup ## Power loss at every operation that voters make on their folders: ROUNDS SEED
-	@$(BIN)/python -m tests.campaigns.raft_crash
+	@$(BIN)/python -m tools.campaigns.raft.crash
 
 .PHONY: raft-kill
 raft-kill: setup ## kill -9, pauses and damaged folders of the metadata quorum: ROUNDS DAMAGES SEED
-	@$(BIN)/python -m tests.campaigns.raft_kill
+	@$(BIN)/python -m tools.campaigns.raft.kill
 
 .PHONY: rolling-restart
 rolling-restart: setup ## Every process restarted in turn under load, each broker copying: MEGABYTES RATE
-	@$(BIN)/python -m tests.campaigns.rolling_restart
+	@$(BIN)/python -m tools.campaigns.rolling_restart
 
 .PHONY: backlog
 backlog: setup ## New records beside consumers of old ones: MEGABYTES READERS RATE SECONDS ROUNDS MODE
-	@$(BIN)/python -m tests.campaigns.backlog
+	@$(BIN)/python -m tools.campaigns.backlog
 
 .PHONY: compaction
 compaction: setup ## How fast brokers compact, and what new records feel of it: MEGABYTES KEYS RATE SECONDS ROUNDS
-	@$(BIN)/python -m tests.campaigns.compaction
+	@$(BIN)/python -m tools.campaigns.compaction
 
 .PHONY: failover
 failover: setup ## Gaps after the metadata leader, a broker or a coordinator is lost: ROUNDS KINDS
-	@$(BIN)/python -m tests.campaigns.failover
+	@$(BIN)/python -m tools.campaigns.failover
 
 .PHONY: kafka-failover
 kafka-failover: setup ## Losses and gaps of Kafka's clients when leaders and coordinators are killed: ROUNDS ONLY LIBRDKAFKA
-	@$(BIN)/python -m tests.campaigns.kafka_failover
+	@$(BIN)/python -m tools.campaigns.kafka.failover
 
 .PHONY: kafka-spark
 kafka-spark: setup ## Spark Structured Streaming copies one topic to another: PROGRAMS
-	@$(BIN)/python -m tests.campaigns.kafka_spark
+	@$(BIN)/python -m tools.campaigns.kafka.spark
 
 .PHONY: overload
 overload: setup ## Ten times the load that nodes can take, through each protocol: ONLY NODES SECONDS SENDERS JUDGE
-	@$(BIN)/python -m tests.campaigns.overload
+	@$(BIN)/python -m tools.campaigns.overload
 
 .PHONY: storm
 storm: setup ## A group whose members and coordinators come and go: MEMBERS PARTITIONS SECONDS SIZES SEED
-	@$(BIN)/python -m tests.campaigns.storm
+	@$(BIN)/python -m tools.campaigns.storm
 
 .PHONY: takeover
 takeover: setup ## How long groups cannot commit when their coordinator dies, after many commits: COMMITS SETTLE
-	@$(BIN)/python -m tests.campaigns.takeover
+	@$(BIN)/python -m tools.campaigns.takeover
 
 .PHONY: raft-bench
 raft-bench: setup ## Latency, rate, idle CPU and fail-over of the metadata quorum: ROUNDS SECONDS PARTITIONS
-	@$(BIN)/python -m tests.campaigns.raft_bench
+	@$(BIN)/python -m tools.campaigns.raft.bench
 
 .PHONY: raft-fuzz
 raft-fuzz: setup ## Random schedules on the real Raft core: SEEDS MINUTES FIRST_SEED NODES DROP STOCK
-	@$(BIN)/python -m tests.campaigns.raft_fuzz
+	@$(BIN)/python -m tools.campaigns.raft.fuzz
 
 .PHONY: sim
 sim: setup ## Seeded fault schedules on a simulated cluster: SEEDS FIRST_SEED MINUTES JOBS REPLICAS RESUME
-	@$(BIN)/python -m tests.campaigns.sim
+	@$(BIN)/python -m tools.campaigns.simulation.sim
 
 .PHONY: power-loss
 power-loss: setup ## Power cut from all nodes of a simulated cluster under load: CUTS MINUTES FIRST_SEED JOBS RESUME
-	@$(BIN)/python -m tests.campaigns.power_loss
+	@$(BIN)/python -m tools.campaigns.simulation.power_loss
 
 .PHONY: mutants
 mutants: setup ## Bugs planted in production code, for the simulator to find: SEEDS FIRST_SEED JOBS ONLY RESUME
-	@$(BIN)/python -m tests.campaigns.mutants
+	@$(BIN)/python -m tools.campaigns.simulation.mutants
 
 .PHONY: damage
 damage: setup ## Damaged files of one broker's log directory, found and repaired: ROUNDS SEED
-	@$(BIN)/python -m tests.campaigns.damage
+	@$(BIN)/python -m tools.campaigns.damage
 
 .PHONY: faults
 faults: setup ## Faults of every class on a real cluster, judged: MINUTES SEED FAULTS RATE EDN FOLDER
-	@$(BIN)/python -m tests.campaigns.faults
+	@$(BIN)/python -m tools.campaigns.faults
 
 .PHONY: fuzz
 fuzz: setup ## Changed bytes for the gRPC transport, Kafka's requests and the batch codecs: MINUTES INPUT
 	@$(BIN)/python -c 'import atheris' 2>/dev/null \
 	  || $(BIN)/python -m pip install --quiet --only-binary atheris --editable '.[fuzz]' 2>/dev/null \
 	  || { echo "make fuzz needs the fuzzer atheris, which pip cannot install here" >&2; exit 1; }
-	@$(BIN)/python -m tests.campaigns.fuzz
+	@$(BIN)/python -m tools.campaigns.fuzzing.fuzz

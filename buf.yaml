@@ -5,7 +5,7 @@ lint:
   use:
     - STANDARD
     - COMMENTS
-# Of the public API: programs are compiled against its names. tests/check/protos_unbroken has the rules of the other package.
+# Of the public API: programs are compiled against its names. tools/checks/protos_unbroken has the rules of the other package.
 breaking:
   use:
     - FILE

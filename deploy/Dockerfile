@@ -3,6 +3,7 @@ FROM python:3.11-slim-bookworm AS build
 WORKDIR /src
 COPY pyproject.toml README.md LICENSE ./
 COPY client_sdk/python client_sdk/python
+COPY protos/python protos/python
 COPY services services
 COPY metadata_raft metadata_raft
 RUN python -m venv /opt/millstream && /opt/millstream/bin/pip install --no-cache-dir '.[server,cli]'

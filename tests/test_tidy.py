@@ -9,7 +9,16 @@ from pathlib import Path
 import grimp
 
 ROOT = Path(__file__).resolve().parent.parent
-TOP_LEVEL = {"protos", "services", "metadata_raft", "client_sdk", "deploy", "tests", "docs"}
+TOP_LEVEL = {
+    "protos",
+    "services",
+    "metadata_raft",
+    "client_sdk",
+    "deploy",
+    "tests",
+    "docs",
+    "tools",
+}
 TOP_LEVEL_FILES = {
     "pyproject.toml",
     "Makefile",

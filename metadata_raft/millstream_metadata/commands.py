@@ -21,8 +21,8 @@ from millstream_metadata.delta import Delta
 from millstream_metadata.image import Image, RequestSession
 from millstream_metadata.image_builder import ImageBuilder
 from millstream_metadata.refusal import Refused
-from millstream_server.v1 import controller_service_pb2 as controller_pb
-from millstream_server.v1 import metadata_command_pb2 as pb
+from millstream_protocol.v1 import controller_service_pb2 as controller_pb
+from millstream_protocol.v1 import metadata_command_pb2 as pb
 
 SESSIONS_MAX = 10_000
 REPLIES_PER_SESSION_MAX = 16

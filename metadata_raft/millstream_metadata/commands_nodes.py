@@ -6,7 +6,7 @@ from millstream_metadata import elections
 from millstream_metadata.image import NodeState
 from millstream_metadata.image_builder import ImageBuilder
 from millstream_metadata.refusal import Refused
-from millstream_server.v1 import metadata_command_pb2 as pb
+from millstream_protocol.v1 import metadata_command_pb2 as pb
 
 NODES_MAX = 1000
 _ROLES = frozenset({"broker", "metadata", "coordinator"})

@@ -8,7 +8,7 @@ from millstream_metadata.delta import PREFERRED, UNCLEAN
 from millstream_metadata.image import PartitionState, RecoveredLog
 from millstream_metadata.image_builder import ImageBuilder
 from millstream_metadata.refusal import Refused
-from millstream_server.v1 import metadata_command_pb2 as pb
+from millstream_protocol.v1 import metadata_command_pb2 as pb
 
 
 def apply_change_partition(builder: ImageBuilder, command: pb.ChangePartition) -> None:

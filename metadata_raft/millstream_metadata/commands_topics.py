@@ -15,7 +15,7 @@ from millstream_metadata.image import (
 from millstream_metadata.image_builder import ImageBuilder
 from millstream_metadata.refusal import Refused
 from millstream_metadata.topic_name import check_topic_name
-from millstream_server.v1 import metadata_command_pb2 as pb
+from millstream_protocol.v1 import metadata_command_pb2 as pb
 
 _ID_BYTES = 16
 

@@ -19,8 +19,8 @@ from millstream_metadata.decide_nodes import decide_unregistration
 from millstream_metadata.decision import ClusterDefaults, Decision
 from millstream_metadata.image import Image
 from millstream_metadata.refusal import Refused
-from millstream_server.v1 import controller_service_pb2 as pb
-from millstream_server.v1 import metadata_command_pb2 as command_pb
+from millstream_protocol.v1 import controller_service_pb2 as pb
+from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 
 
 def decide(

@@ -11,8 +11,8 @@ from typing import Any
 from millstream_metadata.decision import ClusterDefaults, Decision
 from millstream_metadata.image import Image, PartitionState, TopicState
 from millstream_metadata.refusal import Refused
-from millstream_server.v1 import controller_service_pb2 as pb
-from millstream_server.v1 import metadata_command_pb2 as command_pb
+from millstream_protocol.v1 import controller_service_pb2 as pb
+from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 
 # Numbers of ``millstream.v1.ElectionKind``.
 _PREFERRED, _UNCLEAN = 1, 2

@@ -4,8 +4,8 @@ from collections.abc import Sequence
 
 from millstream_metadata.image import Image, NodeState
 from millstream_metadata.refusal import Refused
-from millstream_server.v1 import controller_service_pb2 as pb
-from millstream_server.v1 import metadata_command_pb2 as command_pb
+from millstream_protocol.v1 import controller_service_pb2 as pb
+from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 
 Commands = tuple[command_pb.MetadataCommand, ...]
 

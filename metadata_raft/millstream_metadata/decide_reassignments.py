@@ -10,8 +10,8 @@ from millstream_metadata.decision import ClusterDefaults, Decision
 from millstream_metadata.image import Image, PartitionState, TopicState
 from millstream_metadata.placement import Placer, check_takes_replicas
 from millstream_metadata.refusal import Refused
-from millstream_server.v1 import controller_service_pb2 as pb
-from millstream_server.v1 import metadata_command_pb2 as command_pb
+from millstream_protocol.v1 import controller_service_pb2 as pb
+from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 
 # Most partitions in one request. It keeps the commands far below the size limit of an entry.
 REASSIGNMENTS_MAX = 1_000

@@ -24,8 +24,8 @@ from millstream_metadata.placement import (
 from millstream_metadata.refusal import Refused
 from millstream_metadata.stored_configs import as_set
 from millstream_metadata.topic_name import check_topic_name
-from millstream_server.v1 import controller_service_pb2 as pb
-from millstream_server.v1 import metadata_command_pb2 as command_pb
+from millstream_protocol.v1 import controller_service_pb2 as pb
+from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 
 # Keep the newest record of each key, as Kafka does for its topic of committed offsets.
 OFFSETS_TOPIC_CONFIGS: Mapping[str, str] = MappingProxyType({"cleanup.policy": "compact"})

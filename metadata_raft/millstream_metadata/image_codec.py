@@ -24,7 +24,7 @@ from millstream_metadata.image import (
     TopicState,
     shape_of,
 )
-from millstream_server.v1 import metadata_command_pb2 as pb
+from millstream_protocol.v1 import metadata_command_pb2 as pb
 
 # Tags of length-delimited fields: field number << 3 | 2.
 _SNAPSHOT_TOPIC = bytes([12 << 3 | 2])

@@ -14,7 +14,7 @@ import struct
 import zlib
 
 from millstream_raft.directory_errors import DirectoryDamaged, NewerFormat
-from millstream_raft.ports import Files
+from millstream_raft.interfaces import Files
 
 FORMAT_VERSION = 1
 TEMPORARY_SUFFIX = ".tmp"

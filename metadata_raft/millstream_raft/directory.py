@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 
 from google.protobuf.message import DecodeError
 
+from millstream_protocol.v1 import raft_storage_pb2 as storage
 from millstream_raft import journal, snapshot_file, vote
 from millstream_raft.checked_file import (
     decode_checked,
@@ -28,11 +29,10 @@ from millstream_raft.directory_errors import (
     RaftDirectoryError,
 )
 from millstream_raft.disk_recovery import RecoveryPoint
+from millstream_raft.interfaces import Files
 from millstream_raft.journal_format import encode_file
-from millstream_raft.ports import Files
 from millstream_raft.raft_messages import FIRST_ENTRY
 from millstream_raft.vote import Promises
-from millstream_server.v1 import raft_storage_pb2 as storage
 
 FILE_NAME = "identity"
 MAGIC = b"MSRIDEN\0"

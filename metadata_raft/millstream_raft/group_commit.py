@@ -11,8 +11,8 @@ from enum import Enum, auto
 
 from google.protobuf.message import DecodeError
 
+from millstream_protocol.v1 import raft_storage_pb2 as storage
 from millstream_raft.consensus import ENTRY_BYTES_MAX, NotProposed
-from millstream_server.v1 import raft_storage_pb2 as storage
 
 
 class Stage(Enum):

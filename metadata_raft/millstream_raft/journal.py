@@ -12,13 +12,13 @@ import os.path
 
 from millstream_raft.checked_file import read_from_disk, replace_file
 from millstream_raft.directory_errors import DirectoryDamaged
+from millstream_raft.interfaces import FailStop, File, Files
 from millstream_raft.journal_format import (
     JournalMark,
     decode_file,
     encode_file,
     encode_record,
 )
-from millstream_raft.ports import FailStop, File, Files
 from millstream_raft.raft_messages import LogEntry
 from millstream_raft.rules import ALL_RULES, Rule
 

@@ -7,7 +7,7 @@ acknowledges the entries that it stores.
 """
 
 from millstream_raft.directory_errors import REPLACE_DISK
-from millstream_raft.ports import FailStop
+from millstream_raft.interfaces import FailStop
 from millstream_raft.raft_messages import AppendReply, Envelope
 from millstream_raft.vote import VoteFile
 

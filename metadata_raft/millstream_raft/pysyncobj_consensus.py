@@ -19,6 +19,8 @@ from collections.abc import Mapping
 import grpc
 import structlog
 
+from millstream_protocol.v1 import raft_pb2 as wire
+from millstream_protocol.v1 import raft_pb2_grpc
 from millstream_raft.consensus import (
     CommitListener,
     ConsensusStatus,
@@ -31,8 +33,8 @@ from millstream_raft.directory import RaftIdentity, check_directory
 from millstream_raft.directory_errors import RaftDirectoryError
 from millstream_raft.fail_stop import exit_process
 from millstream_raft.group_commit import Proposal, ProposalQueue
+from millstream_raft.interfaces import Clock, FailStop, Files, Random
 from millstream_raft.journal import Journal
-from millstream_raft.ports import Clock, FailStop, Files, Random
 from millstream_raft.pysyncobj_core import RaftCore
 from millstream_raft.raft_config import RaftConfig
 from millstream_raft.raft_driver import (
@@ -61,8 +63,6 @@ from millstream_raft.transport import (
     accept_any_peer,
 )
 from millstream_raft.vote import VoteFile
-from millstream_server.v1 import raft_pb2 as wire
-from millstream_server.v1 import raft_pb2_grpc
 
 _log = structlog.get_logger()
 

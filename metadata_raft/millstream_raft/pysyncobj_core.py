@@ -10,10 +10,10 @@ always smaller than those that the library would send in pickled pieces.
 from collections.abc import Callable, Collection
 from typing import Any, NoReturn
 
+from millstream_raft.interfaces import Clock, FailStop, Random
 from millstream_raft.journal import Journal
 from millstream_raft.message_filter import MessageFilter, NodeView
 from millstream_raft.non_voting import NonVotingPeriod, shows_loss
-from millstream_raft.ports import Clock, FailStop, Random
 from millstream_raft.pysyncobj_journal import PySyncObjJournal
 from millstream_raft.pysyncobj_messages import from_pysyncobj, to_pysyncobj
 from millstream_raft.pysyncobj_patches import (

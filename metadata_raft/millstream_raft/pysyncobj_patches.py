@@ -21,7 +21,7 @@ from typing import Any
 
 import pysyncobj.syncobj
 
-from millstream_raft.ports import Clock, Random
+from millstream_raft.interfaces import Clock, Random
 
 syncobj: Any = pysyncobj.syncobj
 VERSION: str = syncobj.VERSION

@@ -4,7 +4,7 @@ pickle."""
 from collections.abc import Callable
 from typing import Any
 
-from millstream_raft.ports import FailStop
+from millstream_raft.interfaces import FailStop
 from millstream_raft.raft_config import RaftConfig
 from millstream_raft.raft_messages import LogEntry
 from millstream_raft.snapshot_file import Snapshot, SnapshotAssembly, SnapshotFile, SnapshotSender

@@ -4,6 +4,7 @@ gaps between entries."""
 
 from collections.abc import Sequence
 
+from millstream_protocol.v1 import raft_pb2 as wire
 from millstream_raft.raft_messages import (
     KIND_BATCH,
     KIND_NOTHING,
@@ -21,7 +22,6 @@ from millstream_raft.raft_messages import (
     TermNotice,
     VoteGranted,
 )
-from millstream_server.v1 import raft_pb2 as wire
 
 _NUMBER_MAX = (1 << 63) - 1
 #: Kinds of commands that the log may have. PySyncObj has more, but it reads them with pickle.

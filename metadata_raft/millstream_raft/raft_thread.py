@@ -4,7 +4,7 @@ import queue
 import threading
 from collections.abc import Callable
 
-from millstream_raft.ports import FailStop
+from millstream_raft.interfaces import FailStop
 from millstream_raft.raft_driver import Event, MessageArrived, Outcome, RaftDriver
 
 #: Messages that may wait for the thread. More are dropped, and Raft sends them again.

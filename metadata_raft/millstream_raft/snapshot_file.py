@@ -9,6 +9,8 @@ import os.path
 
 from google.protobuf.message import DecodeError
 
+from millstream_protocol.v1 import raft_pb2 as wire
+from millstream_protocol.v1 import raft_storage_pb2 as storage
 from millstream_raft.checked_file import (
     decode_checked,
     encode_checked,
@@ -16,10 +18,8 @@ from millstream_raft.checked_file import (
     replace_file,
 )
 from millstream_raft.directory_errors import DirectoryDamaged, RaftDirectoryError
-from millstream_raft.ports import FailStop, File, Files
+from millstream_raft.interfaces import FailStop, File, Files
 from millstream_raft.raft_messages import LogEntry, Position, SnapshotPart
-from millstream_server.v1 import raft_pb2 as wire
-from millstream_server.v1 import raft_storage_pb2 as storage
 
 FILE_NAME = "snapshot"
 MAGIC = b"MSRSNAP\0"

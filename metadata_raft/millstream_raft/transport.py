@@ -15,11 +15,11 @@ from typing import Any, Protocol
 import grpc
 import structlog
 
+from millstream_protocol.v1 import raft_pb2 as wire
+from millstream_protocol.v1 import raft_pb2_grpc
 from millstream_raft.raft_codec import MalformedMessage, decode, encode
 from millstream_raft.raft_config import RaftConfig
 from millstream_raft.raft_messages import AppendEntries, Envelope, InstallSnapshot
-from millstream_server.v1 import raft_pb2 as wire
-from millstream_server.v1 import raft_pb2_grpc
 
 _log = structlog.get_logger()
 #: Messages are sent together up to this size. This and the largest message are below 4 MiB.

@@ -15,6 +15,7 @@ from dataclasses import dataclass, replace
 
 from google.protobuf.message import DecodeError
 
+from millstream_protocol.v1 import raft_storage_pb2 as storage
 from millstream_raft.checked_file import (
     decode_checked,
     encode_checked,
@@ -22,9 +23,8 @@ from millstream_raft.checked_file import (
     replace_file,
 )
 from millstream_raft.directory_errors import DirectoryDamaged
+from millstream_raft.interfaces import FailStop, Files
 from millstream_raft.journal_format import JournalMark
-from millstream_raft.ports import FailStop, Files
-from millstream_server.v1 import raft_storage_pb2 as storage
 
 FILE_NAME = "vote"
 MAGIC = b"MSRVOTE\0"

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.campaigns.embedded import EmbeddedNode
+from tools.embedded_node import EmbeddedNode
 
 
 @pytest.fixture(scope="session")

@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from millstream_server.runtime.system import SystemFiles
-from millstream_server.storage.scan import DamageError, scan_batches
+from millstream_server.runtime.system.production import SystemFiles
+from millstream_server.storage.segment.scan import DamageError, scan_batches
 
 BLOCK_BYTES = 4096
 Change = Callable[[bytearray, random.Random], None]

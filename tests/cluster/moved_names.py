@@ -15,7 +15,7 @@ import grpc
 from millstream import Admin, AsyncAdmin
 from millstream.v1 import metadata_service_pb2 as metadata
 from millstream.v1 import metadata_service_pb2_grpc as metadata_grpc
-from millstream_server.runtime.channels import NodeChannels
+from millstream_server.runtime.network.channels import NodeChannels
 from tests.fakes.broker import FakeCluster
 
 NAME = "broker-1.example"

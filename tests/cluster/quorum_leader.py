@@ -5,9 +5,9 @@ from collections.abc import Callable, Iterable
 
 import grpc
 
+from millstream_protocol.v1 import controller_service_pb2 as pb
+from millstream_protocol.v1 import controller_service_pb2_grpc as pb_grpc
 from millstream_server.local_cluster import LocalCluster, NodePlan
-from millstream_server.v1 import controller_service_pb2 as pb
-from millstream_server.v1 import controller_service_pb2_grpc as pb_grpc
 
 _LIMIT_S = 60.0
 

@@ -13,7 +13,7 @@ import grpc
 from millstream import Admin
 from millstream_server.local_cluster import LocalCluster, NodePlan
 from tests.cluster.quorum_leader import agreed_leader
-from tests.fakes.authority import Authority, node_name
+from tests.fakes.certificate_authority import Authority, node_name
 
 CLUSTER_ID = "under-attack"
 METADATA, COORDINATORS = 3, 1

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from millstream import __version__
-from tests.fakes.ports import ports_in_a_row
+from tests.fakes.interfaces import ports_in_a_row
 
 MILLSTREAM = [sys.executable, "-m", "millstream_server.cli"]
 TIMEOUT_S = 60

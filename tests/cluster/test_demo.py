@@ -32,7 +32,7 @@ def environment(tmp_path: Path, **variables: str) -> dict[str, str]:
 def run_demo(tmp_path: Path, **variables: str) -> tuple[int, dict[str, Any], str]:
     """Exit code, the JSON object of the last line of stdout, and everything for people."""
     done = subprocess.run(
-        [sys.executable, "-m", "tests.cluster.demo"],
+        [sys.executable, "-m", "tools.demo"],
         cwd=REPOSITORY,
         env=environment(tmp_path, **variables),
         capture_output=True,
@@ -80,7 +80,7 @@ def test_nothing_acknowledged_is_lost_when_nodes_are_killed(tmp_path: Path):
 
 def test_an_interrupted_demo_leaves_nothing_behind(tmp_path: Path):
     process = subprocess.Popen(
-        [sys.executable, "-m", "tests.cluster.demo"],
+        [sys.executable, "-m", "tools.demo"],
         cwd=REPOSITORY,
         env=environment(tmp_path, RECORDS="1000000"),
         stdout=subprocess.DEVNULL,
@@ -113,7 +113,7 @@ def ended(pid: int) -> bool:
 
 def test_a_setting_that_means_nothing_is_one_sentence(tmp_path: Path):
     done = subprocess.run(
-        [sys.executable, "-m", "tests.cluster.demo"],
+        [sys.executable, "-m", "tools.demo"],
         cwd=REPOSITORY,
         env=environment(tmp_path, KILL="disk"),
         capture_output=True,

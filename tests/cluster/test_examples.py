@@ -10,7 +10,7 @@ import sys
 import pytest
 
 from millstream import Admin, Producer, TopicPartition
-from tests.campaigns.figures import ROOT
+from tools.figures import ROOT
 
 pytestmark = pytest.mark.slow
 NEW_YEAR_MS = 1_767_225_600_000

@@ -165,5 +165,11 @@ def test_cli(install, servers):
 
 def test_server(install):
     run = install("server")
-    run(IMPORT_ALL, "millstream_server", "millstream_metadata", "millstream_raft")
+    run(
+        IMPORT_ALL,
+        "millstream_protocol",
+        "millstream_server",
+        "millstream_metadata",
+        "millstream_raft",
+    )
     run(SERVE)

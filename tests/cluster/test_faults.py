@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from tests.campaigns.figures import ROOT
 from tests.checker.edn_rules import complaints
+from tools.figures import ROOT
 
 pytestmark = pytest.mark.slow
 
@@ -19,7 +19,7 @@ def run(folder: Path, **variables: str) -> tuple[int, dict[str, Any], str]:
     """The exit code, the result line and the story of one campaign."""
     # A process of its own, for it enters a mount namespace.
     done = subprocess.run(
-        [sys.executable, "-m", "tests.campaigns.faults"],
+        [sys.executable, "-m", "tools.campaigns.faults"],
         cwd=ROOT,
         env={**os.environ, "FOLDER": str(folder), **variables},
         capture_output=True,

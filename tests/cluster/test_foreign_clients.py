@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.campaigns.embedded import EmbeddedNode
 from tests.cluster.shell import curl, run_curl
+from tools.embedded_node import EmbeddedNode
 
 ROOT = Path(__file__).resolve().parents[2]
 

@@ -18,7 +18,6 @@ from millstream import (
     TopicPartition,
 )
 from millstream_server.local_cluster.supervisor import LocalCluster
-from tests.campaigns.embedded import EmbeddedNode
 from tests.cluster.replicated import (
     TOPIC,
     Writer,
@@ -28,6 +27,7 @@ from tests.cluster.replicated import (
     wait_in_sync,
     wait_until,
 )
+from tools.embedded_node import EmbeddedNode
 
 DISK_MB = 96
 VALUE = b"x" * 50_000

@@ -24,7 +24,6 @@ from millstream import (
     TopicPartition,
     UnknownMemberError,
 )
-from tests.campaigns.embedded import EmbeddedNode
 from tests.cluster.group_readers import (
     OPTIONS,
     AsyncReader,
@@ -33,6 +32,7 @@ from tests.cluster.group_readers import (
     Reader,
     Writer,
 )
+from tools.embedded_node import EmbeddedNode
 
 # Time for a member to join and to get its first records.
 _JOINED_MS = 20_000

@@ -12,13 +12,13 @@ from millstream.v1 import broker_service_pb2 as broker
 from millstream.v1 import group_coordinator_service_pb2 as groups
 from millstream.v1 import metadata_service_pb2 as metadata
 from millstream.v1 import record_pb2 as record
+from millstream_protocol.v1 import controller_service_pb2 as controller
+from millstream_protocol.v1 import raft_pb2 as raft
 from millstream_server.local_cluster.readiness import is_ready
-from millstream_server.v1 import controller_service_pb2 as controller
-from millstream_server.v1 import raft_pb2 as raft
-from tests.campaigns.embedded import EmbeddedNode
-from tests.campaigns.figures import rss_megabytes
 from tests.cluster.plain_client import PlainClient, encode, reason_name, refusal_of
 from tests.cluster.replicated import wait_until
+from tools.embedded_node import EmbeddedNode
+from tools.figures import rss_megabytes
 
 MIB = 1024 * 1024
 BATCHES = 28

@@ -12,12 +12,12 @@ import pytest
 from pysyncobj.poller import createPoller
 from pysyncobj.tcp_connection import CONNECTION_STATE, TcpConnection
 
+from millstream_protocol.v1 import controller_service_pb2 as controller
+from millstream_protocol.v1 import controller_service_pb2_grpc as controller_grpc
+from millstream_protocol.v1 import raft_pb2 as wire
 from millstream_server.local_cluster import NodePlan
-from millstream_server.v1 import controller_service_pb2 as controller
-from millstream_server.v1 import controller_service_pb2_grpc as controller_grpc
-from millstream_server.v1 import raft_pb2 as wire
 from tests.cluster.quorum_target import CLUSTER_ID, QuorumTarget, refusal
-from tests.fakes.authority import Authority
+from tests.fakes.certificate_authority import Authority
 
 MIB = 1024 * 1024
 STREAM = "/millstream_server.v1.RaftService/SendMessages"

@@ -10,7 +10,7 @@ import pytest
 
 from tests.cluster.manual import PAGES, ROOT, SETTINGS, Example, Terminal, examples
 from tests.cluster.programs import give_up
-from tests.fakes.ports import ports_in_a_row
+from tests.fakes.interfaces import ports_in_a_row
 
 pytestmark = pytest.mark.slow
 

@@ -19,7 +19,7 @@ from millstream_server.local_cluster.supervisor import LocalCluster
 from tests.cluster.prometheus import DEPLOY, INTERVAL_S, Prometheus, panel_queries
 from tests.cluster.replicated import wait_until
 from tests.cluster.test_full_disk import fill_up, mounted
-from tests.fakes.authority import Authority
+from tests.fakes.certificate_authority import Authority
 
 CLUSTER_ID = "watched"
 TOPIC, GROUP = "logs", "readers"

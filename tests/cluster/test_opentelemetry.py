@@ -20,7 +20,7 @@ from opentelemetry.sdk.resources import Resource
 from millstream import Admin, Consumer, NewTopic
 from millstream.testing import Cluster
 from millstream_server.node.config import NodeConfig
-from tests.campaigns.figures import ROOT
+from tools.figures import ROOT
 
 BODIES = ["größe", "", True, -7, 1.5, b"\x00\xff", [1, ["a"]], {"a": {"b": False}}, None]
 BY_SERVICE = {"otlp.logs.topic": "logs.{service.name}"}

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.campaigns.quorum_damage import Damage, Fate, flip_bit, truncate
-from tests.campaigns.raft_kill import ALL, BRIEF, LEADER, PAUSE, Campaign
+from tools.campaigns.raft.kill import ALL, BRIEF, LEADER, PAUSE, Campaign
+from tools.campaigns.raft.quorum_damage import Damage, Fate, flip_bit, truncate
 
 pytestmark = pytest.mark.slow
 

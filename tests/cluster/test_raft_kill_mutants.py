@@ -4,12 +4,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.campaigns.mutant import (
+from tools.campaigns.raft.kill import ALL, BRIEF, VOTER, Campaign
+from tools.campaigns.raft.mutant import (
     answer_reads_without_a_majority,
     mutant_command,
     write_the_journal_late,
 )
-from tests.campaigns.raft_kill import ALL, BRIEF, VOTER, Campaign
 
 pytestmark = pytest.mark.slow
 

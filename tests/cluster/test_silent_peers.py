@@ -14,7 +14,7 @@ from millstream._client.config import ClientConfig
 from millstream._client.connection import channel_options
 from millstream.transport import Channel
 from millstream_raft.transport import CHANNEL_OPTIONS
-from millstream_server.runtime.channels import OPTIONS
+from millstream_server.runtime.network.channels import OPTIONS
 
 _SERVER = """
 import time

@@ -14,14 +14,14 @@ import grpc
 import pytest
 
 from millstream import Admin, Consumer, NewTopic, Producer
+from millstream_protocol.v1 import controller_service_pb2 as controller
+from millstream_protocol.v1 import controller_service_pb2_grpc as controller_grpc
+from millstream_protocol.v1 import raft_pb2 as raft
+from millstream_protocol.v1 import replication_service_pb2 as replication
+from millstream_protocol.v1 import replication_service_pb2_grpc as replication_grpc
 from millstream_server.local_cluster import LocalCluster, NodePlan
-from millstream_server.v1 import controller_service_pb2 as controller
-from millstream_server.v1 import controller_service_pb2_grpc as controller_grpc
-from millstream_server.v1 import raft_pb2 as raft
-from millstream_server.v1 import replication_service_pb2 as replication
-from millstream_server.v1 import replication_service_pb2_grpc as replication_grpc
 from tests.cluster.quorum_target import CLUSTER_ID, QuorumTarget, refusal
-from tests.fakes.authority import LOOPBACK, Authority, node_name
+from tests.fakes.certificate_authority import LOOPBACK, Authority, node_name
 
 BROKERS = 2
 BROKER_ID, COORDINATOR_ID = 4, 6

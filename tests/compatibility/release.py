@@ -17,10 +17,10 @@ import time
 from pathlib import Path
 from typing import Any
 
-from tests.campaigns.embedded import EmbeddedNode
 from tests.compatibility.stored import PARTITIONS, Stored, store
 from tests.compatibility.stored_by_kafka import store_by_kafka
 from tests.compatibility.surface import describe
+from tools.embedded_node import EmbeddedNode
 
 RELEASED = Path(__file__).parent / "released"
 NAMES = sorted(path.name for path in RELEASED.iterdir())

@@ -15,11 +15,11 @@ from millstream import (
     Producer,
     TopicPartition,
 )
-from tests.campaigns.embedded import EmbeddedNode
 from tests.compatibility.release import NAMES, stored_by, surface_of, unpack
 from tests.compatibility.stored import COMPACTED, GROUP, read_rest, read_topic
 from tests.compatibility.stored_by_kafka import assignment_of, polling_group, read_by_kafka
 from tests.compatibility.surface import describe, missing
+from tools.embedded_node import EmbeddedNode
 
 released = pytest.mark.parametrize("name", NAMES)
 # What ``pickle.dumps`` of f6c3630 made of the values in the test below.

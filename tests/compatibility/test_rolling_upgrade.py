@@ -13,7 +13,7 @@ from millstream import Admin, Consumer, NewTopic, TopicPartition
 from millstream_server.local_cluster import LocalCluster, NodePlan, ReservedPorts
 from millstream_server.local_cluster.plan import plan_cluster, port_count
 from millstream_server.local_cluster.supervisor import serve_command
-from tests.campaigns.rolling_restart import PARTITIONS, TOPIC, Load, lost_records, restart
+from tools.campaigns.rolling_restart import PARTITIONS, TOPIC, Load, lost_records, restart
 
 ROOT = Path(__file__).resolve().parents[2]
 SOURCES = ("client_sdk/python", "services", "metadata_raft")

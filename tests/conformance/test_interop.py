@@ -28,7 +28,7 @@ import pytest
 
 from millstream.transport import Channel, Server
 from tests.conformance.interop import CASES, service
-from tests.fakes.authority import Authority
+from tests.fakes.certificate_authority import Authority
 
 # Many calls on one connection, and a connection for each of many calls.
 SOAKS = ("rpc_soak", "channel_soak")

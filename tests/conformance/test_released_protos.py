@@ -20,7 +20,7 @@ def check_with(folder: Path, name: str, old: str, new: str) -> subprocess.Comple
     text = path.read_text(encoding="utf-8")
     assert text.count(old) == 1
     path.write_text(text.replace(old, new), encoding="utf-8")
-    script = ROOT / "tests" / "check" / "protos_unbroken"
+    script = ROOT / "tools" / "checks" / "protos_unbroken"
     return subprocess.run(
         [script, Path(sys.executable).parent, folder], capture_output=True, text=True, check=False
     )

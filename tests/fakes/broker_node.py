@@ -15,11 +15,11 @@ from millstream_server.broker.app import BrokerApp
 from millstream_server.broker.replicas.config import BrokerConfig
 from millstream_server.broker.replicas.partition import Role
 from millstream_server.broker.replicas.replica import Replica
-from millstream_server.runtime.callers import Callers
-from millstream_server.runtime.grpc_metrics import GrpcServerMetrics, MetricsInterceptor
 from millstream_server.runtime.identity import NodeIdentity
-from millstream_server.runtime.ports import Files
-from millstream_server.runtime.system import SystemClock, SystemFiles
+from millstream_server.runtime.rpc.callers import Callers
+from millstream_server.runtime.rpc.grpc_metrics import GrpcServerMetrics, MetricsInterceptor
+from millstream_server.runtime.system.interfaces import Files
+from millstream_server.runtime.system.production import SystemClock, SystemFiles
 from tests.fakes.cluster import FakeMetadata
 
 _OPTIONS = (

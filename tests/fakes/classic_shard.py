@@ -1,8 +1,8 @@
 """Sends the requests of classic members to a shard's state machine."""
 
-from millstream_server.coordinator.classic_membership import ClassicJoin, Sender
-from millstream_server.coordinator.consumer_protocol import encode_subscription
-from millstream_server.coordinator.records import ClassicMember, MemberMetadata
+from millstream_server.coordinator.groups.handlers.classic_membership import ClassicJoin, Sender
+from millstream_server.coordinator.groups.state.consumer_protocol import encode_subscription
+from millstream_server.coordinator.groups.state.records import ClassicMember, MemberMetadata
 from tests.fakes.group_shard import REBALANCE_MS, SESSION_MS, StoredShard
 
 SUBSCRIPTION = encode_subscription(["logs"])

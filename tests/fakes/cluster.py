@@ -14,8 +14,8 @@ from millstream_metadata.image import (
     ShardLease,
     TopicState,
 )
-from millstream_server.runtime.errors import ServiceError
-from millstream_server.v1 import controller_service_pb2 as pb
+from millstream_protocol.v1 import controller_service_pb2 as pb
+from millstream_server.runtime.rpc.errors import ServiceError
 
 
 class FakeMetadata:

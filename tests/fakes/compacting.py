@@ -9,7 +9,7 @@ from millstream.record import (
     parse_header,
 )
 from millstream_server.storage import IncomingBatch, Log
-from millstream_server.storage.payloads import columns_of, uncompressed
+from millstream_server.storage.batches.payloads import columns_of, uncompressed
 from tests.fakes.storage import Appender
 
 # (offset, key, value)

@@ -6,11 +6,11 @@ import random
 from prometheus_client import CollectorRegistry
 
 from millstream.v1 import metadata_service_pb2 as public
+from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_raft.consensus import StateMachine
 from millstream_server.metadata.app import MetadataApp
 from millstream_server.metadata.config import MetadataConfig
 from millstream_server.metadata.node_liveness import NodeSessionStream
-from millstream_server.v1 import controller_service_pb2 as pb
 from tests.fakes.instant_consensus import InstantConsensus
 from tests.fakes.manual_clock import ManualClock
 from tests.fakes.metadata_cluster import identity

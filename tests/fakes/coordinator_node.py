@@ -15,11 +15,11 @@ from millstream_metadata.image import OFFSETS_TOPIC, NodeState
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.group_front import DIRECT, GroupFront, LocalCoordinator
 from millstream_server.coordinator.app import CoordinatorApp
-from millstream_server.coordinator.config import CoordinatorConfig
-from millstream_server.runtime.callers import Callers
-from millstream_server.runtime.errors import error_of
+from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.runtime.identity import NodeIdentity
-from millstream_server.runtime.system import SystemClock
+from millstream_server.runtime.rpc.callers import Callers
+from millstream_server.runtime.rpc.errors import error_of
+from millstream_server.runtime.system.production import SystemClock
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.partition_log import FakeShardLogs
 

@@ -1,7 +1,7 @@
 """Images of one partition whose brokers end, return and tell of their logs."""
 
 from millstream_metadata.image import Image, PartitionState
-from millstream_server.v1 import metadata_command_pb2 as pb
+from millstream_protocol.v1 import metadata_command_pb2 as pb
 from tests.fakes import metadata_images as images
 
 

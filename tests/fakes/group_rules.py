@@ -3,11 +3,11 @@ states are compared by."""
 
 from typing import Any
 
-from millstream_server.coordinator.group import Group, GroupState
-from millstream_server.coordinator.record_codec import decode_record, encode_record
-from millstream_server.coordinator.records import Partition, Record
-from millstream_server.coordinator.shard_state import ShardState
-from millstream_server.coordinator.topics import TopicIndex
+from millstream_server.coordinator.groups.state.group import Group, GroupState
+from millstream_server.coordinator.groups.state.record_codec import decode_record, encode_record
+from millstream_server.coordinator.groups.state.records import Partition, Record
+from millstream_server.coordinator.groups.state.shard_state import ShardState
+from millstream_server.coordinator.groups.state.topics import TopicIndex
 
 
 def check_group(group: Group, told: TopicIndex) -> None:

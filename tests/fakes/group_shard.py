@@ -4,12 +4,12 @@ from itertools import count
 
 import pytest
 
-from millstream_server.coordinator.changes import Moment
-from millstream_server.coordinator.config import CoordinatorConfig
-from millstream_server.coordinator.group_shard import GroupShard
-from millstream_server.coordinator.record_codec import decode_record, encode_record
-from millstream_server.coordinator.refusal import Refusal
-from millstream_server.coordinator.topics import TopicIndex, TopicInfo
+from millstream_server.coordinator.groups.group_shard import GroupShard
+from millstream_server.coordinator.groups.state.changes import Moment
+from millstream_server.coordinator.groups.state.config import CoordinatorConfig
+from millstream_server.coordinator.groups.state.record_codec import decode_record, encode_record
+from millstream_server.coordinator.groups.state.refusal import Refusal
+from millstream_server.coordinator.groups.state.topics import TopicIndex, TopicInfo
 from tests.fakes.group_rules import contents, replayed
 from tests.fakes.group_world import Observer
 

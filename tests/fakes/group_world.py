@@ -9,16 +9,20 @@ from dataclasses import dataclass, field
 from itertools import islice
 from typing import Any
 
-from millstream_server.coordinator.changes import AssignmentPush, Moment, Push, Result
-from millstream_server.coordinator.config import CoordinatorConfig
-from millstream_server.coordinator.group import Group
-from millstream_server.coordinator.group_shard import GroupShard
-from millstream_server.coordinator.membership import HeartbeatRequest, JoinReply, JoinRequest
-from millstream_server.coordinator.record_codec import decode_record, encode_record
-from millstream_server.coordinator.records import MemberMetadata, Partition
-from millstream_server.coordinator.refusal import Refusal
-from millstream_server.coordinator.shard_state import ShardState
-from millstream_server.coordinator.topics import TopicIndex, TopicInfo
+from millstream_server.coordinator.groups.group_shard import GroupShard
+from millstream_server.coordinator.groups.handlers.membership import (
+    HeartbeatRequest,
+    JoinReply,
+    JoinRequest,
+)
+from millstream_server.coordinator.groups.state.changes import AssignmentPush, Moment, Push, Result
+from millstream_server.coordinator.groups.state.config import CoordinatorConfig
+from millstream_server.coordinator.groups.state.group import Group
+from millstream_server.coordinator.groups.state.record_codec import decode_record, encode_record
+from millstream_server.coordinator.groups.state.records import MemberMetadata, Partition
+from millstream_server.coordinator.groups.state.refusal import Refusal
+from millstream_server.coordinator.groups.state.shard_state import ShardState
+from millstream_server.coordinator.groups.state.topics import TopicIndex, TopicInfo
 from tests.fakes.group_rules import check_group, contents
 
 GROUP = "g"

@@ -9,9 +9,9 @@ import grpc
 
 from millstream_metadata.image import Image
 from millstream_metadata.image_codec import encode_image
-from millstream_server.runtime.errors import ServiceError, abort
-from millstream_server.v1 import controller_service_pb2 as pb
-from millstream_server.v1 import controller_service_pb2_grpc as pb_grpc
+from millstream_protocol.v1 import controller_service_pb2 as pb
+from millstream_protocol.v1 import controller_service_pb2_grpc as pb_grpc
+from millstream_server.runtime.rpc.errors import ServiceError, abort
 
 PULSE_MS = 10
 

@@ -9,8 +9,8 @@ from aiokafka.record.default_records import DefaultRecordBatch, DefaultRecordBat
 from millstream import TopicPartition
 from millstream._fetch.decode import decode_batch
 from millstream.record import iterate_frames
-from millstream_server.broker import kafka_intake
-from millstream_server.broker.validation import check_headers, parse_batches
+from millstream_server.broker.produce import kafka_intake
+from millstream_server.broker.produce.validation import check_headers, parse_batches
 
 NOW_MS = 1_760_000_000_000
 MIB = 1 << 20

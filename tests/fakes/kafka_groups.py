@@ -2,8 +2,8 @@
 
 from datetime import timedelta
 
-from tests.check.kafka_messages.schemas import NEWEST_VERSIONS
 from tests.fakes.kafka_admin import KafkaAdmin
+from tools.generators.kafka_messages.schemas import NEWEST_VERSIONS
 
 # Of topic "logs", and of its partition 1.
 SUBSCRIPTION = b"\0\0" + b"\0\0\0\1\0\4logs" + b"\xff" * 4

@@ -16,7 +16,7 @@ from fnmatch import fnmatch
 from random import Random
 from threading import RLock
 
-from millstream_server.runtime.ports import DirectoryLock, File
+from millstream_server.runtime.system.interfaces import DirectoryLock, File
 from tests.fakes.memory_inode import PAGE_BYTES, Inode
 
 

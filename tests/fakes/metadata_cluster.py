@@ -16,9 +16,9 @@ from millstream_server.cluster.metadata_servicer import MetadataServicer
 from millstream_server.cluster.view import ClusterView
 from millstream_server.metadata.app import MetadataApp
 from millstream_server.metadata.config import MetadataConfig
-from millstream_server.runtime.grpc_server import make_server
 from millstream_server.runtime.identity import NodeIdentity
-from millstream_server.runtime.system import SystemClock
+from millstream_server.runtime.rpc.grpc_server import make_server
+from millstream_server.runtime.system.production import SystemClock
 from tests.fakes.instant_consensus import InstantConsensus
 
 CLUSTER_ID = "test-cluster"

@@ -2,7 +2,7 @@
 
 from millstream_metadata.commands import Applied, apply_entry, encode_entry
 from millstream_metadata.image import EMPTY_IMAGE, Image
-from millstream_server.v1 import metadata_command_pb2 as pb
+from millstream_protocol.v1 import metadata_command_pb2 as pb
 
 CLUSTER_ID = "test-cluster"
 CONTROLLER = 100

@@ -4,7 +4,7 @@ from millstream_metadata.commands import apply_entry, encode_entry
 from millstream_metadata.decide import decide
 from millstream_metadata.decision import ClusterDefaults
 from millstream_metadata.image import Image
-from millstream_server.v1 import controller_service_pb2 as pb
+from millstream_protocol.v1 import controller_service_pb2 as pb
 
 NEW_TOPIC_ID = b"new topic's id.."
 

@@ -10,12 +10,12 @@ from collections.abc import AsyncIterator, Sequence
 
 from millstream.record import parse_header
 from millstream.record.batch import BROKER_BYTES, broker_head
-from millstream_server.coordinator.log_ports import (
+from millstream_server.coordinator.shards.log_interfaces import (
     LogChunk,
     LogUnavailable,
     WriteAnswer,
 )
-from millstream_server.storage.producers import Decision, ProducerTable
+from millstream_server.storage.model.producers import Decision, ProducerTable
 
 _REASONS = {
     Decision.APPEND: "",

@@ -9,6 +9,8 @@ from contextlib import ExitStack, contextmanager
 from random import Random
 from typing import Any
 
+from millstream_protocol.v1 import raft_pb2 as wire
+from millstream_protocol.v1 import raft_storage_pb2 as storage
 from millstream_raft.directory import format_node
 from millstream_raft.group_commit import decode_batch
 from millstream_raft.journal import FILE_NAME, Journal
@@ -20,8 +22,6 @@ from millstream_raft.raft_messages import Envelope, LogEntry
 from millstream_raft.rules import ALL_RULES, Rule
 from millstream_raft.snapshot_file import SnapshotFile
 from millstream_raft.vote import VoteFile
-from millstream_server.v1 import raft_pb2 as wire
-from millstream_server.v1 import raft_storage_pb2 as storage
 from tests.fakes.crash_files import Crash, CrashFiles
 from tests.fakes.raft_views import View, Witness
 

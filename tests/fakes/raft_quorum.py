@@ -10,11 +10,11 @@ import grpc
 
 from millstream.transport import Channel
 from millstream_raft.directory import format_node
-from millstream_raft.ports import FailStop
+from millstream_raft.interfaces import FailStop
 from millstream_raft.pysyncobj_consensus import PySyncObjConsensus
 from millstream_raft.raft_config import RaftConfig
 from millstream_raft.transport import CHANNEL_OPTIONS
-from millstream_server.runtime.system import SystemClock, SystemFiles
+from millstream_server.runtime.system.production import SystemClock, SystemFiles
 
 CLUSTER_ID = "test-cluster"
 #: A leader is to lead on though the whole process stands still for a moment.

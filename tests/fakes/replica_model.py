@@ -17,8 +17,8 @@ from millstream_metadata.decision import ClusterDefaults
 from millstream_metadata.delta import RECOVERED, Delta
 from millstream_metadata.image import FLUSH_FSYNC, PartitionState
 from millstream_metadata.refusal import Refused
-from millstream_server.v1 import controller_service_pb2 as pb
-from millstream_server.v1 import metadata_command_pb2 as command_pb
+from millstream_protocol.v1 import controller_service_pb2 as pb
+from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 from tests.fakes import metadata_images as images
 from tests.fakes.image_checks import check_image, check_step
 from tests.fakes.replica_logs import Broker, Record, common_length, end_of

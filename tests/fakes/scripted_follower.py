@@ -7,9 +7,9 @@ from typing import Any, Self
 import grpc
 
 from millstream.record import iterate_frames, parse_header
-from millstream_server.runtime.errors import ServiceError, error_of
-from millstream_server.v1 import replication_service_pb2 as pb
-from millstream_server.v1 import replication_service_pb2_grpc as pb_grpc
+from millstream_protocol.v1 import replication_service_pb2 as pb
+from millstream_protocol.v1 import replication_service_pb2_grpc as pb_grpc
+from millstream_server.runtime.rpc.errors import ServiceError, error_of
 
 TAIL = pb.REPLICATION_LANE_TAIL
 CATCH_UP = pb.REPLICATION_LANE_CATCH_UP

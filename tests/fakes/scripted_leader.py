@@ -9,8 +9,8 @@ import grpc
 from millstream.record import parse_header
 from millstream.record.batch import BROKER_BYTES, broker_head, frame
 from millstream.v1 import errors_pb2
-from millstream_server.v1 import replication_service_pb2 as pb
-from millstream_server.v1 import replication_service_pb2_grpc as pb_grpc
+from millstream_protocol.v1 import replication_service_pb2 as pb
+from millstream_protocol.v1 import replication_service_pb2_grpc as pb_grpc
 from tests.fakes.broker_node import batch_of
 
 TAIL = pb.REPLICATION_LANE_TAIL

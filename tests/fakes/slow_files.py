@@ -4,8 +4,8 @@ import threading
 from collections.abc import Sequence
 from typing import Any
 
-from millstream_server.runtime.ports import File
-from millstream_server.runtime.system import SystemFiles
+from millstream_server.runtime.system.interfaces import File
+from millstream_server.runtime.system.production import SystemFiles
 
 
 class _LogFile:

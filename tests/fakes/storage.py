@@ -6,7 +6,7 @@ from random import Random
 from typing import Any
 
 from millstream.record import build_batch, encode_records, iterate_frames, parse_header
-from millstream_server.runtime.ports import Files, T
+from millstream_server.runtime.system.interfaces import Files, T
 from millstream_server.storage import (
     DirectoryConfig,
     DirectoryWriter,

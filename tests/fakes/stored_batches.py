@@ -7,8 +7,8 @@ from itertools import pairwise, repeat
 
 from millstream.record import build_batch, encode_records, parse_header, verify_batch
 from millstream.record.batch import frame
-from millstream_server.storage.compacted_batches import placed_like
-from millstream_server.storage.payloads import columns_of, uncompressed
+from millstream_server.storage.batches.compacted_batches import placed_like
+from millstream_server.storage.batches.payloads import columns_of, uncompressed
 from tests.fakes.kafka_batches import Sent, kafka_batch, taken_in
 
 

@@ -6,8 +6,8 @@ from contextlib import closing
 import pytest
 
 from millstream_server.local_cluster import LocalCluster
-from millstream_server.runtime.addresses import split_address
-from tests.fakes.authority import Authority
+from millstream_server.runtime.network.addresses import split_address
+from tests.fakes.certificate_authority import Authority
 from tests.kafka.native import Native
 from tests.kafka.relay import Relay
 from tests.kafka.single_node import single_node

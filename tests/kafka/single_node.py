@@ -2,7 +2,7 @@
 
 from contextlib import contextmanager
 
-from tests.campaigns.embedded import EmbeddedNode
+from tools.embedded_node import EmbeddedNode
 
 
 @contextmanager

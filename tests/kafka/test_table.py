@@ -1,8 +1,8 @@
 """The manual's table of clients and features says what the tests run."""
 
-from tests.campaigns.figures import ROOT
 from tests.kafka import test_features
 from tests.kafka.table import CLIENTS, table
+from tools.figures import ROOT
 
 FEATURES = {name: test for name, test in vars(test_features).items() if name.startswith("test_")}
 

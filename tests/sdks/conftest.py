@@ -16,9 +16,8 @@ from cryptography.hazmat.primitives.serialization import (
 
 from millstream import Admin, NewTopic, Producer
 from millstream_server.local_cluster.supervisor import LocalCluster
-from tests.campaigns.embedded import EmbeddedNode
 from tests.cluster.programs import give_up
-from tests.fakes.authority import Authority
+from tests.fakes.certificate_authority import Authority
 from tests.sdks import raw_log
 from tests.sdks.driver import PATIENCE_S, DriverPool
 from tests.sdks.languages import LANGUAGES, missing
@@ -26,6 +25,7 @@ from tests.sdks.outages import cut_a_log, freeze_a_broker
 from tests.sdks.relay import Relay
 from tests.sdks.restores import empty_the_cluster, restore_a_backup
 from tests.sdks.table import table
+from tools.embedded_node import EmbeddedNode
 
 _SCENARIO = re.compile(r"sdks/test_scenarios\.py::(?:\w+::)?(\w+)\[(\w+)\]")
 

@@ -6,7 +6,7 @@ import subprocess
 import sys
 from functools import cache
 
-from tests.campaigns.figures import ROOT
+from tools.figures import ROOT
 
 # By folder in client_sdk: the name for people, and the program that builds it.
 LANGUAGES = {

@@ -13,8 +13,8 @@ from millstream import TopicPartition
 from millstream.record import CODEC_NUMBERS, build_batch, decompress, parse_header
 from millstream.v1 import broker_service_pb2 as pb
 from millstream.v1 import errors_pb2
-from tests.fakes.authority import Authority
 from tests.fakes.broker_node import batch_of
+from tests.fakes.certificate_authority import Authority
 from tests.sdks import raw_log, vectors
 from tests.sdks.driver import PATIENCE_S, DriverError, decoded, poll_until, record, values
 from tests.sdks.languages import LANGUAGES, WITH_BATCHES, missing

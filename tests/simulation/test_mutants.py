@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.campaigns.mutants import Mutant, all_mutants, apply, copy_packages, simulate
+from tools.campaigns.simulation.mutants import Mutant, all_mutants, apply, copy_packages, simulate
 
 MUTANTS = all_mutants()
 # The invariants of metadata, replication, producers and recovery (docs/invariants.md).

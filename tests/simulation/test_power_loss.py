@@ -3,7 +3,7 @@
 import pytest
 
 from millstream_server.broker.replicas import partition
-from millstream_server.storage.log_files import LogFiles
+from millstream_server.storage.log.log_files import LogFiles
 from tests.simulation.world.plan import Plan
 from tests.simulation.world.power_plan import CUTS, draw_power_plan
 from tests.simulation.world.schedule import play

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from millstream_server.storage.log_files import LogFiles
+from millstream_server.storage.log.log_files import LogFiles
 from tests.simulation.world.checks import Violation
 from tests.simulation.world.leader_plan import draw_leader_plan
 from tests.simulation.world.plan import Fault, TopicPlan, WriterPlan, draw_plan

@@ -8,8 +8,8 @@ import pytest
 
 from millstream.record.batch import frame
 from millstream_metadata.image import Image, NodeState, PartitionState, TopicState
+from millstream_protocol.v1 import metadata_command_pb2 as pb
 from millstream_server.broker.replicas.partition import Role
-from millstream_server.v1 import metadata_command_pb2 as pb
 from tests.checker.history import History
 from tests.fakes.fetch_broker import stored_batch
 from tests.fakes.memory_files import MemoryFiles

@@ -11,19 +11,25 @@ import structlog
 from prometheus_client import CollectorRegistry
 
 from millstream_metadata.image import Image
-from millstream_server.broker.appender import Appender
-from millstream_server.broker.compacting import Compacting
-from millstream_server.broker.disk_watchdog import DiskWatchdog
-from millstream_server.broker.jobs import run_job
-from millstream_server.broker.log_reports import LogReports
-from millstream_server.broker.metrics import BrokerMetrics
-from millstream_server.broker.offsets import Offsets
-from millstream_server.broker.peers import Peers
-from millstream_server.broker.publishing import Publishing
-from millstream_server.broker.reconciler import Reconciler
+from millstream_protocol.v1 import replication_service_pb2_grpc as replication_pb_grpc
+from millstream_server.broker.admin.offsets import Offsets
+from millstream_server.broker.fetch.subscribing import Subscribing
+from millstream_server.broker.forwarding.peers import Peers
+from millstream_server.broker.forwarding.routing import Routing
+from millstream_server.broker.lifecycle.log_reports import LogReports
+from millstream_server.broker.lifecycle.reconciler import Reconciler
+from millstream_server.broker.lifecycle.restarting import short_without, still_copying
+from millstream_server.broker.maintenance.compacting import Compacting
+from millstream_server.broker.maintenance.disk_watchdog import DiskWatchdog
+from millstream_server.broker.maintenance.scrub import Scrub
+from millstream_server.broker.maintenance.upkeep import Upkeep
+from millstream_server.broker.produce.appender import Appender
+from millstream_server.broker.produce.publishing import Publishing
 from millstream_server.broker.replicas.config import BrokerConfig
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.counters import BrokerCounters
+from millstream_server.broker.replicas.jobs import run_job
+from millstream_server.broker.replicas.metrics import BrokerMetrics
 from millstream_server.broker.replicas.read_pool import ReadPool
 from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.registry import Replicas
@@ -31,24 +37,18 @@ from millstream_server.broker.replication.followed_partitions import FollowedPar
 from millstream_server.broker.replication.in_sync_keeper import InSyncKeeper
 from millstream_server.broker.replication.leader import Leader
 from millstream_server.broker.replication.servicer import ReplicationServicer
-from millstream_server.broker.restarting import short_without, still_copying
-from millstream_server.broker.routing import Routing
-from millstream_server.broker.scrub import Scrub
 from millstream_server.broker.servicer import BrokerServicer
-from millstream_server.broker.subscribing import Subscribing
-from millstream_server.broker.upkeep import Upkeep
 from millstream_server.cluster.metadata_plane import NodePlane, NodeRegistration, Unsubscribe
-from millstream_server.runtime.callers import Callers, UnknownCallers
-from millstream_server.runtime.channels import Dial, NodeChannels, dial_plaintext
-from millstream_server.runtime.errors import ServiceError
 from millstream_server.runtime.identity import NodeIdentity
-from millstream_server.runtime.ports import Clock, Executor, Files, run_in_turn
-from millstream_server.runtime.system import ThreadExecutor, ThreadTeam, let_threads_run
-from millstream_server.storage.config import DirectoryConfig
+from millstream_server.runtime.network.channels import Dial, NodeChannels, dial_plaintext
+from millstream_server.runtime.rpc.callers import Callers, UnknownCallers
+from millstream_server.runtime.rpc.errors import ServiceError
+from millstream_server.runtime.system.interfaces import Clock, Executor, Files, run_in_turn
+from millstream_server.runtime.system.production import ThreadExecutor, ThreadTeam, let_threads_run
 from millstream_server.storage.directory import LogDirectory, RecoveryProgress
-from millstream_server.storage.errors import StorageError
+from millstream_server.storage.model.config import DirectoryConfig
+from millstream_server.storage.model.errors import StorageError
 from millstream_server.storage.writer import DirectoryWriter
-from millstream_server.v1 import replication_service_pb2_grpc as replication_pb_grpc
 
 _log = structlog.get_logger()
 # Descriptors for other files: two for each thread that syncs, and some more.

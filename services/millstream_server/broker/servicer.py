@@ -17,19 +17,19 @@ from google.protobuf.message import DecodeError
 
 from millstream.record.wire import RawProduceRequest
 from millstream.v1 import broker_service_pb2 as pb
-from millstream_server.broker.appender import Appender
-from millstream_server.broker.fetch_stream import FetchStream
-from millstream_server.broker.log_dirs import describe_log_dirs
-from millstream_server.broker.offsets import Offsets
-from millstream_server.broker.otlp_export import EXPORT, LogExports
-from millstream_server.broker.produce_stream import ProduceStream
-from millstream_server.broker.publishing import Publishing
+from millstream_server.broker.admin.log_dirs import describe_log_dirs
+from millstream_server.broker.admin.offsets import Offsets
+from millstream_server.broker.fetch.fetch_stream import FetchStream
+from millstream_server.broker.fetch.subscribing import Subscribing
+from millstream_server.broker.otlp.export import EXPORT, LogExports
+from millstream_server.broker.produce.appender import Appender
+from millstream_server.broker.produce.produce_stream import ProduceStream
+from millstream_server.broker.produce.publishing import Publishing
 from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.registry import Replicas
-from millstream_server.broker.subscribing import Subscribing
-from millstream_server.runtime.callers import Callers
-from millstream_server.runtime.errors import ServiceError, abort
-from millstream_server.runtime.requests import parser_of
+from millstream_server.runtime.rpc.callers import Callers
+from millstream_server.runtime.rpc.errors import ServiceError, abort
+from millstream_server.runtime.rpc.requests import parser_of
 
 _SERVICE = pb.DESCRIPTOR.services_by_name["BrokerService"]
 SERVICE_NAME = _SERVICE.full_name

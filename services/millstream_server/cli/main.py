@@ -8,23 +8,23 @@ from typing import Annotated, Any
 
 import typer
 
-from millstream_server.cli import (
-    broker_commands,
-    cluster_commands,
-    completion_command,
-    config_command,
-    consume_command,
-    group_commands,
-    health_command,
-    log_commands,
-    node_commands,
-    partition_commands,
-    produce_command,
-    registration_commands,
-    topic_commands,
-    up_command,
+from millstream_server.cli.commands import (
+    broker,
+    cluster,
+    completion,
+    config,
+    consume,
+    group,
+    health,
+    log,
+    node,
+    partition,
+    produce,
+    registration,
+    topic,
+    up,
 )
-from millstream_server.cli.failures import (
+from millstream_server.cli.invocation.failures import (
     EXIT_FAILED,
     EXIT_INTERRUPTED,
     EXIT_OK,
@@ -43,20 +43,20 @@ app = typer.Typer(
     context_settings={"help_option_names": ["-h", "--help"]},
 )
 _MODULES = (
-    up_command,
-    produce_command,
-    consume_command,
-    topic_commands,
-    group_commands,
-    cluster_commands,
-    broker_commands,
-    partition_commands,
-    health_command,
-    node_commands,
-    registration_commands,
-    config_command,
-    log_commands,
-    completion_command,
+    up,
+    produce,
+    consume,
+    topic,
+    group,
+    cluster,
+    broker,
+    partition,
+    health,
+    node,
+    registration,
+    config,
+    log,
+    completion,
 )
 
 

@@ -6,7 +6,7 @@ import signal
 import sys
 from types import FrameType
 
-from millstream_server.runtime.memory import collect_garbage_rarely
+from millstream_server.runtime.system.memory import collect_garbage_rarely
 
 _LIBRARIES = ("typer", "rich", "yaml", "cramjam", "structlog")
 

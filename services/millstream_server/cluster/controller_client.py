@@ -14,13 +14,13 @@ from typing import Any, TypeVar
 
 import grpc
 
+from millstream_protocol.v1 import controller_service_pb2 as pb
+from millstream_protocol.v1 import controller_service_pb2_grpc as pb_grpc
 from millstream_server.cluster.backoff import Backoff
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.metadata_channels import MetadataChannels
-from millstream_server.runtime.errors import ServiceError, error_of
-from millstream_server.runtime.ports import Clock
-from millstream_server.v1 import controller_service_pb2 as pb
-from millstream_server.v1 import controller_service_pb2_grpc as pb_grpc
+from millstream_server.runtime.rpc.errors import ServiceError, error_of
+from millstream_server.runtime.system.interfaces import Clock
 
 T = TypeVar("T")
 # Nothing was changed; another node may accept the request, or this one later.

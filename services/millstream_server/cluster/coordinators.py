@@ -1,9 +1,9 @@
 """Finds the coordinator of a group: the owner of the group's shard."""
 
 from millstream_metadata.image import Image, NodeState, ShardLease
+from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.cluster.metadata_plane import MetadataPlane
-from millstream_server.runtime.errors import ServiceError
-from millstream_server.v1 import controller_service_pb2 as pb
+from millstream_server.runtime.rpc.errors import ServiceError
 
 # The longest string of Kafka's protocol.
 _GROUP_ID_BYTES_MAX = 32_767

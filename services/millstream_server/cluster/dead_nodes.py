@@ -8,7 +8,7 @@ import asyncio
 from collections import defaultdict
 
 from millstream_metadata.image import NodeState
-from millstream_server.runtime.reconnect_probe import ReconnectProbe
+from millstream_server.runtime.network.reconnect_probe import ReconnectProbe
 
 # Before each probe: callers gather, and a process that ends closes the rest of its sockets.
 _PAUSE_S = 0.005

@@ -8,10 +8,10 @@ from millstream_metadata.commands import apply_entry
 from millstream_metadata.delta import Delta, delta_between
 from millstream_metadata.image import EMPTY_IMAGE, Image
 from millstream_metadata.image_codec import decode_image
+from millstream_protocol.v1 import controller_service_pb2 as pb
+from millstream_protocol.v1 import metadata_command_pb2 as pb_command
 from millstream_server.cluster.metadata_plane import Subscriber, Unsubscribe
-from millstream_server.runtime.errors import ServiceError
-from millstream_server.v1 import controller_service_pb2 as pb
-from millstream_server.v1 import metadata_command_pb2 as pb_command
+from millstream_server.runtime.rpc.errors import ServiceError
 
 _log = structlog.get_logger()
 

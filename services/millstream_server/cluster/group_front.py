@@ -22,10 +22,10 @@ from millstream_metadata.image import NodeState
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.coordinators import check_group_id, coordinator_of, ensure_shards
 from millstream_server.cluster.metadata_plane import MetadataPlane
-from millstream_server.runtime.callers import Callers, UnknownCallers
-from millstream_server.runtime.channels import Dial, NodeChannels, dial_plaintext
-from millstream_server.runtime.errors import ServiceError, abort, error_of, raise_status
-from millstream_server.runtime.requests import parser_of
+from millstream_server.runtime.network.channels import Dial, NodeChannels, dial_plaintext
+from millstream_server.runtime.rpc.callers import Callers, UnknownCallers
+from millstream_server.runtime.rpc.errors import ServiceError, abort, error_of, raise_status
+from millstream_server.runtime.rpc.requests import parser_of
 
 _SERVICE = pb.DESCRIPTOR.services_by_name["GroupCoordinatorService"]
 SERVICE_NAME = _SERVICE.full_name

@@ -15,13 +15,13 @@ import structlog
 from google.protobuf.message import DecodeError
 
 from millstream_metadata.image_codec import CorruptImageError
+from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.cluster.backoff import Backoff
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.followed_image import FollowedImage, ImageGapError
 from millstream_server.cluster.metadata_channels import MetadataChannels
-from millstream_server.runtime.errors import ServiceError, error_of, raise_status
 from millstream_server.runtime.identity import NodeIdentity
-from millstream_server.v1 import controller_service_pb2 as pb
+from millstream_server.runtime.rpc.errors import ServiceError, error_of, raise_status
 
 _log = structlog.get_logger()
 # This many pulses may be late or lost before the node counts as hung.

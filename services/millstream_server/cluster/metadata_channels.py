@@ -2,8 +2,8 @@
 
 from collections.abc import Sequence
 
-from millstream_server.runtime.channels import Dial, NodeChannels, dial_plaintext
-from millstream_server.v1 import controller_service_pb2_grpc as pb_grpc
+from millstream_protocol.v1 import controller_service_pb2_grpc as pb_grpc
+from millstream_server.runtime.network.channels import Dial, NodeChannels, dial_plaintext
 
 
 class MetadataChannels:

@@ -6,7 +6,7 @@ from typing import Protocol
 
 from millstream_metadata.delta import Delta
 from millstream_metadata.image import Image
-from millstream_server.v1 import controller_service_pb2 as pb
+from millstream_protocol.v1 import controller_service_pb2 as pb
 
 Subscriber = Callable[[Delta], None]
 Unsubscribe = Callable[[], None]

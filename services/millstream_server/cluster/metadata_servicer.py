@@ -11,6 +11,7 @@ from millstream.v1 import metadata_service_pb2_grpc as public_grpc
 from millstream_metadata import topic_config
 from millstream_metadata.image import Image
 from millstream_metadata.stored_configs import as_set
+from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.cluster import replica_listing
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.coordinators import check_group_id, coordinator_of, ensure_shards
@@ -23,8 +24,7 @@ from millstream_server.cluster.public_messages import (
 )
 from millstream_server.cluster.topic_lookup import auto_create, topic_by_id, topic_by_name
 from millstream_server.cluster.watch_streams import WatchStreams, out_of_touch
-from millstream_server.runtime.errors import ServiceError, abort, add_advice
-from millstream_server.v1 import controller_service_pb2 as pb
+from millstream_server.runtime.rpc.errors import ServiceError, abort, add_advice
 
 SERVICE_NAME = public.DESCRIPTOR.services_by_name["MetadataService"].full_name
 Context = grpc.aio.ServicerContext[Any, Any]

@@ -13,6 +13,8 @@ from collections.abc import AsyncIterator, Callable
 import grpc
 import structlog
 
+from millstream_protocol.v1 import controller_service_pb2 as pb
+from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 from millstream_server.cluster.backoff import Backoff
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.controller_client import ControllerClient
@@ -22,11 +24,9 @@ from millstream_server.cluster.metadata_channels import MetadataChannels
 from millstream_server.cluster.metadata_plane import NodeRegistration
 from millstream_server.cluster.public_messages import role_numbers
 from millstream_server.cluster.session_lease import SessionLease
-from millstream_server.runtime.errors import ServiceError, error_of, raise_status
 from millstream_server.runtime.identity import NodeIdentity
-from millstream_server.runtime.ports import Clock
-from millstream_server.v1 import controller_service_pb2 as pb
-from millstream_server.v1 import metadata_command_pb2 as command_pb
+from millstream_server.runtime.rpc.errors import ServiceError, error_of, raise_status
+from millstream_server.runtime.system.interfaces import Clock
 
 _log = structlog.get_logger()
 # These errors end the session itself, not only the connection.

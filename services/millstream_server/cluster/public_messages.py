@@ -5,8 +5,8 @@ from collections.abc import Iterable, Mapping
 from millstream.v1 import metadata_service_pb2 as public
 from millstream_metadata.image import Image, NodeState, PartitionState, TopicState
 from millstream_metadata.stored_configs import as_set
-from millstream_server.runtime.addresses import split_address
-from millstream_server.v1 import controller_service_pb2 as pb
+from millstream_protocol.v1 import controller_service_pb2 as pb
+from millstream_server.runtime.network.addresses import split_address
 
 # Largest size of one answer; larger ones are split. gRPC libraries accept 4 MiB by default.
 MESSAGE_BYTES = 2 * 1024 * 1024

@@ -7,9 +7,9 @@ controller still remembers its answer. Several sessions allow several writes at 
 import asyncio
 
 from millstream_metadata.decide import request_id_of
+from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.cluster.controller_client import ControllerClient, WriteOutcome
-from millstream_server.runtime.errors import ServiceError
-from millstream_server.v1 import controller_service_pb2 as pb
+from millstream_server.runtime.rpc.errors import ServiceError
 
 
 class _Session:

@@ -3,9 +3,9 @@
 from collections.abc import Iterable
 
 from millstream_metadata.image import Image, TopicState
+from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.cluster.metadata_plane import MetadataPlane
-from millstream_server.runtime.errors import ServiceError
-from millstream_server.v1 import controller_service_pb2 as pb
+from millstream_server.runtime.rpc.errors import ServiceError
 
 # Topics, each by its name or its id, with the numbers of some of their partitions.
 NamedPartitions = Iterable[tuple[str | bytes, Iterable[int]]]

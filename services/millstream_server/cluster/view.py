@@ -9,6 +9,7 @@ import structlog
 
 from millstream_metadata.delta import Delta
 from millstream_metadata.image import Image
+from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.controller_client import ControllerClient
 from millstream_server.cluster.followed_image import FollowedImage
@@ -17,11 +18,10 @@ from millstream_server.cluster.metadata_channels import MetadataChannels
 from millstream_server.cluster.metadata_plane import NodeRegistration, Subscriber, Unsubscribe
 from millstream_server.cluster.node_session import NodeSessionClient
 from millstream_server.cluster.request_sessions import RequestSessions
-from millstream_server.runtime.channels import Dial, dial_plaintext
-from millstream_server.runtime.errors import ServiceError
 from millstream_server.runtime.identity import NodeIdentity
-from millstream_server.runtime.ports import Clock
-from millstream_server.v1 import controller_service_pb2 as pb
+from millstream_server.runtime.network.channels import Dial, dial_plaintext
+from millstream_server.runtime.rpc.errors import ServiceError
+from millstream_server.runtime.system.interfaces import Clock
 
 _log = structlog.get_logger()
 _POLL_S = 0.02

@@ -9,7 +9,7 @@ from millstream_server.cluster.cluster_watch import ClusterWatch, in_parts
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.history import History
 from millstream_server.cluster.metadata_plane import MetadataPlane
-from millstream_server.runtime.errors import ServiceError
+from millstream_server.runtime.rpc.errors import ServiceError
 
 _CHECK_INTERVAL_S = 0.5
 # A client that accepts old metadata keeps its stream for this many checks without contact to the

@@ -7,19 +7,19 @@ import structlog
 from prometheus_client import CollectorRegistry
 
 from millstream_server.cluster.metadata_plane import NodePlane, Unsubscribe
-from millstream_server.coordinator.admission import Admission
-from millstream_server.coordinator.calls import CoordinatorCalls
-from millstream_server.coordinator.config import CoordinatorConfig
-from millstream_server.coordinator.cut_logs import CutLogs
-from millstream_server.coordinator.end_offsets import EndOffsets
-from millstream_server.coordinator.group_shard import GroupShard
-from millstream_server.coordinator.log_client import BrokerChannels, BrokerShardLogs
-from millstream_server.coordinator.log_ports import ShardLogs
+from millstream_server.coordinator.groups.group_shard import GroupShard
+from millstream_server.coordinator.groups.handlers.admission import Admission
+from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.metrics import CoordinatorMetrics
-from millstream_server.coordinator.shards import Shards
-from millstream_server.runtime.channels import Dial, NodeChannels, dial_plaintext
+from millstream_server.coordinator.serving.calls import CoordinatorCalls
+from millstream_server.coordinator.serving.end_offsets import EndOffsets
+from millstream_server.coordinator.serving.truncated_logs import CutLogs
+from millstream_server.coordinator.shards.log_client import BrokerChannels, BrokerShardLogs
+from millstream_server.coordinator.shards.log_interfaces import ShardLogs
+from millstream_server.coordinator.shards.owned_shards import Shards
 from millstream_server.runtime.identity import NodeIdentity
-from millstream_server.runtime.ports import Clock
+from millstream_server.runtime.network.channels import Dial, NodeChannels, dial_plaintext
+from millstream_server.runtime.system.interfaces import Clock
 
 _log = structlog.get_logger()
 # Interval at which ``wait_until_it_serves`` checks.

@@ -10,9 +10,9 @@ from prometheus_client import CollectorRegistry, Histogram
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from millstream_server.coordinator.end_offsets import EndOffsets
-from millstream_server.coordinator.group import Group, GroupState
-from millstream_server.coordinator.shards import Shards
+from millstream_server.coordinator.groups.state.group import Group, GroupState
+from millstream_server.coordinator.serving.end_offsets import EndOffsets
+from millstream_server.coordinator.shards.owned_shards import Shards
 
 _BUCKETS_S = (0.01, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300)
 

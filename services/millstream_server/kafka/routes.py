@@ -9,7 +9,7 @@ from millstream_server.kafka.admin.routes import admin_routes
 from millstream_server.kafka.groups.routes import group_routes
 from millstream_server.kafka.partitions.routes import partition_routes
 from millstream_server.kafka.port.exchange import DirectRoute, by_tasks
-from millstream_server.runtime.reconnect_probe import ReconnectProbe, TcpReconnectProbe
+from millstream_server.runtime.network.reconnect_probe import ReconnectProbe, TcpReconnectProbe
 
 
 def node_routes(

@@ -18,7 +18,7 @@ from millstream_server.node.format import (
 from millstream_server.node.joining import commit_entry
 from millstream_server.node.replace_disk import replace_disk
 from millstream_server.node.voter_reports import report_voters
-from millstream_server.runtime.system import SystemFiles
+from millstream_server.runtime.system.production import SystemFiles
 
 
 def format_data_folder(config: NodeConfig, peers: PeerInspector | None = None) -> FolderIdentity:

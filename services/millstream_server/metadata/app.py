@@ -11,9 +11,11 @@ from prometheus_client import CollectorRegistry
 
 from millstream_metadata.delta import Delta
 from millstream_metadata.state_machine import MetadataStateMachine
+from millstream_protocol.v1 import controller_service_pb2 as pb
+from millstream_protocol.v1 import controller_service_pb2_grpc as pb_grpc
 from millstream_raft.consensus import Consensus, StateMachine
 from millstream_raft.fail_stop import exit_process
-from millstream_raft.ports import FailStop
+from millstream_raft.interfaces import FailStop
 from millstream_raft.pysyncobj_consensus import PySyncObjConsensus
 from millstream_raft.raft_config import RaftConfig
 from millstream_raft.transport import CHANNEL_OPTIONS
@@ -25,13 +27,11 @@ from millstream_server.metadata.node_liveness import NodeLiveness
 from millstream_server.metadata.partition_upkeep import PartitionUpkeep
 from millstream_server.metadata.replicated_image import ReplicatedImage
 from millstream_server.metadata.servicer import ControllerServicer
-from millstream_server.runtime.callers import Callers, UnknownCallers
-from millstream_server.runtime.channels import Dial, dial_plaintext
 from millstream_server.runtime.identity import NodeIdentity
-from millstream_server.runtime.ports import Clock, Files
-from millstream_server.runtime.reconnect_probe import ReconnectProbe, TcpReconnectProbe
-from millstream_server.v1 import controller_service_pb2 as pb
-from millstream_server.v1 import controller_service_pb2_grpc as pb_grpc
+from millstream_server.runtime.network.channels import Dial, dial_plaintext
+from millstream_server.runtime.network.reconnect_probe import ReconnectProbe, TcpReconnectProbe
+from millstream_server.runtime.rpc.callers import Callers, UnknownCallers
+from millstream_server.runtime.system.interfaces import Clock, Files
 
 SERVICE_NAME = pb.DESCRIPTOR.services_by_name["ControllerService"].full_name
 # Interval at which ``wait_until_voting`` checks.

@@ -18,16 +18,16 @@ from millstream_metadata.decision import Decision
 from millstream_metadata.delta import Delta
 from millstream_metadata.image import Image
 from millstream_metadata.refusal import Refused
+from millstream_protocol.v1 import controller_service_pb2 as pb
+from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 from millstream_raft.consensus import Consensus, NotProposed, OutcomeUnknown
 from millstream_server.metadata.config import MetadataConfig
 from millstream_server.metadata.metrics import MetadataMetrics
 from millstream_server.metadata.producer_ids import draw_producer_id_base
 from millstream_server.metadata.replicated_image import ReplicatedImage
-from millstream_server.runtime.errors import ServiceError
 from millstream_server.runtime.identity import NodeIdentity
-from millstream_server.runtime.ports import Clock
-from millstream_server.v1 import controller_service_pb2 as pb
-from millstream_server.v1 import metadata_command_pb2 as command_pb
+from millstream_server.runtime.rpc.errors import ServiceError
+from millstream_server.runtime.system.interfaces import Clock
 
 _log = structlog.get_logger()
 # These take a number from a counter when they are applied, so their order does not matter.

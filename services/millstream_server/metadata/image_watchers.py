@@ -6,8 +6,8 @@ from collections.abc import AsyncIterator, Callable
 
 from millstream_metadata.image import Image
 from millstream_metadata.image_codec import encode_image, image_chunks
-from millstream_server.runtime.errors import ServiceError
-from millstream_server.v1 import controller_service_pb2 as pb
+from millstream_protocol.v1 import controller_service_pb2 as pb
+from millstream_server.runtime.rpc.errors import ServiceError
 
 _ENTRIES_PER_MESSAGE_MAX = 256
 

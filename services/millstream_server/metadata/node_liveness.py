@@ -20,16 +20,16 @@ from millstream_metadata.decide_nodes import (
 )
 from millstream_metadata.image import NodeState
 from millstream_metadata.refusal import Refused
+from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.metadata.config import MetadataConfig
 from millstream_server.metadata.controller import Controller
 from millstream_server.metadata.idle_sessions import IdleSessions
 from millstream_server.metadata.metrics import MetadataMetrics
 from millstream_server.metadata.node_sessions import NodeSessions
-from millstream_server.runtime.errors import ServiceError
 from millstream_server.runtime.identity import NodeIdentity
-from millstream_server.runtime.ports import Clock
-from millstream_server.runtime.reconnect_probe import ReconnectProbe
-from millstream_server.v1 import controller_service_pb2 as pb
+from millstream_server.runtime.network.reconnect_probe import ReconnectProbe
+from millstream_server.runtime.rpc.errors import ServiceError
+from millstream_server.runtime.system.interfaces import Clock
 
 _log = structlog.get_logger()
 _WATCH_MS_MIN = 20

@@ -19,7 +19,7 @@ from millstream_server.metadata.config import MetadataConfig
 from millstream_server.metadata.controller import Controller
 from millstream_server.metadata.metrics import MetadataMetrics
 from millstream_server.metadata.replicated_image import ReplicatedImage
-from millstream_server.runtime.errors import ServiceError
+from millstream_server.runtime.rpc.errors import ServiceError
 
 _log = structlog.get_logger()
 # Most batches of one kind in a row. Writes of clients are decided between two batches, and each

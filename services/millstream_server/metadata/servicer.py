@@ -6,17 +6,17 @@ from typing import Any
 
 import grpc
 
+from millstream_protocol.v1 import controller_service_pb2 as pb
+from millstream_protocol.v1 import controller_service_pb2_grpc as pb_grpc
 from millstream_raft.consensus import Consensus
 from millstream_server.cluster.public_messages import hydrate_reply
 from millstream_server.metadata.config import MetadataConfig
 from millstream_server.metadata.controller import Controller
 from millstream_server.metadata.image_watchers import ImageWatchers
 from millstream_server.metadata.node_liveness import NodeLiveness, NodeSessionStream
-from millstream_server.runtime.callers import Callers
-from millstream_server.runtime.errors import ServiceError, abort
-from millstream_server.runtime.requests import PUBLIC_PACKAGE, unknown_field
-from millstream_server.v1 import controller_service_pb2 as pb
-from millstream_server.v1 import controller_service_pb2_grpc as pb_grpc
+from millstream_server.runtime.rpc.callers import Callers
+from millstream_server.runtime.rpc.errors import ServiceError, abort
+from millstream_server.runtime.rpc.requests import PUBLIC_PACKAGE, unknown_field
 
 Context = grpc.aio.ServicerContext[Any, Any]
 

@@ -13,7 +13,12 @@ from pydantic import BaseModel, ConfigDict, Field, field_validator, model_valida
 
 from millstream_server.broker.otlp.templates import check_key_template, check_topic_template
 from millstream_server.broker.replicas.config import BrokerConfig
-from millstream_server.runtime.addresses import EVERYWHERE, is_loopback, join_address, split_address
+from millstream_server.runtime.network.addresses import (
+    EVERYWHERE,
+    is_loopback,
+    join_address,
+    split_address,
+)
 from millstream_server.runtime.web.cors import checked_origin
 
 Role = Literal["broker", "metadata", "coordinator"]

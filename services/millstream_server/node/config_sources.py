@@ -11,8 +11,8 @@ from pydantic import ValidationError
 
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.service_links import is_service_link
-from millstream_server.runtime.properties import parse_properties
-from millstream_server.runtime.text_files import decode_text
+from millstream_server.runtime.text.properties import parse_properties
+from millstream_server.runtime.text.text_files import decode_text
 
 ENVIRONMENT_PREFIX = "MILLSTREAM_"
 # Read by the command line, not by nodes.

@@ -9,8 +9,8 @@ import json
 import os.path
 from dataclasses import dataclass
 
-from millstream_server.runtime.folders import make_durable_folder
-from millstream_server.runtime.ports import DirectoryLock, Files
+from millstream_server.runtime.system.folders import make_durable_folder
+from millstream_server.runtime.system.interfaces import DirectoryLock, Files
 
 FILE_NAME = "node.json"
 FORMAT_VERSION = 1

@@ -16,8 +16,8 @@ from millstream_server.node.data_folder import DataFolder, DataFolderError, Fold
 from millstream_server.node.joining import Admission, ask_for_admission
 from millstream_server.node.node_dial import dial_of
 from millstream_server.node.voter_reports import describe_quorum_at
-from millstream_server.runtime.channels import Dial, dial_plaintext
-from millstream_server.runtime.ports import Files
+from millstream_server.runtime.network.channels import Dial, dial_plaintext
+from millstream_server.runtime.system.interfaces import Files
 
 PeerInspector = Callable[[Mapping[int, str]], Awaitable[Sequence[PeerLog]]]
 

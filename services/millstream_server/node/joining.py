@@ -9,15 +9,15 @@ from collections.abc import Awaitable, Callable, Mapping
 
 import grpc
 
+from millstream_protocol.v1 import controller_service_pb2 as controller
+from millstream_protocol.v1 import controller_service_pb2_grpc as controller_grpc
 from millstream_raft.disk_recovery import NotRecoverable, RecoveryPoint
 from millstream_raft.late_voter import KnownVoter, admission
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.data_folder import DataFolderError, FolderIdentity
 from millstream_server.node.node_dial import dial_of
 from millstream_server.node.voter_reports import VoterReporter, report_voters
-from millstream_server.runtime.channels import Dial
-from millstream_server.v1 import controller_service_pb2 as controller
-from millstream_server.v1 import controller_service_pb2_grpc as controller_grpc
+from millstream_server.runtime.network.channels import Dial
 
 #: Long enough for an election, or for another node to restart.
 _RETRY_S = 15.0

@@ -13,7 +13,7 @@ from prometheus_client import CollectorRegistry, Gauge, Info, ProcessCollector
 from millstream.transport.time_budget import TimeBudget
 from millstream_raft.directory_errors import REPLACE_DISK, RaftDirectoryError
 from millstream_raft.fail_stop import exit_process
-from millstream_raft.ports import FailStop
+from millstream_raft.interfaces import FailStop
 from millstream_server.broker.app import BrokerApp
 from millstream_server.cluster.group_front import GroupFront
 from millstream_server.cluster.metadata_plane import NodeRegistration
@@ -28,21 +28,26 @@ from millstream_server.node import settings
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.data_folder import DataFolder, DataFolderError, FolderIdentity
 from millstream_server.node.recovery_report import RecoveryReport
-from millstream_server.runtime.addresses import EVERYWHERE, join_address, own_address, split_address
-from millstream_server.runtime.admin_server import AdminServer
-from millstream_server.runtime.callers import Callers, CertifiedCallers, UnknownCallers
-from millstream_server.runtime.channels import dial_plaintext, dialling_itself_at
-from millstream_server.runtime.descriptors import DescriptorWatch, raise_descriptor_limit
-from millstream_server.runtime.errors import ServiceError
-from millstream_server.runtime.grpc_server import READY, STARTUP, GrpcServer
 from millstream_server.runtime.identity import NodeIdentity
-from millstream_server.runtime.loop_lag import LoopLag
-from millstream_server.runtime.overload import OverloadMetrics
-from millstream_server.runtime.ports import Clock, Files
-from millstream_server.runtime.tls import TlsError
-from millstream_server.runtime.tls_renewal import RenewedTls
+from millstream_server.runtime.monitoring.admin_server import AdminServer
+from millstream_server.runtime.monitoring.loop_lag import LoopLag
+from millstream_server.runtime.network.addresses import (
+    EVERYWHERE,
+    join_address,
+    own_address,
+    split_address,
+)
+from millstream_server.runtime.network.channels import dial_plaintext, dialling_itself_at
+from millstream_server.runtime.network.tls import TlsError
+from millstream_server.runtime.network.tls_renewal import RenewedTls
+from millstream_server.runtime.rpc.callers import Callers, CertifiedCallers, UnknownCallers
+from millstream_server.runtime.rpc.errors import ServiceError
+from millstream_server.runtime.rpc.grpc_server import READY, STARTUP, GrpcServer
+from millstream_server.runtime.rpc.overload import OverloadMetrics
+from millstream_server.runtime.system.descriptors import DescriptorWatch, raise_descriptor_limit
+from millstream_server.runtime.system.interfaces import Clock, Files
 from millstream_server.runtime.web.front import WebFront
-from millstream_server.storage.errors import StorageError
+from millstream_server.storage.model.errors import StorageError
 
 _log = structlog.get_logger()
 _Result = TypeVar("_Result")

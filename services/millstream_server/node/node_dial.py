@@ -3,8 +3,8 @@
 from millstream_server.node import settings
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.data_folder import DataFolderError
-from millstream_server.runtime.channels import Dial, dial_plaintext
-from millstream_server.runtime.tls import NodeTls, TlsError
+from millstream_server.runtime.network.channels import Dial, dial_plaintext
+from millstream_server.runtime.network.tls import NodeTls, TlsError
 
 
 def dial_of(config: NodeConfig) -> Dial:

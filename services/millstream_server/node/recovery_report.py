@@ -2,7 +2,7 @@
 
 import structlog
 
-from millstream_server.runtime.ports import Clock
+from millstream_server.runtime.system.interfaces import Clock
 from millstream_server.storage.directory import RecoveryProgress
 
 _log = structlog.get_logger()

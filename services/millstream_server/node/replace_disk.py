@@ -16,7 +16,7 @@ from millstream_server.node.format import AlreadyFormattedError
 from millstream_server.node.joining import EntryCommitter
 from millstream_server.node.node_dial import dial_of
 from millstream_server.node.voter_reports import VoterReporter
-from millstream_server.runtime.ports import Files
+from millstream_server.runtime.system.interfaces import Files
 
 #: Long enough for an election to finish.
 _RETRY_S = 5.0

@@ -10,9 +10,12 @@ from millstream.transport.event_loop import new_event_loop
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.data_folder import DataFolderError
 from millstream_server.node.node import Node, NodeStartError
-from millstream_server.runtime.logs import configure_logging
-from millstream_server.runtime.memory import keep_big_blocks_on_the_heap, keep_collections_short
-from millstream_server.runtime.system import SystemClock, SystemFiles
+from millstream_server.runtime.monitoring.logging_setup import configure_logging
+from millstream_server.runtime.system.memory import (
+    keep_big_blocks_on_the_heap,
+    keep_collections_short,
+)
+from millstream_server.runtime.system.production import SystemClock, SystemFiles
 
 EXIT_OK, EXIT_FAILED = 0, 1
 _log = structlog.get_logger()

@@ -4,12 +4,12 @@ from millstream_metadata.decision import ClusterDefaults
 from millstream_raft.raft_config import RaftConfig
 from millstream_server.broker.replicas.config import BrokerConfig
 from millstream_server.cluster.config import ClusterConfig, NodeSetting
-from millstream_server.coordinator.config import CoordinatorConfig
+from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.metadata.config import MetadataConfig
 from millstream_server.node.config import NodeConfig
-from millstream_server.runtime.tls import TlsFiles
-from millstream_server.storage.config import LogConfig
-from millstream_server.storage.newest_keys import ENTRY_BYTES
+from millstream_server.runtime.network.tls import TlsFiles
+from millstream_server.storage.compaction.newest_keys import ENTRY_BYTES
+from millstream_server.storage.model.config import LogConfig
 
 # Heartbeats of a Raft leader during the shortest election timeout.
 _HEARTBEATS_PER_ELECTION_TIMEOUT = 4

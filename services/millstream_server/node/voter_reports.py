@@ -5,10 +5,10 @@ from collections.abc import Awaitable, Callable, Mapping
 
 import grpc
 
+from millstream_protocol.v1 import controller_service_pb2 as controller
+from millstream_protocol.v1 import controller_service_pb2_grpc as controller_grpc
 from millstream_raft.disk_recovery import VoterReport
-from millstream_server.runtime.channels import Dial
-from millstream_server.v1 import controller_service_pb2 as controller
-from millstream_server.v1 import controller_service_pb2_grpc as controller_grpc
+from millstream_server.runtime.network.channels import Dial
 
 _TIMEOUT_S = 2.0
 

@@ -16,11 +16,13 @@ How a broker uses it::
     writer.when_idle(…); directory.close()             # clean stop
 """
 
-from millstream_server.storage.appends import AppendDone, IncomingBatch, StagedAppend
-from millstream_server.storage.config import DirectoryConfig, FlushMode, LogConfig
 from millstream_server.storage.directory import LogDirectory, RecoveryProgress
-from millstream_server.storage.epochs import EpochEnd, EpochHistory, EpochStart
-from millstream_server.storage.errors import (
+from millstream_server.storage.log.log import Log
+from millstream_server.storage.log.log_files import FoundOffset
+from millstream_server.storage.model.appends import AppendDone, IncomingBatch, StagedAppend
+from millstream_server.storage.model.config import DirectoryConfig, FlushMode, LogConfig
+from millstream_server.storage.model.epochs import EpochEnd, EpochHistory, EpochStart
+from millstream_server.storage.model.errors import (
     BatchTooLargeError,
     DirectoryMismatchError,
     DirectoryOfflineError,
@@ -39,10 +41,8 @@ from millstream_server.storage.errors import (
     StorageError,
     WriterOverloadedError,
 )
-from millstream_server.storage.log import Log
-from millstream_server.storage.log_files import FoundOffset
-from millstream_server.storage.log_key import LogKey
-from millstream_server.storage.producers import Decision, ProducerTable, Verdict
+from millstream_server.storage.model.log_key import LogKey
+from millstream_server.storage.model.producers import Decision, ProducerTable, Verdict
 from millstream_server.storage.writer import DirectoryWriter
 
 __all__ = [

@@ -19,36 +19,41 @@ from functools import partial
 from random import Random
 from threading import Lock
 
-from millstream_server.runtime.checkpoint import TEMPORARY_SUFFIX
-from millstream_server.runtime.folders import make_durable_folder
-from millstream_server.runtime.ports import Clock, Files, RunAll, run_in_turn
-from millstream_server.storage.config import DirectoryConfig, LogConfig
-from millstream_server.storage.epochs import EpochHistory
-from millstream_server.storage.errors import (
-    DirectoryMismatchError,
-    LogDamagedError,
-    StorageError,
-)
-from millstream_server.storage.folder_checkpoints import (
+from millstream_server.runtime.system.checkpoint import TEMPORARY_SUFFIX
+from millstream_server.runtime.system.folders import make_durable_folder
+from millstream_server.runtime.system.interfaces import Clock, Files, RunAll, run_in_turn
+from millstream_server.storage.checkpoints.folder_checkpoints import (
     DirectoryIdentity,
     FolderCheckpoints,
     check_identity,
 )
-from millstream_server.storage.health import DirectoryHealth, is_refusal
-from millstream_server.storage.log import Log
-from millstream_server.storage.log_epochs import LogEpochs
-from millstream_server.storage.log_files import DirectoryParts, LogFiles, LogState
-from millstream_server.storage.log_key import LogKey
-from millstream_server.storage.log_mark import mark_cut, mark_rot, read_mark, remove_mark
-from millstream_server.storage.new_folders import NewFolders
-from millstream_server.storage.open_files import OpenFiles
-from millstream_server.storage.points import LogPoints, Points
-from millstream_server.storage.producers import ProducerTable
-from millstream_server.storage.recovery import LogRecovery, RecoveredLog
-from millstream_server.storage.segment import Segment
-from millstream_server.storage.segment_names import SegmentName
-from millstream_server.storage.segments import DELETED_SUFFIX, SegmentList
-from millstream_server.storage.trash import Trash
+from millstream_server.storage.checkpoints.log_epochs import LogEpochs
+from millstream_server.storage.checkpoints.log_mark import (
+    mark_cut,
+    mark_rot,
+    read_mark,
+    remove_mark,
+)
+from millstream_server.storage.checkpoints.recovery_points import LogPoints, Points
+from millstream_server.storage.log.log import Log
+from millstream_server.storage.log.log_files import DirectoryParts, LogFiles, LogState
+from millstream_server.storage.log.new_folders import NewFolders
+from millstream_server.storage.log.recovery import LogRecovery, RecoveredLog
+from millstream_server.storage.log.segments import DELETED_SUFFIX, SegmentList
+from millstream_server.storage.log.trash import Trash
+from millstream_server.storage.model.config import DirectoryConfig, LogConfig
+from millstream_server.storage.model.epochs import EpochHistory
+from millstream_server.storage.model.errors import (
+    DirectoryMismatchError,
+    LogDamagedError,
+    StorageError,
+)
+from millstream_server.storage.model.health import DirectoryHealth, is_refusal
+from millstream_server.storage.model.log_key import LogKey
+from millstream_server.storage.model.producers import ProducerTable
+from millstream_server.storage.segment.names import SegmentName
+from millstream_server.storage.segment.open_files import OpenFiles
+from millstream_server.storage.segment.segment import Segment
 
 # Suffix of folders of damaged logs. Only an operator removes them.
 DAMAGED_SUFFIX = ".damaged"

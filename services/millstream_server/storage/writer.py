@@ -18,17 +18,17 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 
-from millstream_server.runtime.ports import Executor, T
-from millstream_server.storage.appends import AppendDone, StagedAppend
-from millstream_server.storage.config import FlushMode
+from millstream_server.runtime.system.interfaces import Executor, T
 from millstream_server.storage.directory import LogDirectory
-from millstream_server.storage.epochs import EpochHistory
-from millstream_server.storage.errors import (
+from millstream_server.storage.log.log import Log
+from millstream_server.storage.model.appends import AppendDone, StagedAppend
+from millstream_server.storage.model.config import FlushMode
+from millstream_server.storage.model.epochs import EpochHistory
+from millstream_server.storage.model.errors import (
     MalformedAppendError,
     StorageError,
     WriterOverloadedError,
 )
-from millstream_server.storage.log import Log
 
 WorkDone = Callable[[object, StorageError | None], None]
 

@@ -13,7 +13,7 @@ import structlog
 
 from millstream import Admin
 from millstream_server.node.config import NodeConfig
-from millstream_server.runtime.addresses import join_address, split_address
+from millstream_server.runtime.network.addresses import join_address, split_address
 from millstream_server.testing.moving_clock import MovingClock
 from millstream_server.testing.node_thread import NodeThread
 

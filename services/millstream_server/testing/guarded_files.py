@@ -5,7 +5,7 @@ import threading
 from collections.abc import Callable
 from typing import Any
 
-from millstream_server.runtime.ports import DirectoryLock, File, Files
+from millstream_server.runtime.system.interfaces import DirectoryLock, File, Files
 
 
 class GuardedFiles:

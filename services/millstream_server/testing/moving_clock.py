@@ -1,6 +1,6 @@
 """A clock whose calendar a test can move."""
 
-from millstream_server.runtime.system import SystemClock
+from millstream_server.runtime.system.production import SystemClock
 
 
 class MovingClock(SystemClock):

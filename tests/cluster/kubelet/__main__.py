@@ -9,7 +9,6 @@ import json
 import sys
 from pathlib import Path
 
-from tests.check.check_manifests import DEPLOY, rendered
 from tests.cluster.kubelet.certificates import Certificates, documented_names
 from tests.cluster.kubelet.image import read_image
 from tests.cluster.kubelet.kubelet import Kubelet
@@ -17,6 +16,7 @@ from tests.cluster.kubelet.manifests import read_manifests
 from tests.cluster.kubelet.sandbox import Loopback, Namespaces, Network
 from tests.cluster.kubelet.story import TLS_SECRET, Story
 from tests.cluster.kubelet.volumes import Volumes
+from tools.checks.check_manifests import DEPLOY, rendered
 
 NAMESPACE = "logs"
 _SERVERS = f"millstream.{NAMESPACE}.svc:9092"

@@ -8,7 +8,7 @@ import sys
 import threading
 
 from millstream import Admin
-from millstream_server.cli.properties import read_properties_file
+from millstream_server.cli.invocation.properties import read_properties_file
 
 _PAUSE_S = 0.5
 # Longer than an election takes, also on a busy machine.

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from tests.cluster.kubelet.manifests import Pod
-from tests.fakes.authority import Authority
+from tests.fakes.certificate_authority import Authority
 
 _NAMES = re.compile(r"^# +(\S+-N): (.+)$", re.MULTILINE)
 

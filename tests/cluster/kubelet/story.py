@@ -11,12 +11,12 @@ from typing import Any
 
 from tests.checker.history import Outcome
 from tests.checker.judge import judge
-from tests.cluster.faults.notes import read_notes
 from tests.cluster.kubelet.applications import application, python
 from tests.cluster.kubelet.certificates import Certificates
 from tests.cluster.kubelet.kubelet import Kubelet
 from tests.cluster.kubelet.manifests import Pod, StatefulSet
 from tests.cluster.kubelet.volumes import Volumes
+from tools.campaigns.faults.notes import read_notes
 
 TOPIC, PARTITIONS = "orders", 6
 TLS_SECRET = "millstream-tls"
@@ -183,7 +183,7 @@ class Story:
             options["properties"] = self._properties
         words = [str(self._notes), name, self._servers]
         words += [f"{key}={value}" for key, value in options.items()]
-        command = python("tests.cluster.faults.client", role, *words)
+        command = python("tools.campaigns.faults.client", role, *words)
         self._kubelet.create(application(name, command, {}), restarts=False)
 
     def _acknowledged(self) -> int:

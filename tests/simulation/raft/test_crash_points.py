@@ -5,9 +5,9 @@ from itertools import islice
 
 import pytest
 
-from tests.campaigns.raft_crash import LOSSES, Tally, crash_at, play, points
 from tests.fakes.raft_crash_world import VOTERS, CrashWorld
 from tests.fakes.traced_files import Loss
+from tools.campaigns.raft.crash import LOSSES, Tally, crash_at, play, points
 
 _POINTS_PER_KIND = 2
 

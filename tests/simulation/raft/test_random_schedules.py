@@ -8,10 +8,10 @@ import logging
 import pytest
 
 from millstream_raft.rules import Rule
-from tests.campaigns.raft_fuzz import Campaign
 from tests.fakes.raft_layer import layer_schedule
 from tests.fakes.raft_schedule import play_out
 from tests.fakes.raft_stock import stock_schedule
+from tools.campaigns.raft.fuzz import Campaign
 
 _PART = 50
 

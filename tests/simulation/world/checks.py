@@ -9,7 +9,7 @@ from typing import Any
 from millstream.record import CorruptBatchError
 from millstream_metadata.image import FLUSH_FSYNC, Image, PartitionState
 from millstream_server.broker.replicas.partition import Role
-from millstream_server.storage.producers import ProducerTable
+from millstream_server.storage.model.producers import ProducerTable
 from tests.checker.history import History
 from tests.simulation.world.logs_on_disk import LogKey, LogScan, StoredBatch
 from tests.simulation.world.nodes import BrokerMachine

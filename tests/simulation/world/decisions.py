@@ -8,7 +8,7 @@ from typing import Any
 
 from millstream_metadata.image import FLUSH_FSYNC, Image, PartitionState
 from millstream_metadata.state_machine import MetadataStateMachine
-from millstream_server.v1 import metadata_command_pb2 as pb
+from millstream_protocol.v1 import metadata_command_pb2 as pb
 
 _Found = tuple[str, str]
 

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from millstream_server.runtime.ports import T
+from millstream_server.runtime.system.interfaces import T
 from tests.simulation.world.process import Killed, Process
 
 _WRITER = "log-writer"

@@ -3,7 +3,7 @@ commit for themselves. Without coordinators there are none."""
 
 from typing import cast
 
-from millstream_server.coordinator.group import Group
+from millstream_server.coordinator.groups.state.group import Group
 from tests.checker.history import Send
 from tests.fakes.group_rules import check_group
 from tests.simulation.world.checks import Violation

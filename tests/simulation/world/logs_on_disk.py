@@ -7,7 +7,7 @@ from itertools import repeat
 from typing import Any, NamedTuple
 
 from millstream.record import BatchHeader, iterate_frames, parse_header
-from millstream_server.storage.payloads import columns_of, uncompressed
+from millstream_server.storage.batches.payloads import columns_of, uncompressed
 from tests.fakes.memory_files import MemoryFiles
 
 LogKey = tuple[bytes, int]

@@ -9,7 +9,7 @@ from itertools import product
 from typing import Any, cast
 
 from millstream_server.broker.replicas.partition import Role
-from millstream_server.storage.errors import StorageError
+from millstream_server.storage.model.errors import StorageError
 from tests.checker.history import History, Outcome, Send
 from tests.checker.judge import Expectations, judge
 from tests.simulation.world.administration import Operator

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.kafka.suites.franz_go import broker_tests, outcome, read_events
+from tools.kafka_suites.franz_go import broker_tests, outcome, read_events
 
 
 def test_only_tests_with_a_client_for_the_broker_are_chosen():

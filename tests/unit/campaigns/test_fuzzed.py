@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.campaigns.fuzz_seeds import SEEDS
-from tests.campaigns.fuzzed import CHECKS
+from tools.campaigns.fuzzing.fuzz_seeds import SEEDS
+from tools.campaigns.fuzzing.fuzzed import CHECKS
 
 
 @pytest.mark.parametrize("name", CHECKS)

@@ -4,7 +4,7 @@ from itertools import islice
 
 import pytest
 
-from tests.campaigns.kafka_traffic import Traffic
+from tools.campaigns.kafka.traffic import Traffic
 
 
 @pytest.mark.parametrize(

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from tests.checker.history import Outcome
-from tests.cluster.faults.notes import Reading, read_notes
+from tools.campaigns.faults.notes import Reading, read_notes
 
 K = ("t", 0)
 

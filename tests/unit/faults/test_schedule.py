@@ -2,7 +2,7 @@
 
 from collections import Counter
 
-from tests.cluster.faults.schedule import BETWEEN_S, PERIOD_S, QUIET_S, draw
+from tools.campaigns.faults.schedule import BETWEEN_S, PERIOD_S, QUIET_S, draw
 
 CLASSES = ("F1", "F2", "F3", "F4", "F5")
 

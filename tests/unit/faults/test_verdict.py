@@ -1,8 +1,8 @@
 """The figures of a campaign, and whether it counts."""
 
 from tests.checker.lag import Lag
-from tests.cluster.faults.verdict import gaps, summarize_lags, summary, void_reasons
-from tests.cluster.faults.world import FSYNC, LEADER_ONLY, LeaderLoss
+from tools.campaigns.faults.verdict import gaps, summarize_lags, summary, void_reasons
+from tools.campaigns.faults.world import FSYNC, LEADER_ONLY, LeaderLoss
 
 K, L = (FSYNC, 0), (FSYNC, 1)
 

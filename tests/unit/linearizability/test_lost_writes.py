@@ -2,8 +2,8 @@
 
 import random
 
-from tests.campaigns.raft_kill import LEADER, lost_writes, percentile, schedule
 from tests.linearizability.history import CompareAndSet, Operation, Read, Write
+from tools.campaigns.raft.kill import LEADER, lost_writes, percentile, schedule
 
 READER = 1000
 

@@ -10,10 +10,10 @@ from millstream_metadata.decide import decide
 from millstream_metadata.decide_reassignments import decommissioning
 from millstream_metadata.decision import ClusterDefaults
 from millstream_metadata.refusal import Refused
+from millstream_protocol.v1 import controller_service_pb2 as pb
+from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 from millstream_raft.consensus import ENTRY_BYTES_MAX
-from millstream_server.broker.restarting import still_copying
-from millstream_server.v1 import controller_service_pb2 as pb
-from millstream_server.v1 import metadata_command_pb2 as command_pb
+from millstream_server.broker.lifecycle.restarting import still_copying
 from tests.fakes import metadata_images as images
 from tests.fakes import metadata_requests
 

@@ -10,7 +10,7 @@ from millstream_metadata.decide import decide
 from millstream_metadata.decision import ClusterDefaults
 from millstream_metadata.image import OFFSETS_TOPIC, Image
 from millstream_metadata.refusal import Refused
-from millstream_server.v1 import controller_service_pb2 as pb
+from millstream_protocol.v1 import controller_service_pb2 as pb
 from tests.fakes import metadata_images as images
 from tests.fakes import metadata_requests
 

@@ -9,8 +9,8 @@ from millstream_metadata.decide_elections import ELECTIONS_MAX, balancing, relie
 from millstream_metadata.delta import CLEAN, PREFERRED, RECOVERED, UNCLEAN, LossyElection
 from millstream_metadata.image import Image, PartitionState
 from millstream_metadata.refusal import Refused
-from millstream_server.v1 import controller_service_pb2 as pb
-from millstream_server.v1 import metadata_command_pb2 as command_pb
+from millstream_protocol.v1 import controller_service_pb2 as pb
+from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 from tests.fakes import metadata_images as images
 from tests.fakes.metadata_requests import execute
 

@@ -10,8 +10,8 @@ from millstream_metadata.decide_in_sync import PARTITIONS_PER_REQUEST_MAX
 from millstream_metadata.decision import ClusterDefaults
 from millstream_metadata.image import Image
 from millstream_metadata.refusal import Refused
-from millstream_server.v1 import controller_service_pb2 as pb
-from millstream_server.v1 import metadata_command_pb2 as command_pb
+from millstream_protocol.v1 import controller_service_pb2 as pb
+from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 from tests.fakes import metadata_images as images
 
 TOPIC = images.topic_id(1)

@@ -7,8 +7,8 @@ import pytest
 from millstream.v1 import metadata_service_pb2 as public
 from millstream_metadata.decide_reassignments import decommissioning
 from millstream_metadata.refusal import Refused
-from millstream_server.v1 import controller_service_pb2 as pb
-from millstream_server.v1 import metadata_command_pb2 as command_pb
+from millstream_protocol.v1 import controller_service_pb2 as pb
+from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 from tests.fakes import metadata_images as images
 from tests.fakes.metadata_requests import execute
 from tests.fakes.moved_partitions import (

@@ -4,8 +4,8 @@ import pytest
 
 from millstream_metadata.decide_nodes import CUT_LOGS_MAX, decide_registration
 from millstream_metadata.image import Image
-from millstream_server.v1 import controller_service_pb2 as controller_pb
-from millstream_server.v1 import metadata_command_pb2 as pb
+from millstream_protocol.v1 import controller_service_pb2 as controller_pb
+from millstream_protocol.v1 import metadata_command_pb2 as pb
 from tests.fakes import metadata_images as images
 from tests.fakes.election_images import (
     cluster,

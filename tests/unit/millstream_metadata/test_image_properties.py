@@ -10,7 +10,7 @@ from millstream_metadata.commands import apply_entry, encode_entry
 from millstream_metadata.delta import delta_between
 from millstream_metadata.image import EMPTY_IMAGE, Image, PartitionState
 from millstream_metadata.image_codec import decode_image, encode_image
-from millstream_server.v1 import metadata_command_pb2 as pb
+from millstream_protocol.v1 import metadata_command_pb2 as pb
 from tests.fakes import metadata_images as images
 from tests.fakes.image_checks import check_image, check_step
 

@@ -8,7 +8,7 @@ from millstream_metadata.elections import without_replica
 from millstream_metadata.image import PartitionState, shape_of
 from millstream_metadata.image_builder import ImageBuilder
 from millstream_metadata.image_codec import encode_partition, seal_partitions
-from millstream_server.v1 import metadata_command_pb2 as pb
+from millstream_protocol.v1 import metadata_command_pb2 as pb
 from tests.fakes import metadata_images as images
 
 PARTITION = PartitionState(7, 1, 3, 4, (1, 2), (1,), (2,), (), 2, "page_cache", 5, recovering=True)

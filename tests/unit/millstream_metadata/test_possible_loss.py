@@ -1,6 +1,6 @@
 """When the election of a replica that had lost its place may lose records (invariants 5 and 7)."""
 
-from millstream_server.v1 import metadata_command_pb2 as pb
+from millstream_protocol.v1 import metadata_command_pb2 as pb
 from tests.fakes import metadata_images as images
 from tests.fakes.election_images import (
     cluster,

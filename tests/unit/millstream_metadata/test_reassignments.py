@@ -1,7 +1,7 @@
 """Moves of partitions to other replicas."""
 
 from millstream_metadata.decide_reassignments import decommissioning
-from millstream_server.v1 import metadata_command_pb2 as command_pb
+from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 from tests.fakes import metadata_images as images
 from tests.fakes.metadata_requests import execute
 from tests.fakes.moved_partitions import DEFAULTS, cluster, error, in_sync, move, partition, request

@@ -10,8 +10,8 @@ from millstream_metadata.delta import delta_between
 from millstream_metadata.image import OFFSETS_TOPIC, Image
 from millstream_metadata.image_codec import decode_image, encode_image
 from millstream_metadata.refusal import Refused
-from millstream_server.v1 import controller_service_pb2 as pb
-from millstream_server.v1 import metadata_command_pb2 as command_pb
+from millstream_protocol.v1 import controller_service_pb2 as pb
+from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 from tests.fakes import metadata_images as images
 
 

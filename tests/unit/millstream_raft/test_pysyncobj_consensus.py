@@ -12,7 +12,7 @@ from millstream_raft.directory_errors import (
     ForeignDirectory,
     NotFormatted,
 )
-from millstream_server.runtime.system import SystemFiles
+from millstream_server.runtime.system.production import SystemFiles
 from tests.fakes.raft_quorum import PATIENT, Ledger, Quorum
 
 

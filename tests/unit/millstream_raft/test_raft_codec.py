@@ -5,6 +5,7 @@ import random
 import pytest
 from google.protobuf.message import DecodeError
 
+from millstream_protocol.v1 import raft_pb2 as wire
 from millstream_raft.raft_codec import MalformedMessage, decode, encode
 from millstream_raft.raft_messages import (
     AppendEntries,
@@ -20,7 +21,6 @@ from millstream_raft.raft_messages import (
     TermNotice,
     VoteGranted,
 )
-from millstream_server.v1 import raft_pb2 as wire
 
 ENTRIES = (LogEntry(b"\1", 5, 2), LogEntry(b"\0payload", 6, 3))
 MESSAGES = [

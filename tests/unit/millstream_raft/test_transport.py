@@ -7,6 +7,8 @@ import pytest
 from structlog.testing import capture_logs
 
 from millstream.transport import Channel
+from millstream_protocol.v1 import raft_pb2 as wire
+from millstream_protocol.v1 import raft_pb2_grpc
 from millstream_raft.raft_config import RaftConfig
 from millstream_raft.raft_messages import (
     AppendEntries,
@@ -24,8 +26,6 @@ from millstream_raft.transport import (
     accept_any_peer,
 )
 from millstream_server.local_cluster.ports import ReservedPorts
-from millstream_server.v1 import raft_pb2 as wire
-from millstream_server.v1 import raft_pb2_grpc
 from tests.fakes.waiting import until
 
 CLUSTER = "cluster"

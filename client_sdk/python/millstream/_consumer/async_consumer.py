@@ -11,7 +11,7 @@ from millstream._client.async_client import AsyncClient, OpenChannel
 from millstream._client.clock import Clock, Real
 from millstream._client.cluster import ClusterChange
 from millstream._client.config import ConsumerConfig
-from millstream._client.leaving import leaving_timeout
+from millstream._client.exit_timeout import exit_timeout
 from millstream._client.malloc import tune_malloc
 from millstream._client.offsets import TopicPartition
 from millstream._client.options import ConsumerOptions
@@ -174,7 +174,7 @@ class AsyncConsumer(AsyncOffsetCalls):
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        await self._close(milliseconds(leaving_timeout(error)), processed=kind is None)
+        await self._close(milliseconds(exit_timeout(error)), processed=kind is None)
 
     # --- subscription -------------------------------------------------------------------------
 

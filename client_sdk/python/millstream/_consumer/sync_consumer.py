@@ -7,8 +7,8 @@ from types import TracebackType
 from typing import Any, Self, TypeVar, Unpack
 
 from millstream._client.clock import Clock, Real
+from millstream._client.exit_timeout import exit_timeout
 from millstream._client.fork import watch_forks
-from millstream._client.leaving import leaving_timeout
 from millstream._client.loop_thread import (
     LoopThread,
     blocking,
@@ -163,7 +163,7 @@ class Consumer(OffsetCalls):
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        self._close(milliseconds(leaving_timeout(error)), processed=kind is None)
+        self._close(milliseconds(exit_timeout(error)), processed=kind is None)
 
     # --- subscription ---------------------------------------------------------------------------
 

@@ -9,8 +9,8 @@ from typing import Any, Self, Unpack
 from millstream._client.async_client import AsyncClient, OpenChannel
 from millstream._client.clock import Clock
 from millstream._client.config import ProducerConfig
+from millstream._client.exit_timeout import exit_timeout
 from millstream._client.foreign_names import ForeignProducerNames
-from millstream._client.leaving import leaving_timeout
 from millstream._client.malloc import tune_malloc
 from millstream._client.options import ProducerOptions
 from millstream._client.retry import Random
@@ -110,7 +110,7 @@ class AsyncProducer(ForeignProducerNames):
         traceback: TracebackType | None,
     ) -> None:
         """Send all waiting records, then stop; on Ctrl-C and cancellation within a second."""
-        await self.close(leaving_timeout(error))
+        await self.close(exit_timeout(error))
 
     # ---- sending
 

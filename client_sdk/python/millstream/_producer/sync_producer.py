@@ -12,9 +12,9 @@ from typing import Any, Self, Unpack
 from millstream._client.async_client import AsyncClient
 from millstream._client.clock import Clock, Real
 from millstream._client.config import ProducerConfig
+from millstream._client.exit_timeout import exit_timeout
 from millstream._client.foreign_names import ForeignProducerNames
 from millstream._client.fork import watch_forks
-from millstream._client.leaving import leaving_timeout
 from millstream._client.loop_thread import LoopThread
 from millstream._client.malloc import tune_malloc
 from millstream._client.options import ProducerOptions
@@ -115,7 +115,7 @@ class Producer(ForeignProducerNames):
         traceback: TracebackType | None,
     ) -> None:
         """Send all waiting records, then stop; on Ctrl-C within a second."""
-        self.close(leaving_timeout(error))
+        self.close(exit_timeout(error))
 
     # ---- sending
 

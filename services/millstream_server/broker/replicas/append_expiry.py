@@ -8,7 +8,7 @@ from millstream_server.broker.replicas.appends import Outcome
 from millstream_server.broker.replicas.partition import Partition
 from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.cluster.metadata_plane import NodePlane
-from millstream_server.runtime.ports import Clock
+from millstream_server.runtime.system.interfaces import Clock
 
 
 class Appending(Protocol):

@@ -7,8 +7,8 @@ from typing import NamedTuple
 
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_server.broker.replicas.refusal import Refusal
-from millstream_server.storage.appends import IncomingBatch
-from millstream_server.storage.producers import Verdict
+from millstream_server.storage.model.appends import IncomingBatch
+from millstream_server.storage.model.producers import Verdict
 
 AppendDone = Callable[["Append", Refusal | None], None]
 

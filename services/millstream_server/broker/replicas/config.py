@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from millstream_server.storage.config import LogConfig
+from millstream_server.storage.model.config import LogConfig
 
 _MIB = 1024 * 1024
 

@@ -11,7 +11,7 @@ from millstream_server.broker.replicas.disk import Disk
 from millstream_server.broker.replicas.read_pool import ReadPool
 from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.cluster.metadata_plane import NodePlane
-from millstream_server.runtime.ports import Clock, Executor
+from millstream_server.runtime.system.interfaces import Clock, Executor
 from millstream_server.storage.directory import LogDirectory
 from millstream_server.storage.writer import DirectoryWriter
 

@@ -23,10 +23,10 @@ from millstream.record.batch import Frame
 from millstream_metadata.topic_config import TopicSettings
 from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.runs import Run
-from millstream_server.storage.converted_batches import Part, to_columnar, to_kafka
-from millstream_server.storage.kafka_batches import unwrap
-from millstream_server.storage.log import Log
-from millstream_server.storage.log_key import LogKey
+from millstream_server.storage.batches.converted_batches import Part, to_columnar, to_kafka
+from millstream_server.storage.batches.kafka_batches import unwrap
+from millstream_server.storage.log.log import Log
+from millstream_server.storage.model.log_key import LogKey
 
 # Uncompressed batches of this size together are converted sooner than a thread is asked.
 _AT_ONCE_BYTES = 4096

@@ -12,9 +12,9 @@ import structlog
 from millstream_server.broker.replicas.config import BrokerConfig
 from millstream_server.broker.replicas.read_pool import ReadPool
 from millstream_server.broker.replicas.refusal import Refusal
-from millstream_server.runtime.ports import Clock
+from millstream_server.runtime.system.interfaces import Clock
 from millstream_server.storage.directory import LogDirectory
-from millstream_server.storage.errors import DiskFullError, DiskRefusedError, StorageError
+from millstream_server.storage.model.errors import DiskFullError, DiskRefusedError, StorageError
 
 _log = structlog.get_logger()
 # A small disk is not all reserve.

@@ -20,7 +20,7 @@ from millstream_server.broker.replicas.credit import Credit
 from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.runs import VERIFIED_BYTES, Run
-from millstream_server.storage.errors import StorageError
+from millstream_server.storage.model.errors import StorageError
 
 # Cold reads of one queue at a time: bounds what is read ahead of a slow peer.
 _COLD_READS_MAX = 2

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Sequence
 
-from millstream_server.runtime.ports import Executor, T
+from millstream_server.runtime.system.interfaces import Executor, T
 
 
 class ReadPool:

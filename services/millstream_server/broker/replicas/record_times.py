@@ -4,8 +4,8 @@ from collections.abc import Sequence
 
 from millstream_metadata.topic_config import TimestampBounds
 from millstream_server.broker.replicas.refusal import Refusal
-from millstream_server.storage.appends import IncomingBatch
-from millstream_server.storage.payloads import times_of, uncompressed
+from millstream_server.storage.batches.payloads import times_of, uncompressed
+from millstream_server.storage.model.appends import IncomingBatch
 
 # What Kafka's producers send for a record without a time.
 _NONE = -1

@@ -1,7 +1,7 @@
 """Why the broker refuses a request: a reason of the error table, known before or after the
 append."""
 
-from millstream_server.runtime.shortening import shortened
+from millstream_protocol.shortening import shortened
 
 
 class Refusal(Exception):

@@ -3,7 +3,7 @@
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.replica import Replica, refusal_of
-from millstream_server.storage.errors import StorageError
+from millstream_server.storage.model.errors import StorageError
 
 # About how long it takes to open one of the waiting partitions, and the longest time after which
 # clients are asked to try again. Thousands of them that ask every quarter of a second would keep

@@ -19,16 +19,16 @@ from millstream_server.broker.replicas.partition import Partition, Role
 from millstream_server.broker.replicas.record_times import doubt_times
 from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.runs import Run, measure, of_one_timestamp_type
-from millstream_server.storage.appends import IncomingBatch, StagedAppend
-from millstream_server.storage.errors import (
+from millstream_server.storage.batches.timestamp_types import retyped
+from millstream_server.storage.log.log import Log
+from millstream_server.storage.model.appends import IncomingBatch, StagedAppend
+from millstream_server.storage.model.errors import (
     DiskFullError,
     LogDamagedError,
     OffsetOutOfRangeError,
     StorageError,
 )
-from millstream_server.storage.log import Log
-from millstream_server.storage.producers import Decision, Verdict
-from millstream_server.storage.timestamp_types import retyped
+from millstream_server.storage.model.producers import Decision, Verdict
 
 _log = structlog.get_logger()
 _REASON_BY_DECISION = {

@@ -11,8 +11,8 @@ from millstream.record import iterate_frames, parse_header
 from millstream.record.batch import ATTRIBUTE_CONTROL, ATTRIBUTE_KAFKA, frame_prefix
 from millstream.record.wire import decode_varint
 from millstream_metadata.topic_config import TopicSettings
-from millstream_server.storage.compacted_batches import from_offset, is_joined
-from millstream_server.storage.timestamp_types import RETYPED
+from millstream_server.storage.batches.compacted_batches import from_offset, is_joined
+from millstream_server.storage.batches.timestamp_types import RETYPED
 
 # Bytes of a read on the event loop whose checksums are verified there, a few milliseconds at most.
 VERIFIED_BYTES = 32 * 1024

@@ -8,9 +8,9 @@ fraction of that, and partitions take turns.
 
 from collections.abc import Callable
 
-from millstream_server.runtime.ports import Clock
-from millstream_server.storage.appends import AppendDone
-from millstream_server.storage.errors import StorageError
+from millstream_server.runtime.system.interfaces import Clock
+from millstream_server.storage.model.appends import AppendDone
+from millstream_server.storage.model.errors import StorageError
 
 # A portion should be on the disk after this long, with what was written before it.
 _GOAL_MS = 50

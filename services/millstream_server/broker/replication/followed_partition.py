@@ -16,6 +16,7 @@ from typing import Any, Protocol
 
 import structlog
 
+from millstream_protocol.v1 import replication_service_pb2 as pb
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.replica import Replica
@@ -28,16 +29,15 @@ from millstream_server.broker.replication.follower_rules import (
     end_epoch,
     truncation_target,
 )
-from millstream_server.runtime.errors import reason_name
-from millstream_server.storage.appends import AppendDone
-from millstream_server.storage.errors import (
+from millstream_server.runtime.rpc.errors import reason_name
+from millstream_server.storage.model.appends import AppendDone
+from millstream_server.storage.model.errors import (
     LogDamagedError,
     LogGoneError,
     MalformedAppendError,
     StorageError,
 )
-from millstream_server.storage.follower import EpochRun, take_frames
-from millstream_server.v1 import replication_service_pb2 as pb
+from millstream_server.storage.model.follower import EpochRun, take_frames
 
 _log = structlog.get_logger()
 # Until the leader's image, or this one, has caught up with the other; longer each time, for a

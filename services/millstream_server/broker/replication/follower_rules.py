@@ -1,6 +1,6 @@
 """What a follower decides about its log, given the leader's answer (invariants 13 to 15). Pure."""
 
-from millstream_server.storage.epochs import EpochHistory
+from millstream_server.storage.model.epochs import EpochHistory
 
 
 class TruncationBelowMarkError(Exception):

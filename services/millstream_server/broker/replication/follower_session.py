@@ -8,6 +8,7 @@ when to ask again.
 import asyncio
 from typing import Protocol
 
+from millstream_protocol.v1 import replication_service_pb2 as pb
 from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
@@ -24,8 +25,7 @@ from millstream_server.broker.replication.transfers import (
     LeaderLog,
     divergence_of,
 )
-from millstream_server.runtime.errors import ServiceError
-from millstream_server.v1 import replication_service_pb2 as pb
+from millstream_server.runtime.rpc.errors import ServiceError
 
 _Key = tuple[bytes, int]
 # Reasons that go away once this broker's image has caught up, or the partition is open; and how

@@ -13,11 +13,11 @@ import structlog
 
 from millstream_metadata.delta import Delta
 from millstream_metadata.image import Image
+from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replication.in_sync_changes import Brokers, wanted_in_sync
-from millstream_server.runtime.errors import ServiceError
-from millstream_server.v1 import controller_service_pb2 as pb
+from millstream_server.runtime.rpc.errors import ServiceError
 
 _log = structlog.get_logger()
 _PROPOSALS_MAX = 1_000

@@ -9,7 +9,7 @@ from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replication.added_copies import AddedCopies
 from millstream_server.broker.replication.follower_session import CandidateWatch, FollowerSession
 from millstream_server.broker.replication.transfers import Lane
-from millstream_server.runtime.errors import ServiceError
+from millstream_server.runtime.rpc.errors import ServiceError
 
 _log = structlog.get_logger()
 

@@ -8,14 +8,14 @@ from typing import TYPE_CHECKING, Any
 import grpc
 import structlog
 
+from millstream_protocol.v1 import replication_service_pb2 as pb
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replication.followed_partition import FollowedPartition
 from millstream_server.broker.replication.follower_lane import FollowerLane
-from millstream_server.runtime.errors import ServiceError, error_of
-from millstream_server.v1 import replication_service_pb2 as pb
+from millstream_server.runtime.rpc.errors import ServiceError, error_of
 
 if TYPE_CHECKING:
-    from millstream_server.v1 import replication_service_pb2_grpc as pb_grpc
+    from millstream_protocol.v1 import replication_service_pb2_grpc as pb_grpc
 
 _log = structlog.get_logger()
 _LANES = (pb.REPLICATION_LANE_TAIL, pb.REPLICATION_LANE_CATCH_UP)

@@ -8,11 +8,11 @@ header              serialised ReplicatedPartition without frames
 from collections.abc import Sequence
 
 from millstream.record.wire import encode_varint
+from millstream_protocol.v1 import replication_service_pb2 as pb
 from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replication.transfers import Transfer
-from millstream_server.runtime.errors import reason_number
-from millstream_server.storage.epochs import EpochEnd
-from millstream_server.v1 import replication_service_pb2 as pb
+from millstream_server.runtime.rpc.errors import reason_number
+from millstream_server.storage.model.epochs import EpochEnd
 
 _ENTRY_TAG = b"\x12"
 _FRAMES_TAG = b"\x7a"

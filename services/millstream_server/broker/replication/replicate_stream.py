@@ -7,13 +7,13 @@ from typing import Any
 
 import grpc
 
+from millstream_protocol.v1 import replication_service_pb2 as pb
 from millstream_server.broker.replication.follower_session import FollowerSession
 from millstream_server.broker.replication.leader import Hello, Leader
 from millstream_server.broker.replication.leader_wire import welcome_message
 from millstream_server.broker.replication.transfers import Lane
-from millstream_server.runtime.callers import Callers
-from millstream_server.runtime.errors import ServiceError
-from millstream_server.v1 import replication_service_pb2 as pb
+from millstream_server.runtime.rpc.callers import Callers
+from millstream_server.runtime.rpc.errors import ServiceError
 
 _Context = grpc.aio.ServicerContext[Any, Any]
 _HELLO_TIMEOUT_S = 5.0

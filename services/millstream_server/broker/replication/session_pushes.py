@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from typing import Protocol
 
+from millstream_protocol.v1 import replication_service_pb2 as pb
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.pending_progress import PendingProgress
 from millstream_server.broker.replicas.push_queue import PushedPartition, PushQueue
@@ -17,8 +18,7 @@ from millstream_server.broker.replication.transfers import (
     LaneBounds,
     Transfer,
 )
-from millstream_server.storage.log import Log
-from millstream_server.v1 import replication_service_pb2 as pb
+from millstream_server.storage.log.log import Log
 
 # Longest wait of a copy that is held back: the limit may be raised meanwhile.
 _HELD_MS_MAX = 500

@@ -10,7 +10,7 @@ import enum
 from typing import NamedTuple
 
 from millstream_server.broker.replicas.refusal import Refusal
-from millstream_server.storage.epochs import EpochEnd, EpochHistory
+from millstream_server.storage.model.epochs import EpochEnd, EpochHistory
 
 
 class Lane(enum.IntEnum):

@@ -10,15 +10,15 @@ from typing import Protocol, TypeVar
 from google.protobuf.message import Message
 
 from millstream_metadata.image import Image
+from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.fresh_images import FreshImages
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.cluster.watch_streams import out_of_touch
 from millstream_server.kafka.protocol.errors import code_of
 from millstream_server.kafka.protocol.route import Call
-from millstream_server.runtime.audit import audited
-from millstream_server.runtime.errors import ServiceError
-from millstream_server.v1 import controller_service_pb2 as pb
+from millstream_server.runtime.rpc.audit import audited
+from millstream_server.runtime.rpc.errors import ServiceError
 
 T = TypeVar("T")
 

@@ -17,7 +17,7 @@ from millstream_server.kafka.protocol.messages.describe_configs import (
 from millstream_server.kafka.protocol.messages.describe_configs import (
     DescribeConfigsSynonym as Synonym,
 )
-from millstream_server.runtime.addresses import join_address
+from millstream_server.runtime.network.addresses import join_address
 
 
 class _Source(IntEnum):

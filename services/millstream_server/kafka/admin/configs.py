@@ -8,6 +8,7 @@ from millstream.v1 import metadata_service_pb2 as public
 from millstream_metadata import topic_config
 from millstream_metadata.image import Image, TopicState
 from millstream_metadata.stored_configs import as_set
+from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.fresh_images import FreshImages
 from millstream_server.cluster.topic_lookup import topic_by_name
@@ -17,8 +18,7 @@ from millstream_server.kafka.protocol.messages import alter_configs as whole
 from millstream_server.kafka.protocol.messages import describe_configs as describe
 from millstream_server.kafka.protocol.messages import incremental_alter_configs as incremental
 from millstream_server.kafka.protocol.route import Call, Route
-from millstream_server.runtime.errors import ServiceError
-from millstream_server.v1 import controller_service_pb2 as pb
+from millstream_server.runtime.rpc.errors import ServiceError
 
 # Kafka's numbers for kinds of resources, and for operations on a key.
 _TOPIC, _BROKER = 2, 4

@@ -25,7 +25,7 @@ from millstream_server.kafka.protocol.errors import code_of
 from millstream_server.kafka.protocol.messages import describe_cluster, metadata
 from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
 from millstream_server.kafka.protocol.route import Call, Route
-from millstream_server.runtime.errors import ServiceError
+from millstream_server.runtime.rpc.errors import ServiceError
 
 _log = structlog.get_logger()
 # Longest time that one request spends creating topics. The client asks again for the rest.

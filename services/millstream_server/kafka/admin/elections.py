@@ -5,6 +5,7 @@ from collections.abc import Iterable
 from millstream.v1 import metadata_service_pb2 as public
 from millstream_metadata.decide_elections import ELECTIONS_MAX
 from millstream_metadata.image import Image
+from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.kafka.admin.changes import Change, Changes, errors_into
 from millstream_server.kafka.admin.partition_results import (
     Place,
@@ -22,8 +23,7 @@ from millstream_server.kafka.protocol.messages.elect_leaders import (
 )
 from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
 from millstream_server.kafka.protocol.route import Call
-from millstream_server.runtime.errors import ServiceError
-from millstream_server.v1 import controller_service_pb2 as pb
+from millstream_server.runtime.rpc.errors import ServiceError
 
 _PREFERRED, _UNCLEAN = 0, 1
 _KINDS = {_PREFERRED: public.ELECTION_KIND_PREFERRED, _UNCLEAN: public.ELECTION_KIND_UNCLEAN}

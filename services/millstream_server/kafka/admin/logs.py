@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from millstream.v1 import broker_service_pb2 as public
 from millstream_metadata import topic_config
-from millstream_server.broker import log_dirs
+from millstream_server.broker.admin import log_dirs
 from millstream_server.broker.app import BrokerApp
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.metadata_plane import MetadataPlane
@@ -22,7 +22,7 @@ from millstream_server.kafka.protocol.messages import delete_records as delete
 from millstream_server.kafka.protocol.messages import describe_log_dirs as describe
 from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
 from millstream_server.kafka.protocol.route import Call, Route
-from millstream_server.runtime.errors import ServiceError, reason_name
+from millstream_server.runtime.rpc.errors import ServiceError, reason_name
 
 # In place of an offset: all records.
 _HIGH_WATERMARK = -1

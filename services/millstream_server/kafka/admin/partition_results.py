@@ -7,7 +7,7 @@ from millstream.v1 import metadata_service_pb2 as public
 from millstream_metadata.image import Image, PartitionState
 from millstream_server.kafka.admin.changes import Result
 from millstream_server.kafka.protocol.errors import code_of
-from millstream_server.runtime.errors import ServiceError, reason_name
+from millstream_server.runtime.rpc.errors import ServiceError, reason_name
 
 T = TypeVar("T")
 # A topic's name and the number of one of its partitions.

@@ -10,8 +10,8 @@ from millstream_server.kafka.protocol.errors import code_of
 from millstream_server.kafka.protocol.messages import describe_quorum as describe
 from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
 from millstream_server.kafka.protocol.route import Call
-from millstream_server.runtime.addresses import split_address
-from millstream_server.runtime.errors import ServiceError
+from millstream_server.runtime.network.addresses import split_address
+from millstream_server.runtime.rpc.errors import ServiceError
 
 _TOPIC = "__cluster_metadata"
 _UNKNOWN = -1

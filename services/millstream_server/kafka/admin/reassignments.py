@@ -5,6 +5,7 @@ from collections.abc import Iterable, Sequence
 from millstream.v1 import metadata_service_pb2 as public
 from millstream_metadata.decide_reassignments import REASSIGNMENTS_MAX
 from millstream_metadata.image import Image
+from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.cluster.fresh_images import FreshImages
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.kafka.admin.changes import Change, Changes, check_replica_ids, errors_into
@@ -19,8 +20,7 @@ from millstream_server.kafka.protocol.messages import alter_partition_reassignme
 from millstream_server.kafka.protocol.messages import list_partition_reassignments as ongoing
 from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
 from millstream_server.kafka.protocol.route import Call
-from millstream_server.runtime.errors import ServiceError
-from millstream_server.v1 import controller_service_pb2 as pb
+from millstream_server.runtime.rpc.errors import ServiceError
 
 
 async def alter_reassignments(

@@ -5,6 +5,8 @@ from functools import partial
 from operator import attrgetter
 
 from millstream.v1 import metadata_service_pb2 as public
+from millstream_protocol.v1 import controller_service_pb2 as pb
+from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 from millstream_server.cluster.topic_lookup import topic_by_id, topic_by_name
 from millstream_server.kafka.admin.changes import (
     Change,
@@ -21,9 +23,7 @@ from millstream_server.kafka.protocol.messages import create_topics as create
 from millstream_server.kafka.protocol.messages import delete_topics as delete
 from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
 from millstream_server.kafka.protocol.route import Call, Route
-from millstream_server.runtime.errors import ServiceError
-from millstream_server.v1 import controller_service_pb2 as pb
-from millstream_server.v1 import metadata_command_pb2 as command_pb
+from millstream_server.runtime.rpc.errors import ServiceError
 
 # In place of a number of partitions or replicas: as configured, or as the assignments have.
 _NOT_GIVEN = -1

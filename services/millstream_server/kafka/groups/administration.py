@@ -3,18 +3,18 @@
 from functools import partial
 
 from millstream.v1 import group_coordinator_service_pb2 as pb
-from millstream_server.coordinator.changes import Moment, Result
-from millstream_server.coordinator.consumer_protocol import (
+from millstream_server.coordinator.groups.group_shard import GroupShard
+from millstream_server.coordinator.groups.handlers.group_requests import GroupSummary, classic_type
+from millstream_server.coordinator.groups.state.changes import Moment, Result
+from millstream_server.coordinator.groups.state.consumer_protocol import (
     CONSUMER,
     encode_assignment,
     encode_subscription,
 )
-from millstream_server.coordinator.group import Group, GroupState
-from millstream_server.coordinator.group_requests import GroupSummary, classic_type
-from millstream_server.coordinator.group_shard import GroupShard
-from millstream_server.coordinator.records import Partitions, by_topic
-from millstream_server.coordinator.refusal import Refusal
-from millstream_server.coordinator.topics import TopicIndex
+from millstream_server.coordinator.groups.state.group import Group, GroupState
+from millstream_server.coordinator.groups.state.records import Partitions, by_topic
+from millstream_server.coordinator.groups.state.refusal import Refusal
+from millstream_server.coordinator.groups.state.topics import TopicIndex
 from millstream_server.kafka.groups.errors import code_for
 from millstream_server.kafka.groups.local_groups import LocalGroups, each
 from millstream_server.kafka.protocol.messages import consumer_group_describe as consumer

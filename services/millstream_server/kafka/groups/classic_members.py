@@ -1,11 +1,15 @@
 """JoinGroup, SyncGroup, Heartbeat and LeaveGroup."""
 
-from millstream_server.coordinator.changes import Moment, Reason, Result
-from millstream_server.coordinator.classic_membership import ClassicJoin, IdGiven, Sender
-from millstream_server.coordinator.classic_rebalancing import Joined, Synced
-from millstream_server.coordinator.group_shard import GroupShard
-from millstream_server.coordinator.records import ClassicMember, MemberMetadata
-from millstream_server.coordinator.refusal import Refusal
+from millstream_server.coordinator.groups.group_shard import GroupShard
+from millstream_server.coordinator.groups.handlers.classic_membership import (
+    ClassicJoin,
+    IdGiven,
+    Sender,
+)
+from millstream_server.coordinator.groups.handlers.classic_rebalancing import Joined, Synced
+from millstream_server.coordinator.groups.state.changes import Moment, Reason, Result
+from millstream_server.coordinator.groups.state.records import ClassicMember, MemberMetadata
+from millstream_server.coordinator.groups.state.refusal import Refusal
 from millstream_server.kafka.groups.errors import code_for
 from millstream_server.kafka.groups.local_groups import LocalGroups, each
 from millstream_server.kafka.protocol.messages.error_codes import ErrorCode

@@ -4,11 +4,11 @@ import asyncio
 
 import structlog
 
-from millstream_server.coordinator.refusal import Refusal
+from millstream_protocol.shortening import shortened
+from millstream_server.coordinator.groups.state.refusal import Refusal
 from millstream_server.kafka.protocol.errors import code_of
 from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
 from millstream_server.kafka.protocol.route import Call
-from millstream_server.runtime.shortening import shortened
 
 _log = structlog.get_logger()
 

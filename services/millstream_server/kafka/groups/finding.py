@@ -7,6 +7,7 @@ from collections.abc import Sequence
 import structlog
 
 from millstream_metadata.image import Image, ShardLease
+from millstream_protocol.shortening import shortened
 from millstream_server.cluster.coordinators import coordinator_of, ensure_shards
 from millstream_server.cluster.dead_nodes import DeadNodes
 from millstream_server.cluster.metadata_plane import MetadataPlane
@@ -17,8 +18,7 @@ from millstream_server.kafka.protocol.messages.find_coordinator import (
     FindCoordinatorResponse,
 )
 from millstream_server.kafka.protocol.route import Call
-from millstream_server.runtime.errors import ServiceError
-from millstream_server.runtime.shortening import shortened
+from millstream_server.runtime.rpc.errors import ServiceError
 
 _log = structlog.get_logger()
 _GROUP = 0

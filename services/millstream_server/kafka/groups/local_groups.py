@@ -13,17 +13,17 @@ from google.protobuf.message import Message
 from millstream.transport.client_tasks import start_subtask
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.cluster.topic_lookup import NamedPartitions
-from millstream_server.coordinator.admission import Admission
 from millstream_server.coordinator.app import CoordinatorApp
-from millstream_server.coordinator.changes import Moment, Result
-from millstream_server.coordinator.group_requests import GroupSummary
-from millstream_server.coordinator.group_shard import GroupShard
-from millstream_server.coordinator.refusal import Refusal
-from millstream_server.coordinator.shard_runtime import Handler, ShardRuntime
+from millstream_server.coordinator.groups.group_shard import GroupShard
+from millstream_server.coordinator.groups.handlers.admission import Admission
+from millstream_server.coordinator.groups.handlers.group_requests import GroupSummary
+from millstream_server.coordinator.groups.state.changes import Moment, Result
+from millstream_server.coordinator.groups.state.refusal import Refusal
+from millstream_server.coordinator.shards.runtime import Handler, ShardRuntime
 from millstream_server.kafka.groups.errors import RefusalLog
 from millstream_server.kafka.protocol.route import Call
-from millstream_server.runtime.audit import audited
-from millstream_server.runtime.errors import ServiceError
+from millstream_server.runtime.rpc.audit import audited
+from millstream_server.runtime.rpc.errors import ServiceError
 
 T = TypeVar("T")
 Item = TypeVar("Item")

@@ -6,21 +6,21 @@ from functools import partial
 from typing import Any
 
 from millstream.v1 import group_coordinator_service_pb2 as pb
-from millstream_server.coordinator.changes import Moment, Result
-from millstream_server.coordinator.classic_membership import Sender
-from millstream_server.coordinator.committed_offsets import OffsetCommit
-from millstream_server.coordinator.consumer_protocol import CONSUMER
-from millstream_server.coordinator.group_requests import classic_type
-from millstream_server.coordinator.group_shard import GroupShard
-from millstream_server.coordinator.records import CommittedOffset, Partition
-from millstream_server.coordinator.refusal import Refusal
-from millstream_server.coordinator.topics import TopicIndex
+from millstream_server.coordinator.groups.group_shard import GroupShard
+from millstream_server.coordinator.groups.handlers.classic_membership import Sender
+from millstream_server.coordinator.groups.handlers.group_requests import classic_type
+from millstream_server.coordinator.groups.state.changes import Moment, Result
+from millstream_server.coordinator.groups.state.committed_offsets import OffsetCommit
+from millstream_server.coordinator.groups.state.consumer_protocol import CONSUMER
+from millstream_server.coordinator.groups.state.records import CommittedOffset, Partition
+from millstream_server.coordinator.groups.state.refusal import Refusal
+from millstream_server.coordinator.groups.state.topics import TopicIndex
 from millstream_server.kafka.groups.errors import code_for
 from millstream_server.kafka.groups.local_groups import LocalGroups, each
 from millstream_server.kafka.protocol.messages import offset_commit, offset_delete, offset_fetch
 from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
 from millstream_server.kafka.protocol.route import Call
-from millstream_server.runtime.errors import reason_number
+from millstream_server.runtime.rpc.errors import reason_number
 
 # (topic name, partition number)
 _Place = tuple[str, int]

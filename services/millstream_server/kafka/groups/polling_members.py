@@ -3,11 +3,11 @@
 import asyncio
 from dataclasses import replace
 
-from millstream_server.coordinator.admission import may_name_topic
-from millstream_server.coordinator.membership import JoinRequest
-from millstream_server.coordinator.polling_membership import Poll, PollReply
-from millstream_server.coordinator.records import MemberMetadata, Partitions, by_topic
-from millstream_server.coordinator.refusal import Refusal
+from millstream_server.coordinator.groups.handlers.admission import may_name_topic
+from millstream_server.coordinator.groups.handlers.membership import JoinRequest
+from millstream_server.coordinator.groups.handlers.polling_membership import Poll, PollReply
+from millstream_server.coordinator.groups.state.records import MemberMetadata, Partitions, by_topic
+from millstream_server.coordinator.groups.state.refusal import Refusal
 from millstream_server.kafka.groups.errors import code_for
 from millstream_server.kafka.groups.local_groups import LocalGroups
 from millstream_server.kafka.protocol.messages.consumer_group_heartbeat import (

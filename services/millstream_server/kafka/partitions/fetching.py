@@ -7,7 +7,7 @@ in every request (KIP-227).
 import asyncio
 from functools import partial
 
-from millstream_server.broker.nearest import nearest_replica
+from millstream_server.broker.fetch.nearest import nearest_replica
 from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.kafka.partitions.early_answers import EarlyAnswers

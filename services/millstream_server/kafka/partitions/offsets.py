@@ -4,7 +4,7 @@ import asyncio
 from contextlib import suppress
 from functools import partial
 
-from millstream_server.broker.jobs import run_job
+from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.kafka.partitions.leaders import Leaders, partition_code
@@ -12,7 +12,7 @@ from millstream_server.kafka.protocol.messages import list_offsets
 from millstream_server.kafka.protocol.messages import offset_for_leader_epoch as epoch_ends
 from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
 from millstream_server.kafka.protocol.route import Call
-from millstream_server.storage.errors import StorageError
+from millstream_server.storage.model.errors import StorageError
 
 # What a client asks for in the place of a time.
 _LATEST, _EARLIEST, _NEWEST_TIME, _EARLIEST_LOCAL = -1, -2, -3, -4

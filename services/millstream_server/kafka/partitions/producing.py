@@ -12,9 +12,9 @@ from functools import partial
 import structlog
 
 from millstream.v1 import broker_service_pb2 as pb
-from millstream_server.broker.appender import Appender
-from millstream_server.broker.kafka_intake import wrap
-from millstream_server.broker.limits import ByteBudget
+from millstream_server.broker.produce.appender import Appender
+from millstream_server.broker.produce.kafka_intake import wrap
+from millstream_server.broker.produce.limits import ByteBudget
 from millstream_server.broker.replicas.appends import Append
 from millstream_server.broker.replicas.record_times import InvalidTimestamp
 from millstream_server.broker.replicas.refusal import Refusal

@@ -6,15 +6,15 @@ from collections.abc import Iterable
 from functools import partial
 from typing import NamedTuple
 
-from millstream_server.broker.jobs import run_job
 from millstream_server.broker.replicas.context import BrokerContext
+from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.runs import Run, has_records
 from millstream_server.kafka.protocol.encoding.wire import Pieces
 from millstream_server.kafka.protocol.messages import fetch
-from millstream_server.storage.errors import StorageError
-from millstream_server.storage.kafka_batches import unwrap
+from millstream_server.storage.batches.kafka_batches import unwrap
+from millstream_server.storage.model.errors import StorageError
 
 # What one request may read on the event loop: some milliseconds if the batches are tiny.
 _AT_ONCE_BYTES = 128 * 1024

@@ -36,7 +36,7 @@ from millstream_server.kafka.protocol.messages import (
     sync_group,
 )
 from millstream_server.kafka.protocol.route import Call
-from millstream_server.runtime.callers import certified_name
+from millstream_server.runtime.rpc.callers import certified_name
 
 _log = structlog.get_logger()
 # uvloop's TLS drops its buffer if a client closes while reading is paused, as a producer with

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
-from millstream_server.runtime.errors import ServiceError
+from millstream_server.runtime.rpc.errors import ServiceError
 
 _ON_LOOP_BYTES_MAX = 4 * 1024
 

@@ -13,8 +13,8 @@ from millstream.transport.header_fields import HEADER_LIST_BYTES_MAX, Fields, li
 from millstream.transport.server_call import FindHandler
 from millstream.transport.time_budget import Share
 from millstream.transport.windows import HeldBytes
-from millstream_server.runtime.errors import ServiceError
-from millstream_server.runtime.node_gate import is_public
+from millstream_server.runtime.rpc.errors import ServiceError
+from millstream_server.runtime.rpc.node_gate import is_public
 from millstream_server.runtime.web import cors
 from millstream_server.runtime.web.call import WebCall
 from millstream_server.runtime.web.converter import Converter

@@ -19,7 +19,7 @@ from millstream.transport.messages import BodyReader, MessageFault
 from millstream.transport.peers import address_of, identity_of
 from millstream.transport.time_budget import Share
 from millstream.transport.windows import HeldBytes
-from millstream_server.runtime.shortening import shortened
+from millstream_protocol.shortening import shortened
 
 _KEEPALIVE_PROBES = 3
 

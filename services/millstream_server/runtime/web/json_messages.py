@@ -12,8 +12,8 @@ from typing import Any
 from google.protobuf import json_format, message_factory
 from google.protobuf.descriptor import FieldDescriptor, MethodDescriptor
 
-from millstream_server.runtime.errors import ServiceError
-from millstream_server.runtime.requests import refuses_unknown_fields, unknown_field_sentence
+from millstream_server.runtime.rpc.errors import ServiceError
+from millstream_server.runtime.rpc.requests import refuses_unknown_fields, unknown_field_sentence
 
 # Less than for Protobuf: parsed JSON takes up to thirty times its size in memory.
 JSON_BYTES_MAX = 4 * 1024 * 1024

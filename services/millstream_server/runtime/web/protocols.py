@@ -13,8 +13,8 @@ from enum import Enum, auto
 
 from millstream.transport.header_fields import read_timeout
 from millstream.transport.messages import gunzip
-from millstream_server.runtime.errors import ServiceError
-from millstream_server.runtime.requests import MESSAGE_BYTES_MAX
+from millstream_server.runtime.network.channels import MESSAGE_BYTES_MAX
+from millstream_server.runtime.rpc.errors import ServiceError
 from millstream_server.runtime.web.statuses import Status
 
 _PREFIX = struct.Struct(">BI")

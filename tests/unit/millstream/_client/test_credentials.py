@@ -8,8 +8,8 @@ import grpc
 import pytest
 
 from millstream import Admin, AsyncAdmin, InvalidConfigError
-from tests.fakes.authority import LOOPBACK, Authority
 from tests.fakes.broker import FakeCluster
+from tests.fakes.certificate_authority import LOOPBACK, Authority
 
 
 class Secured:

@@ -16,9 +16,9 @@ from structlog.testing import capture_logs
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_server.broker.replicas.config import BrokerConfig
 from millstream_server.broker.replicas.partition import Role
-from millstream_server.runtime.errors import ServiceError, error_of, reason_number
-from millstream_server.runtime.ports import File
-from millstream_server.runtime.system import SystemFile, SystemFiles
+from millstream_server.runtime.rpc.errors import ServiceError, error_of, reason_number
+from millstream_server.runtime.system.interfaces import File
+from millstream_server.runtime.system.production import SystemFile, SystemFiles
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request, with_config
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.waiting import until

@@ -11,7 +11,7 @@ from millstream.record.batch import (
     parse_header,
 )
 from millstream.v1 import broker_service_pb2 as pb
-from millstream_server.broker.decoding import Window, decode_run
+from millstream_server.broker.fetch.decoding import Window, decode_run
 
 _NO_STOP = 1 << 62
 

@@ -8,9 +8,9 @@ from typing import Any
 
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_server.broker.replicas.partition import Role
-from millstream_server.runtime.errors import reason_number
-from millstream_server.runtime.ports import File
-from millstream_server.runtime.system import SystemFiles
+from millstream_server.runtime.rpc.errors import reason_number
+from millstream_server.runtime.system.interfaces import File
+from millstream_server.runtime.system.production import SystemFiles
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request, with_config
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.waiting import until

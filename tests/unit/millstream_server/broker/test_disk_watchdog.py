@@ -1,6 +1,6 @@
 """A slow operation is reported only if it continues after its thread had the GIL."""
 
-from millstream_server.broker.disk_watchdog import DiskWatchdog
+from millstream_server.broker.maintenance.disk_watchdog import DiskWatchdog
 from tests.fakes.manual_clock import ManualClock
 
 

@@ -1,7 +1,7 @@
 """What a `Fetch` stream holds in memory, looked at without a network."""
 
 from millstream.v1 import broker_service_pb2 as pb
-from millstream_server.broker.fetch_stream import FetchStream
+from millstream_server.broker.fetch.fetch_stream import FetchStream
 from tests.fakes.broker_node import BrokerNode, batch_of
 
 PARTITIONS = 5

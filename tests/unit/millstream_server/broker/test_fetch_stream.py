@@ -10,7 +10,7 @@ import pytest
 from millstream.record import decode_records
 from millstream.v1 import broker_service_pb2 as pb
 from millstream.v1 import errors_pb2, record_pb2
-from millstream_server.runtime.errors import error_of, reason_number
+from millstream_server.runtime.rpc.errors import error_of, reason_number
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request, with_config
 from tests.fakes.cluster import FakeMetadata
 

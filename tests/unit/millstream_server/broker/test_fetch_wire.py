@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 from millstream.record import build_batch, encode_records
 from millstream.record.batch import broker_head, frame
 from millstream.v1 import broker_service_pb2 as pb
-from millstream_server.broker.fetch_wire import (
+from millstream_server.broker.fetch.fetch_wire import (
     encode_entry,
     error_header,
     join_entries,

@@ -3,8 +3,8 @@
 from collections.abc import Awaitable, Callable
 
 from millstream.v1 import broker_service_pb2 as pb
-from millstream_server.runtime.callers import CertifiedCallers
-from millstream_server.runtime.errors import reason_name
+from millstream_server.runtime.rpc.callers import CertifiedCallers
+from millstream_server.runtime.rpc.errors import reason_name
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request
 
 

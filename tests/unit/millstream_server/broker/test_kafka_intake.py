@@ -9,9 +9,9 @@ import pytest
 from millstream.record import CorruptRecordsError
 from millstream.record.batch import NewerBatchError, frame
 from millstream_server.broker.replicas.refusal import Refusal
-from millstream_server.storage import kafka_records
-from millstream_server.storage.compacted_batches import placed_like
-from millstream_server.storage.converted_batches import to_columnar
+from millstream_server.storage.batches import kafka_records
+from millstream_server.storage.batches.compacted_batches import placed_like
+from millstream_server.storage.batches.converted_batches import to_columnar
 from tests.fakes.kafka_batches import (
     MIB,
     NOW_MS,

@@ -10,14 +10,14 @@ import pytest
 from millstream.record import build_batch, compress, encode_records, parse_header
 from millstream.record.batch import ATTRIBUTE_CONTROL
 from millstream.v1 import broker_service_pb2 as pb
-from millstream_server.broker import appender
-from millstream_server.broker.decoding import Window, decode_run
-from millstream_server.broker.kafka_intake import wrap
+from millstream_server.broker.fetch.decoding import Window, decode_run
+from millstream_server.broker.produce import appender
+from millstream_server.broker.produce.kafka_intake import wrap
 from millstream_server.broker.replicas.appends import Append
 from millstream_server.broker.replicas.conversions import Conversions
 from millstream_server.broker.replicas.runs import measure
-from millstream_server.cli.log_inspection import inspect_segment
-from millstream_server.cli.log_records import batch_records
+from millstream_server.cli.segments.inspection import inspect_segment
+from millstream_server.cli.segments.records import batch_records
 from millstream_server.storage import (
     Decision,
     DiskFullError,
@@ -25,10 +25,10 @@ from millstream_server.storage import (
     LogConfig,
     LogDamagedError,
     NewerFormatError,
-    folder_checkpoints,
 )
-from millstream_server.storage.follower import take_frames
-from millstream_server.storage.kafka_batches import unwrap
+from millstream_server.storage.batches.kafka_batches import unwrap
+from millstream_server.storage.checkpoints import folder_checkpoints
+from millstream_server.storage.model.follower import take_frames
 from tests.fakes.compacting import compact
 from tests.fakes.kafka_batches import (
     MIB,

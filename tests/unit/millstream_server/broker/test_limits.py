@@ -2,7 +2,7 @@
 
 import pytest
 
-from millstream_server.broker.limits import ByteBudget
+from millstream_server.broker.produce.limits import ByteBudget
 from millstream_server.broker.replicas.refusal import Refusal
 
 

@@ -10,10 +10,10 @@ from millstream_metadata.decide import decide
 from millstream_metadata.decision import ClusterDefaults
 from millstream_metadata.image import Image, PartitionState
 from millstream_metadata.refusal import Refused
-from millstream_server.broker.log_reports import Damage, LogReports
+from millstream_protocol.v1 import controller_service_pb2 as pb
+from millstream_server.broker.lifecycle.log_reports import Damage, LogReports
 from millstream_server.broker.replicas.context import BrokerContext
-from millstream_server.runtime.errors import ServiceError
-from millstream_server.v1 import controller_service_pb2 as pb
+from millstream_server.runtime.rpc.errors import ServiceError
 from tests.fakes import metadata_images as images
 
 TOPIC = images.topic_id(1)

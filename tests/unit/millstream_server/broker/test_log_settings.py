@@ -4,8 +4,8 @@ import pytest
 
 from millstream_metadata.image import PartitionState, TopicState
 from millstream_metadata.topic_config import settings
-from millstream_server.broker.log_settings import log_config
-from millstream_server.storage.config import LogConfig
+from millstream_server.broker.lifecycle.log_settings import log_config
+from millstream_server.storage.model.config import LogConfig
 
 MIB = 1024 * 1024
 PARTITION = PartitionState(0, 1, 1, 1, (1,), (1,))

@@ -1,6 +1,6 @@
 """What a broker tells a scrape, whatever its threads do meanwhile."""
 
-from millstream_server.storage.log import Log
+from millstream_server.storage.log.log import Log
 from tests.fakes.broker_node import BrokerNode
 
 

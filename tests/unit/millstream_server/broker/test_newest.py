@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from millstream_server.broker.newest import newest
+from millstream_server.broker.fetch.newest import newest
 
 
 def test_they_come_oldest_first_from_all_partitions() -> None:

@@ -6,8 +6,8 @@ import errno
 import pytest
 
 from millstream_server.broker.replicas.refusal import Refusal
-from millstream_server.runtime.system import SystemFiles
-from millstream_server.storage.log_key import LogKey
+from millstream_server.runtime.system.production import SystemFiles
+from millstream_server.storage.model.log_key import LogKey
 from tests.fakes.broker_node import BrokerNode
 from tests.fakes.cluster import FakeMetadata
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 from structlog.testing import capture_logs
 
 from millstream_metadata.image import Image, PartitionState, Reassignment
-from millstream_server.broker.restarting import short_without, still_copying
+from millstream_server.broker.lifecycle.restarting import short_without, still_copying
 from tests.fakes.broker_node import BrokerNode
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.election_images import cluster, fenced, partition, restarted

@@ -4,7 +4,7 @@ import pytest
 
 from millstream.record import iterate_frames, parse_header
 from millstream_server.broker.replicas.runs import from_within, measure
-from millstream_server.storage.compacted_batches import BatchCompactor
+from millstream_server.storage.batches.compacted_batches import BatchCompactor
 from tests.fakes.stored_batches import framed, records_in, stored_batch
 
 RECORDS = [(offset, 1_000, b"k%d" % offset, b"value", []) for offset in range(10, 15)]

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from millstream_server.broker.scrub import Scrub
-from millstream_server.storage.errors import LogDamagedError
+from millstream_server.broker.maintenance.scrub import Scrub
+from millstream_server.storage.model.errors import LogDamagedError
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request, with_config
 from tests.fakes.cluster import FakeMetadata
 

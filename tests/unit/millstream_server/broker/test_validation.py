@@ -16,13 +16,13 @@ from millstream.record import (
 )
 from millstream.record.compression import CODEC_NUMBERS
 from millstream.record.wire import RawRecords
-from millstream_server.broker.replicas.refusal import Refusal
-from millstream_server.broker.validation import (
+from millstream_server.broker.produce.validation import (
     any_slow_to_check,
     check_headers,
     check_payloads,
     parse_batches,
 )
+from millstream_server.broker.replicas.refusal import Refusal
 
 RECORD_BYTES_MAX = 1024
 

@@ -4,7 +4,7 @@ import dataclasses
 from enum import Enum
 from typing import NamedTuple
 
-from millstream_server.cli.documents import camel, document
+from millstream_server.cli.admin.documents import camel, document
 
 
 class State(Enum):

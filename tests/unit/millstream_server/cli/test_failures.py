@@ -3,7 +3,7 @@
 import pytest
 
 import millstream
-from millstream_server.cli.failures import exit_code_of, sentence_of
+from millstream_server.cli.invocation.failures import exit_code_of, sentence_of
 
 
 @pytest.mark.parametrize(

@@ -2,14 +2,14 @@
 
 import pytest
 
-from millstream_server.cli.failures import UsageError
-from millstream_server.cli.group_reset import (
+from millstream_server.cli.admin.group_reset import (
     PartitionBounds,
     ResetTarget,
     parse_topic_choice,
     plan_resets,
 )
-from millstream_server.cli.reset_command import choose_target
+from millstream_server.cli.commands.reset import choose_target
+from millstream_server.cli.invocation.failures import UsageError
 
 NOW = 1_700_000_000_000
 NONE_GIVEN = {

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from millstream_server.cli.health_assessment import Severity, assess, unreachable
+from millstream_server.cli.admin.health_assessment import Severity, assess, unreachable
 
 
 def node(node_id: int, role: str, *, fenced: bool = False) -> dict[str, Any]:

@@ -7,9 +7,9 @@ import pytest
 
 from millstream.record import build_batch, encode_records
 from millstream.record.batch import broker_head, frame, parse_header
-from millstream_server.cli.log_inspection import inspect_segment
-from millstream_server.cli.log_records import batch_records
 from millstream_server.cli.main import main
+from millstream_server.cli.segments.inspection import inspect_segment
+from millstream_server.cli.segments.records import batch_records
 
 T0 = 1_700_000_000_000
 

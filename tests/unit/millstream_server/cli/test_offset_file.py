@@ -5,7 +5,7 @@ import json
 import pytest
 import yaml
 
-from millstream_server.cli.offset_file import parse_offsets
+from millstream_server.cli.admin.offset_file import parse_offsets
 
 WANTED = {("a", 0): 5, ("a", 1): 0}
 ROWS = [{"topic": "a", "partition": 0, "offset": 5}, {"topic": "a", "partition": 1, "offset": 0}]

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 import yaml
 
-from millstream_server.cli.output import Column, Output, Table
+from millstream_server.cli.invocation.output import Column, Output, Table
 
 COLUMNS = (
     Column("name", "name"),

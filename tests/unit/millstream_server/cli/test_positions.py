@@ -2,7 +2,7 @@
 
 import pytest
 
-from millstream_server.cli.positions import StartPosition, parse_partitions, parse_start
+from millstream_server.cli.records.positions import StartPosition, parse_partitions, parse_start
 
 NOW = 1_700_000_000_000
 

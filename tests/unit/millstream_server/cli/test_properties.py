@@ -5,9 +5,9 @@ from typing import Any
 
 import pytest
 
-from millstream_server.cli.failures import UsageError
-from millstream_server.cli.invocation import _DEFAULTS, build_invocation
-from millstream_server.cli.properties import (
+from millstream_server.cli.invocation.failures import UsageError
+from millstream_server.cli.invocation.invocation import _DEFAULTS, build_invocation
+from millstream_server.cli.invocation.properties import (
     parse_assignments,
     read_properties_file,
 )

@@ -4,7 +4,7 @@ from typing import NamedTuple
 
 import pytest
 
-from millstream_server.cli.record_format import RecordFormat, record_object, unescape
+from millstream_server.cli.records.record_format import RecordFormat, record_object, unescape
 
 
 class Read(NamedTuple):

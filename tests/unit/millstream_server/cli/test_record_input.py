@@ -8,9 +8,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from millstream import ConsumerRecord
-from millstream_server.cli.consume_progress import EndOfLog
-from millstream_server.cli.record_format import record_object
-from millstream_server.cli.record_input import JsonReader, LineReader, parse_headers
+from millstream_server.cli.records.consume_progress import EndOfLog
+from millstream_server.cli.records.record_format import record_object
+from millstream_server.cli.records.record_input import JsonReader, LineReader, parse_headers
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,7 @@ import socket
 import pytest
 
 from millstream_server.cli.main import main
-from tests.fakes.ports import ports_in_a_row
+from tests.fakes.interfaces import ports_in_a_row
 
 
 @pytest.fixture
@@ -19,11 +19,11 @@ def up(port, tmp_path, monkeypatch):
     """Returns the Kafka addresses that it would print; None if it fails."""
     said = []
     monkeypatch.setattr(
-        "millstream_server.cli.embedded.run_embedded",
+        "millstream_server.cli.local.embedded.run_embedded",
         lambda _, announcement: said.append(announcement.kafka_address) or 0,
     )
     monkeypatch.setattr(
-        "millstream_server.cli.cluster_foreground.run_cluster",
+        "millstream_server.cli.local.cluster_foreground.run_cluster",
         lambda cluster, _: said.append(cluster.kafka_bootstrap) or 0,
     )
 
@@ -65,7 +65,7 @@ def test_it_makes_way_for_the_admin_port(up, port):
 def test_the_configuration_can_switch_the_admin_port_off(port, tmp_path, monkeypatch):
     listeners = []
     monkeypatch.setattr(
-        "millstream_server.cli.embedded.run_embedded",
+        "millstream_server.cli.local.embedded.run_embedded",
         lambda loaded, _: listeners.append(loaded.config.admin_listener) or 0,
     )
     monkeypatch.setenv("MILLSTREAM_ADMIN__LISTENER", "")

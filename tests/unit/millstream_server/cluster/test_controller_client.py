@@ -8,14 +8,14 @@ import grpc
 import pytest
 
 from millstream.v1 import metadata_service_pb2 as public
+from millstream_protocol.v1 import controller_service_pb2 as pb
+from millstream_protocol.v1 import controller_service_pb2_grpc as pb_grpc
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.controller_client import ControllerClient, WriteOutcome
 from millstream_server.cluster.metadata_channels import MetadataChannels
 from millstream_server.cluster.request_sessions import RequestSessions
-from millstream_server.runtime.errors import ServiceError, abort
-from millstream_server.runtime.system import SystemClock
-from millstream_server.v1 import controller_service_pb2 as pb
-from millstream_server.v1 import controller_service_pb2_grpc as pb_grpc
+from millstream_server.runtime.rpc.errors import ServiceError, abort
+from millstream_server.runtime.system.production import SystemClock
 from tests.fakes.image_servers import image_servers
 
 CONFIG = ClusterConfig(reconnect_ms_min=5, reconnect_ms_max=20, try_timeout_ms=300)

@@ -3,7 +3,7 @@
 import asyncio
 
 from millstream_server.cluster.fresh_images import FreshImages
-from millstream_server.runtime.errors import ServiceError
+from millstream_server.runtime.rpc.errors import ServiceError
 from tests.fakes.waiting import until
 
 

@@ -7,15 +7,15 @@ from collections.abc import AsyncIterator, Sequence
 
 from millstream.v1 import metadata_service_pb2 as public
 from millstream_metadata.image import Image
+from millstream_protocol.v1 import controller_service_pb2 as pb
+from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.followed_image import FollowedImage
 from millstream_server.cluster.image_follower import ImageFollower
 from millstream_server.cluster.metadata_channels import MetadataChannels
 from millstream_server.cluster.metadata_plane import NodeRegistration
 from millstream_server.cluster.view import ClusterView
-from millstream_server.runtime.system import SystemClock
-from millstream_server.v1 import controller_service_pb2 as pb
-from millstream_server.v1 import metadata_command_pb2 as command_pb
+from millstream_server.runtime.system.production import SystemClock
 from tests.fakes import metadata_images as images
 from tests.fakes.image_servers import ImageServer, image_servers
 from tests.fakes.metadata_cluster import METADATA_NODE_ID, identity, running_cluster

@@ -4,10 +4,10 @@ import pytest
 
 from millstream.v1 import metadata_service_pb2 as public
 from millstream_metadata.image import Image
+from millstream_protocol.v1 import controller_service_pb2 as pb
+from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 from millstream_server.cluster import replica_listing
 from millstream_server.cluster.public_messages import node_message, partition_message, topic_page
-from millstream_server.v1 import controller_service_pb2 as pb
-from millstream_server.v1 import metadata_command_pb2 as command_pb
 from tests.fakes import metadata_images as images
 from tests.fakes.metadata_requests import execute
 

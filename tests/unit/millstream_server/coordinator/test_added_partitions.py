@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from millstream_server.coordinator.committed_offsets import OffsetCommit
-from millstream_server.coordinator.record_codec import decode_record, encode_record
-from millstream_server.coordinator.records import GroupMetadataRecord
-from millstream_server.coordinator.sessions import GRACE
+from millstream_server.coordinator.groups.state.committed_offsets import OffsetCommit
+from millstream_server.coordinator.groups.state.record_codec import decode_record, encode_record
+from millstream_server.coordinator.groups.state.records import GroupMetadataRecord
+from millstream_server.coordinator.groups.state.sessions import GRACE
 from tests.fakes.group_world import CONFIG, GROUP, GroupWorld
 
 

@@ -1,9 +1,9 @@
 """The limits that requests are checked against."""
 
-from millstream_server.coordinator.admission import Admission
-from millstream_server.coordinator.config import CoordinatorConfig
-from millstream_server.coordinator.membership import JoinRequest
-from millstream_server.coordinator.records import ClassicMember, MemberMetadata
+from millstream_server.coordinator.groups.handlers.admission import Admission
+from millstream_server.coordinator.groups.handlers.membership import JoinRequest
+from millstream_server.coordinator.groups.state.config import CoordinatorConfig
+from millstream_server.coordinator.groups.state.records import ClassicMember, MemberMetadata
 
 
 def test_the_poll_interval_of_a_member_is_not_capped():

@@ -5,15 +5,15 @@ from collections import Counter
 from hypothesis import given
 from hypothesis import strategies as st
 
-from millstream_server.coordinator.assignors import (
+from millstream_server.coordinator.groups.handlers.assignors import (
     ASSIGNORS,
     Subscriber,
     assign_range,
     assign_uniform,
     preferred_assignor,
 )
-from millstream_server.coordinator.records import Partitions
-from millstream_server.coordinator.topics import TopicInfo
+from millstream_server.coordinator.groups.state.records import Partitions
+from millstream_server.coordinator.groups.state.topics import TopicInfo
 
 A, B, C = (bytes([number]) * 16 for number in (1, 2, 3))
 Topics = dict[bytes, TopicInfo]

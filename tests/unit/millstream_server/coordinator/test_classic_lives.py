@@ -4,10 +4,10 @@ from random import Random
 
 import pytest
 
-from millstream_server.coordinator.classic_membership import IdGiven, Sender
-from millstream_server.coordinator.classic_rebalancing import Joined
-from millstream_server.coordinator.group import GroupState
-from millstream_server.coordinator.refusal import Refusal
+from millstream_server.coordinator.groups.handlers.classic_membership import IdGiven, Sender
+from millstream_server.coordinator.groups.handlers.classic_rebalancing import Joined
+from millstream_server.coordinator.groups.state.group import GroupState
+from millstream_server.coordinator.groups.state.refusal import Refusal
 from tests.fakes.classic_shard import ClassicShard
 from tests.fakes.group_shard import REBALANCE_MS
 

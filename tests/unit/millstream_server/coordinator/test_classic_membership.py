@@ -2,12 +2,19 @@
 
 import pytest
 
-from millstream_server.coordinator.changes import Reason
-from millstream_server.coordinator.committed_offsets import OffsetCommit
-from millstream_server.coordinator.consumer_protocol import encode_assignment, encode_subscription
-from millstream_server.coordinator.group import GroupState
-from millstream_server.coordinator.membership import JoinRequest
-from millstream_server.coordinator.records import GroupMetadata, GroupMetadataRecord, MemberMetadata
+from millstream_server.coordinator.groups.handlers.membership import JoinRequest
+from millstream_server.coordinator.groups.state.changes import Reason
+from millstream_server.coordinator.groups.state.committed_offsets import OffsetCommit
+from millstream_server.coordinator.groups.state.consumer_protocol import (
+    encode_assignment,
+    encode_subscription,
+)
+from millstream_server.coordinator.groups.state.group import GroupState
+from millstream_server.coordinator.groups.state.records import (
+    GroupMetadata,
+    GroupMetadataRecord,
+    MemberMetadata,
+)
 from tests.fakes.classic_shard import SUBSCRIPTION, ClassicShard, sender
 from tests.fakes.group_shard import JOBS, LOGS, REBALANCE_MS, SESSION_MS, refused
 

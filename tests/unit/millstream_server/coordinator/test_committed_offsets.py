@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from millstream_server.coordinator.committed_offsets import (
+from millstream_server.coordinator.groups.state.committed_offsets import (
     LogBounds,
     OffsetCommit,
     OffsetLimits,
@@ -12,8 +12,8 @@ from millstream_server.coordinator.committed_offsets import (
     after_reset,
     is_expired,
 )
-from millstream_server.coordinator.records import CommittedOffset
-from millstream_server.coordinator.refusal import Refusal
+from millstream_server.coordinator.groups.state.records import CommittedOffset
+from millstream_server.coordinator.groups.state.refusal import Refusal
 
 LIMITS = OffsetLimits(metadata_characters_max=16, ranges_max=4)
 WIDE = OffsetLimits(metadata_characters_max=16, ranges_max=100)

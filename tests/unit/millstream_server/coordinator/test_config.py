@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from millstream_server.coordinator.config import CoordinatorConfig
+from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 
 
 def test_the_defaults_are_valid() -> None:

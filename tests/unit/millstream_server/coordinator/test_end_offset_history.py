@@ -1,6 +1,6 @@
 """The lag of a group in time, from samples of a log's end offset."""
 
-from millstream_server.coordinator.end_offset_history import EndOffsetHistory
+from millstream_server.coordinator.serving.end_offset_history import EndOffsetHistory
 
 
 def test_the_age_of_a_record_counts_from_when_it_was_first_seen():

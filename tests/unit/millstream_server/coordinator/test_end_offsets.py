@@ -5,10 +5,10 @@ from typing import Any
 
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_metadata.image import Image
-from millstream_server.coordinator.committed_offsets import LogBounds, OffsetCommit
-from millstream_server.coordinator.config import CoordinatorConfig
-from millstream_server.coordinator.end_offsets import EndOffsets
-from millstream_server.coordinator.log_ports import LogUnavailable
+from millstream_server.coordinator.groups.state.committed_offsets import LogBounds, OffsetCommit
+from millstream_server.coordinator.groups.state.config import CoordinatorConfig
+from millstream_server.coordinator.serving.end_offsets import EndOffsets
+from millstream_server.coordinator.shards.log_interfaces import LogUnavailable
 from tests.fakes.manual_clock import ManualClock
 
 LOG = (b"t" * 16, 0)

@@ -4,7 +4,7 @@ from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
-from millstream_server.coordinator.group import GroupState
+from millstream_server.coordinator.groups.state.group import GroupState
 from tests.fakes.group_world import GROUP, Client, GroupWorld
 
 CLIENTS_MAX = 4

@@ -8,9 +8,9 @@ from random import Random
 
 import pytest
 
-from millstream_server.coordinator.group import GroupState
-from millstream_server.coordinator.record_codec import decode_record
-from millstream_server.coordinator.records import Record
+from millstream_server.coordinator.groups.state.group import GroupState
+from millstream_server.coordinator.groups.state.record_codec import decode_record
+from millstream_server.coordinator.groups.state.records import Record
 from tests.fakes.group_rules import contents, replayed
 from tests.fakes.group_world import GROUP, Client, GroupWorld
 

@@ -1,6 +1,6 @@
 """Why a group shared its partitions anew, as its coordinator tells it."""
 
-from millstream_server.coordinator.changes import Reason
+from millstream_server.coordinator.groups.state.changes import Reason
 from tests.fakes.group_world import CONFIG, GROUP, SESSION_MS, GroupWorld
 
 

@@ -12,7 +12,7 @@ from millstream_server.kafka.groups.local_groups import LocalGroups
 from millstream_server.kafka.protocol.messages import offset_commit, offset_delete, offset_fetch
 from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
 from millstream_server.kafka.protocol.route import Call
-from millstream_server.runtime.errors import ServiceError, error_of, reason_name
+from millstream_server.runtime.rpc.errors import ServiceError, error_of, reason_name
 from tests.fakes.coordinator_node import CoordinatorCluster, CoordinatorNode, Member
 from tests.fakes.waiting import until
 

@@ -8,10 +8,10 @@ import grpc
 import pytest
 
 from millstream_metadata.image import OFFSETS_TOPIC
-from millstream_server.coordinator.log_client import BrokerChannels
-from millstream_server.coordinator.log_ports import LogUnavailable
-from millstream_server.runtime.channels import NodeChannels
-from millstream_server.runtime.grpc_server import STREAMS_MAX
+from millstream_server.coordinator.shards.log_client import BrokerChannels
+from millstream_server.coordinator.shards.log_interfaces import LogUnavailable
+from millstream_server.runtime.network.channels import NodeChannels
+from millstream_server.runtime.rpc.grpc_server import STREAMS_MAX
 from tests.fakes.cluster import FakeMetadata
 
 SHARDS = 2_500

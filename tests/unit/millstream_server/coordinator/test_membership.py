@@ -4,12 +4,12 @@ from dataclasses import replace
 
 import pytest
 
-from millstream_server.coordinator.changes import AssignmentPush, Moment, Reason
-from millstream_server.coordinator.group import GroupState
-from millstream_server.coordinator.group_shard import GroupShard
-from millstream_server.coordinator.membership import HeartbeatRequest, JoinRequest
-from millstream_server.coordinator.records import MemberMetadata, Partition
-from millstream_server.coordinator.refusal import Refusal
+from millstream_server.coordinator.groups.group_shard import GroupShard
+from millstream_server.coordinator.groups.handlers.membership import HeartbeatRequest, JoinRequest
+from millstream_server.coordinator.groups.state.changes import AssignmentPush, Moment, Reason
+from millstream_server.coordinator.groups.state.group import GroupState
+from millstream_server.coordinator.groups.state.records import MemberMetadata, Partition
+from millstream_server.coordinator.groups.state.refusal import Refusal
 from tests.fakes.group_world import CONFIG, GROUP, SESSION_MS, Client, GroupWorld, Observer
 
 

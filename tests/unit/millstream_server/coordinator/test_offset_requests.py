@@ -2,10 +2,10 @@
 
 import pytest
 
-from millstream_server.coordinator.changes import Moment
-from millstream_server.coordinator.committed_offsets import LogBounds, OffsetCommit
-from millstream_server.coordinator.record_codec import encode_record
-from millstream_server.coordinator.refusal import Refusal
+from millstream_server.coordinator.groups.state.changes import Moment
+from millstream_server.coordinator.groups.state.committed_offsets import LogBounds, OffsetCommit
+from millstream_server.coordinator.groups.state.record_codec import encode_record
+from millstream_server.coordinator.groups.state.refusal import Refusal
 from tests.fakes.group_rules import contents, replayed
 from tests.fakes.group_world import CONFIG, GROUP, GroupWorld
 

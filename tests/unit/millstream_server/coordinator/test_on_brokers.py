@@ -13,7 +13,7 @@ from millstream.v1 import broker_service_pb2 as broker_pb
 from millstream.v1 import errors_pb2
 from millstream.v1 import group_coordinator_service_pb2 as pb
 from millstream_metadata.image import OFFSETS_TOPIC
-from millstream_server.runtime.errors import error_of
+from millstream_server.runtime.rpc.errors import error_of
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.coordinator_node import QUICK, CoordinatorCluster, CoordinatorNode, Member

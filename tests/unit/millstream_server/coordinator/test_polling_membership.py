@@ -5,10 +5,10 @@ from random import Random
 
 import pytest
 
-from millstream_server.coordinator.group import GroupState
-from millstream_server.coordinator.membership import JoinRequest
-from millstream_server.coordinator.polling_membership import Poll
-from millstream_server.coordinator.records import MemberMetadata
+from millstream_server.coordinator.groups.handlers.membership import JoinRequest
+from millstream_server.coordinator.groups.handlers.polling_membership import Poll
+from millstream_server.coordinator.groups.state.group import GroupState
+from millstream_server.coordinator.groups.state.records import MemberMetadata
 from tests.fakes.group_rules import check_group
 from tests.fakes.group_shard import JOBS, LOGS, REBALANCE_MS, StoredShard, refused
 

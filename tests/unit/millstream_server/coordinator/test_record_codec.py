@@ -4,12 +4,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from millstream_server.coordinator.record_codec import (
+from millstream_server.coordinator.groups.state.record_codec import (
     UnknownRecordError,
     decode_record,
     encode_record,
 )
-from millstream_server.coordinator.records import (
+from millstream_server.coordinator.groups.state.records import (
     CommittedOffset,
     CommittedOffsetRecord,
     CurrentAssignment,

@@ -9,7 +9,7 @@ import pytest
 
 from millstream.v1 import errors_pb2
 from millstream.v1 import group_coordinator_service_pb2 as pb
-from millstream_server.runtime.errors import error_of
+from millstream_server.runtime.rpc.errors import error_of
 from tests.fakes.coordinator_node import CoordinatorCluster, CoordinatorNode, Member
 
 TOPIC = "logs"

@@ -9,22 +9,22 @@ import pytest
 
 from millstream.record import parse_header
 from millstream_metadata.image import ShardLease
-from millstream_server.coordinator.changes import Changes, Result
-from millstream_server.coordinator.classic_membership import ClassicJoin
-from millstream_server.coordinator.committed_offsets import OffsetCommit
-from millstream_server.coordinator.config import CoordinatorConfig
-from millstream_server.coordinator.group_shard import GroupShard
-from millstream_server.coordinator.membership import HeartbeatRequest, JoinRequest
-from millstream_server.coordinator.records import (
+from millstream_server.coordinator.groups.group_shard import GroupShard
+from millstream_server.coordinator.groups.handlers.classic_membership import ClassicJoin
+from millstream_server.coordinator.groups.handlers.membership import HeartbeatRequest, JoinRequest
+from millstream_server.coordinator.groups.state.changes import Changes, Result
+from millstream_server.coordinator.groups.state.committed_offsets import OffsetCommit
+from millstream_server.coordinator.groups.state.config import CoordinatorConfig
+from millstream_server.coordinator.groups.state.records import (
     ClassicMember,
     GroupMetadata,
     GroupMetadataRecord,
     MemberMetadata,
 )
-from millstream_server.coordinator.shard_runtime import Handler, ShardPhase, ShardRuntime
-from millstream_server.coordinator.topics import TopicIndex, TopicInfo
-from millstream_server.runtime.errors import ServiceError
-from millstream_server.runtime.system import SystemClock
+from millstream_server.coordinator.groups.state.topics import TopicIndex, TopicInfo
+from millstream_server.coordinator.shards.runtime import Handler, ShardPhase, ShardRuntime
+from millstream_server.runtime.rpc.errors import ServiceError
+from millstream_server.runtime.system.production import SystemClock
 from tests.fakes.group_world import Observer
 from tests.fakes.partition_log import FakePartitionLog
 

@@ -3,12 +3,12 @@
 import asyncio
 from dataclasses import replace
 
-from millstream_server.coordinator.changes import Moment
-from millstream_server.coordinator.group_shard import GroupShard
-from millstream_server.coordinator.membership import JoinRequest
-from millstream_server.coordinator.record_codec import decode_record, encode_record
-from millstream_server.coordinator.records import MemberMetadata
-from millstream_server.coordinator.topics import TopicIndex, TopicInfo
+from millstream_server.coordinator.groups.group_shard import GroupShard
+from millstream_server.coordinator.groups.handlers.membership import JoinRequest
+from millstream_server.coordinator.groups.state.changes import Moment
+from millstream_server.coordinator.groups.state.record_codec import decode_record, encode_record
+from millstream_server.coordinator.groups.state.records import MemberMetadata
+from millstream_server.coordinator.groups.state.topics import TopicIndex, TopicInfo
 from tests.fakes.coordinator_node import QUICK, CoordinatorCluster, CoordinatorNode
 from tests.fakes.group_world import Observer
 

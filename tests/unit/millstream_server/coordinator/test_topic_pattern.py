@@ -6,11 +6,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from millstream_server.coordinator.record_codec import decode_record, encode_record
-from millstream_server.coordinator.records import MemberMetadata, MemberMetadataRecord
-from millstream_server.coordinator.topic_pattern import PatternError, TopicPattern
-from millstream_server.coordinator.topics import TopicIndex, TopicInfo
-from millstream_server.v1.group_record_pb2 import MemberMetadataValue
+from millstream_protocol.v1.group_record_pb2 import MemberMetadataValue
+from millstream_server.coordinator.groups.state.record_codec import decode_record, encode_record
+from millstream_server.coordinator.groups.state.records import MemberMetadata, MemberMetadataRecord
+from millstream_server.coordinator.groups.state.topic_pattern import PatternError, TopicPattern
+from millstream_server.coordinator.groups.state.topics import TopicIndex, TopicInfo
 
 PIECES = st.sampled_from(
     ["a", "b", ".", "[ab]", "[^a]", "(a|b)", "(?:ab|c)", "a*", "b+", "c?", "(ab)*", "a{2}",

@@ -6,10 +6,10 @@ import pytest
 
 from millstream import Admin
 from millstream.testing import Cluster
-from tests.check.kafka_messages.schemas import NEWEST_VERSIONS, versions
 from tests.fakes.kafka_client import KafkaClient
 from tests.fakes.kafka_groups import KafkaGroup
 from tests.fakes.kafka_messages import RandomMessages
+from tools.generators.kafka_messages.schemas import NEWEST_VERSIONS, versions
 
 _EACH = 60
 _NAMES = ("", "1", "logs", "logs", "größe", "long" * 100, "__consumer_offsets")

@@ -1,6 +1,6 @@
 """Metrics that the active controller reports for partitions and for nodes that are down."""
 
-from millstream_server.v1 import metadata_command_pb2 as command_pb
+from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 from tests.fakes import metadata_images as images
 from tests.fakes.controller_bench import OTHER, ControllerBench
 

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from prometheus_client import generate_latest
 
-from millstream_server.runtime.errors import ServiceError
+from millstream_server.runtime.rpc.errors import ServiceError
 from tests.fakes.controller_bench import OTHER, ControllerBench, create
 from tests.fakes.waiting import until
 

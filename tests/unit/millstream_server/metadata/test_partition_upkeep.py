@@ -8,8 +8,8 @@ from structlog.testing import capture_logs
 
 from millstream.v1 import metadata_service_pb2 as public
 from millstream_metadata.image import PartitionState
-from millstream_server.v1 import controller_service_pb2 as pb
-from millstream_server.v1 import metadata_command_pb2 as command_pb
+from millstream_protocol.v1 import controller_service_pb2 as pb
+from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 from tests.fakes import metadata_images as images
 from tests.fakes.controller_bench import ControllerBench
 from tests.fakes.waiting import until

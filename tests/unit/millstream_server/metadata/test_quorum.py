@@ -10,6 +10,7 @@ import pytest
 from prometheus_client import CollectorRegistry
 
 from millstream.v1 import metadata_service_pb2 as public
+from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_raft.directory import format_node
 from millstream_raft.raft_config import RaftConfig
 from millstream_raft.raft_messages import FIRST_ENTRY
@@ -19,9 +20,8 @@ from millstream_server.cluster.view import ClusterView
 from millstream_server.metadata.app import MetadataApp, quorum_on_disk
 from millstream_server.metadata.config import MetadataConfig
 from millstream_server.node.format import inspect_peers
-from millstream_server.runtime.grpc_server import make_server
-from millstream_server.runtime.system import SystemClock, SystemFiles
-from millstream_server.v1 import controller_service_pb2 as pb
+from millstream_server.runtime.rpc.grpc_server import make_server
+from millstream_server.runtime.system.production import SystemClock, SystemFiles
 from tests.fakes.metadata_cluster import CLUSTER_ID, identity
 from tests.fakes.waiting import until
 

@@ -8,7 +8,7 @@ import pytest
 from millstream_server.node.config_sources import ConfigError, known_keys, load_config
 from millstream_server.node.service_links import is_service_link
 from millstream_server.node.settings import raft_config, tls_files
-from millstream_server.runtime.tls import TlsFiles
+from millstream_server.runtime.network.tls import TlsFiles
 
 TLS = {
     "tls.certificate.file": "/certificate",

@@ -14,7 +14,7 @@ from millstream_server.node.config_sources import load_config
 from millstream_server.node.data_folder import DataFolder, DataFolderError, FolderIdentity
 from millstream_server.node.format import AlreadyFormattedError, format_folder
 from millstream_server.node.joining import Admission
-from millstream_server.runtime.system import SystemFiles
+from millstream_server.runtime.system.production import SystemFiles
 from tests.fakes.raft_cluster import stop_node
 
 

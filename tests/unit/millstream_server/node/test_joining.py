@@ -9,7 +9,7 @@ from millstream_raft.disk_recovery import RecoveryPoint, VoterReport
 from millstream_server.node.config_sources import load_config
 from millstream_server.node.data_folder import DataFolderError, FolderIdentity
 from millstream_server.node.joining import join_late
-from millstream_server.runtime.channels import Dial
+from millstream_server.runtime.network.channels import Dial
 
 GOOD = VoterReport("c", 1, 5, 20, 21, frozenset((1, 2)), unseen=frozenset((3,)))
 CONFIG = load_config(

@@ -15,7 +15,7 @@ from millstream_server.node.config_sources import load_config
 from millstream_server.node.data_folder import DataFolderError
 from millstream_server.node.format import format_folder, inspect_peers
 from millstream_server.node.node import Node, NodeStartError
-from millstream_server.runtime.system import SystemClock, SystemFiles
+from millstream_server.runtime.system.production import SystemClock, SystemFiles
 
 
 def config(folder: Path, **keys: object) -> NodeConfig:

@@ -15,8 +15,8 @@ from millstream_server.node.data_folder import DataFolder, DataFolderError, Fold
 from millstream_server.node.format import AlreadyFormattedError
 from millstream_server.node.replace_disk import replace_disk
 from millstream_server.node.voter_reports import VoterReporter
-from millstream_server.runtime.channels import Dial
-from millstream_server.runtime.system import SystemFiles
+from millstream_server.runtime.network.channels import Dial
+from millstream_server.runtime.system.production import SystemFiles
 from tests.fakes.raft_cluster import stop_node
 from tests.fakes.waiting import LIMIT_S
 

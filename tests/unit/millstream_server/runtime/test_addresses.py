@@ -2,7 +2,7 @@
 
 import pytest
 
-from millstream_server.runtime.addresses import (
+from millstream_server.runtime.network.addresses import (
     is_host,
     is_loopback,
     join_address,

@@ -7,7 +7,7 @@ import socket
 import pytest
 from prometheus_client import CollectorRegistry, Counter
 
-from millstream_server.runtime.admin_server import AdminServer
+from millstream_server.runtime.monitoring.admin_server import AdminServer
 
 
 async def ask(port: int, raw: bytes, host: str = "127.0.0.1") -> bytes:

@@ -14,9 +14,9 @@ from structlog.testing import capture_logs
 from millstream.v1 import broker_service_pb2 as broker
 from millstream.v1 import group_coordinator_service_pb2 as group
 from millstream.v1 import metadata_service_pb2 as metadata
-from millstream_server.runtime.audit import DETAILS, EVERYDAY
-from millstream_server.runtime.errors import ServiceError, abort
-from millstream_server.runtime.grpc_server import GrpcServer
+from millstream_server.runtime.rpc.audit import DETAILS, EVERYDAY
+from millstream_server.runtime.rpc.errors import ServiceError, abort
+from millstream_server.runtime.rpc.grpc_server import GrpcServer
 from tests.fakes.waiting import until
 
 SERVICES = [

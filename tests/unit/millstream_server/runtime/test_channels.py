@@ -5,7 +5,7 @@ from typing import Any
 
 import grpc
 
-from millstream_server.runtime.channels import NodeChannels, dialling_itself_at
+from millstream_server.runtime.network.channels import NodeChannels, dialling_itself_at
 
 
 class OpenedChannel:

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from millstream_server.runtime.checkpoint import (
+from millstream_server.runtime.system.checkpoint import (
     CorruptCheckpointError,
     decode_checkpoint,
     encode_checkpoint,
@@ -15,7 +15,7 @@ from millstream_server.runtime.checkpoint import (
     remove_checkpoint,
     write_checkpoint,
 )
-from millstream_server.runtime.folders import make_durable_folder
+from millstream_server.runtime.system.folders import make_durable_folder
 from tests.fakes.memory_files import Fault, MemoryFiles
 
 PATH = "/data/point"

@@ -14,7 +14,7 @@ from millstream.v1 import (
     group_coordinator_service_pb2,
     metadata_service_pb2,
 )
-from millstream_server.runtime.errors import (
+from millstream_server.runtime.rpc.errors import (
     ServiceError,
     add_advice,
     error_of,

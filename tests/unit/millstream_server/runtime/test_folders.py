@@ -4,7 +4,7 @@ import errno
 
 import pytest
 
-from millstream_server.runtime.folders import make_durable_folder
+from millstream_server.runtime.system.folders import make_durable_folder
 from tests.fakes.memory_files import Fault, MemoryFiles
 
 

@@ -7,8 +7,8 @@ from grpc_reflection.v1alpha import reflection_pb2, reflection_pb2_grpc
 from prometheus_client import CollectorRegistry, generate_latest
 
 from millstream.v1 import broker_service_pb2  # noqa: F401 - its service is described
-from millstream_server.runtime.errors import error_of
-from millstream_server.runtime.grpc_server import GrpcServer
+from millstream_server.runtime.rpc.errors import error_of
+from millstream_server.runtime.rpc.grpc_server import GrpcServer
 from tests.fakes.waiting import until
 
 SERVING = health_pb2.HealthCheckResponse.SERVING

@@ -12,7 +12,7 @@ import millstream_server
 
 PROGRAM = """
 import logging, structlog
-from millstream_server.runtime.logs import configure_logging
+from millstream_server.runtime.monitoring.logging_setup import configure_logging
 configure_logging("json", "info", node_id=7)
 structlog.get_logger().warning("disk is full", free_bytes=0)
 structlog.get_logger().debug("not logged")

@@ -4,7 +4,11 @@ from datetime import UTC, datetime
 
 import pytest
 
-from millstream_server.runtime.moments import format_moment, parse_duration_ms, parse_moment_ms
+from millstream_server.runtime.text.time_formats import (
+    format_moment,
+    parse_duration_ms,
+    parse_moment_ms,
+)
 
 NOW = 1_700_000_000_000
 

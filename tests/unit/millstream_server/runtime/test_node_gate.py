@@ -15,14 +15,14 @@ import pytest
 from prometheus_client import CollectorRegistry
 
 import millstream.v1
-import millstream_server.v1
-from millstream_server.runtime.callers import CertifiedCallers
-from millstream_server.runtime.channels import OPTIONS
-from millstream_server.runtime.grpc_server import GrpcServer
-from millstream_server.runtime.node_gate import PUBLIC_PREFIXES
-from millstream_server.runtime.tls import NodeTls, TlsFiles
-from millstream_server.runtime.tls_renewal import RenewedTls
-from tests.fakes.authority import LOOPBACK, Authority, node_name
+import millstream_protocol.v1
+from millstream_server.runtime.network.channels import OPTIONS
+from millstream_server.runtime.network.tls import NodeTls, TlsFiles
+from millstream_server.runtime.network.tls_renewal import RenewedTls
+from millstream_server.runtime.rpc.callers import CertifiedCallers
+from millstream_server.runtime.rpc.grpc_server import GrpcServer
+from millstream_server.runtime.rpc.node_gate import PUBLIC_PREFIXES
+from tests.fakes.certificate_authority import LOOPBACK, Authority, node_name
 
 CLUSTER = "logs"
 
@@ -47,7 +47,7 @@ def paths(package: Any) -> list[str]:
     ]
 
 
-INTERNAL = paths(millstream_server.v1)
+INTERNAL = paths(millstream_protocol.v1)
 PUBLIC = paths(millstream.v1)
 
 
@@ -93,7 +93,7 @@ class Port:
             callers=CertifiedCallers(CLUSTER),
             tls=tls.server_context,
         )
-        for package in (millstream.v1, millstream_server.v1):
+        for package in (millstream.v1, millstream_protocol.v1):
             self.server.server.add_generic_rpc_handlers(tuple(handlers(package, self.called)))
 
     def channel(self, *names: str) -> grpc.aio.Channel:
@@ -110,7 +110,7 @@ class Port:
         service, _, name = path.removeprefix("/").partition("/")
         method = next(
             method
-            for package in (millstream.v1, millstream_server.v1)
+            for package in (millstream.v1, millstream_protocol.v1)
             for found in services_of(package)
             if found.full_name == service
             for method in found.methods
@@ -211,7 +211,7 @@ async def test_methods_of_future_services_are_internal_by_default(port: Port) ->
 
 INTERNAL_METHOD = next(
     method
-    for service in services_of(millstream_server.v1)
+    for service in services_of(millstream_protocol.v1)
     for method in service.methods
     if not method.client_streaming and not method.server_streaming
 )

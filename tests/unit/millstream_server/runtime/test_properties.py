@@ -2,7 +2,7 @@
 
 import pytest
 
-from millstream_server.runtime.properties import parse_properties
+from millstream_server.runtime.text.properties import parse_properties
 
 
 def test_properties_files_as_kafka_reads_them():

@@ -10,9 +10,9 @@ from grpc_reflection.v1alpha import reflection_pb2 as pb
 from prometheus_client import CollectorRegistry
 
 from millstream.v1 import broker_service_pb2, metadata_service_pb2  # noqa: F401 - to be described
-from millstream_server.runtime.grpc_server import GrpcServer
-from millstream_server.runtime.reflection import SERVICE_NAMES, Reflection
-from millstream_server.v1 import controller_service_pb2  # noqa: F401 - not to be described
+from millstream_protocol.v1 import controller_service_pb2  # noqa: F401 - not to be described
+from millstream_server.runtime.rpc.grpc_server import GrpcServer
+from millstream_server.runtime.rpc.reflection import SERVICE_NAMES, Reflection
 
 BROKER, METADATA = "millstream.v1.BrokerService", "millstream.v1.MetadataService"
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from millstream_server.runtime.system import SystemClock, SystemFiles, ThreadExecutor
+from millstream_server.runtime.system.production import SystemClock, SystemFiles, ThreadExecutor
 
 
 @pytest.fixture
@@ -135,7 +135,7 @@ def test_monotonic_time_includes_suspension_of_the_machine() -> None:
     """Runs in a time namespace whose boot time is a day ahead of its monotonic clock, as on a
     machine that was suspended for a day."""
     program = (
-        "import time; from millstream_server.runtime.system import SystemClock;"
+        "import time; from millstream_server.runtime.system.production import SystemClock;"
         "print(SystemClock().monotonic_ms() - time.monotonic_ns() // 1_000_000)"
     )
     suspended = [

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from millstream_server.runtime.node_name import NodeName, is_dns_label, named_node
-from millstream_server.runtime.tls import NodeTls, TlsError, TlsFiles
-from tests.fakes.authority import LOOPBACK, Authority, node_name
+from millstream_server.runtime.network.node_name import NodeName, is_dns_label, named_node
+from millstream_server.runtime.network.tls import NodeTls, TlsError, TlsFiles
+from tests.fakes.certificate_authority import LOOPBACK, Authority, node_name
 
 CLUSTER = "0b9c6b7e-8d0f-4c39-9c0d-6a3a52c5d0d1"
 

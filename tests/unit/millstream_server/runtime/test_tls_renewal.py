@@ -10,11 +10,11 @@ import pytest
 from prometheus_client import CollectorRegistry
 from structlog.testing import capture_logs
 
-from millstream_server.runtime.channels import OPTIONS
-from millstream_server.runtime.grpc_server import GrpcServer
-from millstream_server.runtime.tls import TlsFiles
-from millstream_server.runtime.tls_renewal import RenewedTls
-from tests.fakes.authority import LOOPBACK, Authority, node_name
+from millstream_server.runtime.network.channels import OPTIONS
+from millstream_server.runtime.network.tls import TlsFiles
+from millstream_server.runtime.network.tls_renewal import RenewedTls
+from millstream_server.runtime.rpc.grpc_server import GrpcServer
+from tests.fakes.certificate_authority import LOOPBACK, Authority, node_name
 from tests.fakes.waiting import until
 
 CLUSTER, NODE = "c", 1

@@ -5,7 +5,11 @@ from itertools import product
 import pytest
 
 from millstream.record import parse_header
-from millstream_server.storage.compacted_batches import BatchCompactor, from_offset, is_joined
+from millstream_server.storage.batches.compacted_batches import (
+    BatchCompactor,
+    from_offset,
+    is_joined,
+)
 from tests.fakes.stored_batches import FORMATS, covered, records_in, stored_batch
 
 FIRST, END = 100, 106

@@ -5,8 +5,8 @@ from itertools import combinations
 import pytest
 
 from millstream.record import iterate_frames, parse_header
-from millstream_server.storage.converted_batches import to_columnar, to_kafka
-from millstream_server.storage.kafka_batches import unwrap
+from millstream_server.storage.batches.converted_batches import to_columnar, to_kafka
+from millstream_server.storage.batches.kafka_batches import unwrap
 from tests.fakes.kafka_batches import kafka_batches_in, read_by_kafka
 from tests.fakes.stored_batches import (
     covered,

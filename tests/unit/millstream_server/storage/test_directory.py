@@ -6,8 +6,8 @@ from random import Random
 
 import pytest
 
-from millstream_server.runtime.checkpoint import read_checkpoint, write_checkpoint
-from millstream_server.runtime.system import SystemFiles
+from millstream_server.runtime.system.checkpoint import read_checkpoint, write_checkpoint
+from millstream_server.runtime.system.production import SystemFiles
 from millstream_server.storage import (
     DirectoryConfig,
     DirectoryMismatchError,

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from millstream_server.storage.epochs import EpochHistory, EpochStart
+from millstream_server.storage.model.epochs import EpochHistory, EpochStart
 
 HISTORY = [EpochStart(1, 0), EpochStart(3, 10), EpochStart(4, 25)]
 

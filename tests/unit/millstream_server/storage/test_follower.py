@@ -4,7 +4,7 @@ import pytest
 
 from millstream.record import iterate_frames, parse_header
 from millstream_server.storage import LogConfig, MalformedAppendError, StaleEpochError
-from millstream_server.storage.follower import take_frames
+from millstream_server.storage.model.follower import take_frames
 from tests.fakes.storage import Appender, make_batch
 
 CONFIG = LogConfig(preallocate_bytes=0, segment_bytes=3000)

@@ -7,10 +7,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from millstream_server.runtime.ports import File
+from millstream_server.runtime.system.interfaces import File
 from millstream_server.storage import LogConfig, OffsetOutOfRangeError
-from millstream_server.storage.index_file import IndexDamagedError
-from millstream_server.storage.offset_index import OffsetEntry, OffsetIndex
+from millstream_server.storage.segment.index_file import IndexDamagedError
+from millstream_server.storage.segment.offset_index import OffsetEntry, OffsetIndex
 from tests.fakes.memory_files import MemoryFiles
 from tests.fakes.storage import Appender, make_batch
 

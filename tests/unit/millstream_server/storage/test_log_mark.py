@@ -12,8 +12,8 @@ from millstream_server.storage import (
     LogDamagedError,
     StorageError,
 )
-from millstream_server.storage.errors import LogGoneError
-from millstream_server.storage.log_mark import MARK_FILE, mark_cut, read_mark
+from millstream_server.storage.checkpoints.log_mark import MARK_FILE, mark_cut, read_mark
+from millstream_server.storage.model.errors import LogGoneError
 from tests.fakes.killed_job import runs_to_its_end
 from tests.fakes.memory_files import Fault, MemoryFiles
 from tests.fakes.storage import TOPIC_ID, Appender, make_batch

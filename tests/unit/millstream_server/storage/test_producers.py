@@ -9,8 +9,8 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
 from millstream.record import BatchHeader
 from millstream.record.batch import ATTRIBUTE_KAFKA
-from millstream_server.storage.producer_snapshot import decode_snapshot, encode_snapshot
-from millstream_server.storage.producers import Decision, ProducerTable
+from millstream_server.storage.checkpoints.producer_snapshot import decode_snapshot, encode_snapshot
+from millstream_server.storage.model.producers import Decision, ProducerTable
 
 M = 1 << 31
 

@@ -8,10 +8,10 @@ from random import Random
 import pytest
 
 from millstream_server.storage import FlushMode, LogConfig, LogDamagedError
-from millstream_server.storage.epochs import EpochStart
-from millstream_server.storage.errors import DiskFullError
-from millstream_server.storage.log import Log
-from millstream_server.storage.producers import Decision
+from millstream_server.storage.log.log import Log
+from millstream_server.storage.model.epochs import EpochStart
+from millstream_server.storage.model.errors import DiskFullError
+from millstream_server.storage.model.producers import Decision
 from tests.fakes.killed_job import runs_to_its_end
 from tests.fakes.memory_files import Fault, MemoryFiles
 from tests.fakes.storage import Appender, make_batch

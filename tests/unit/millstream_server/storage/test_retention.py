@@ -6,9 +6,9 @@ from dataclasses import replace
 import pytest
 
 from millstream_server.storage import FlushMode, LogConfig, OffsetOutOfRangeError
-from millstream_server.storage.errors import DiskFullError
-from millstream_server.storage.producers import Decision
-from millstream_server.storage.retention import SegmentFacts, start_after_retention
+from millstream_server.storage.model.errors import DiskFullError
+from millstream_server.storage.model.producers import Decision
+from millstream_server.storage.model.retention import SegmentFacts, start_after_retention
 from tests.fakes.memory_files import Fault
 from tests.fakes.storage import Appender, make_batch
 

@@ -8,7 +8,12 @@ from random import Random
 import pytest
 
 from millstream.record import iterate_frames, parse_header, verify_batch
-from millstream_server.runtime.system import SystemClock, SystemFiles, ThreadExecutor, ThreadTeam
+from millstream_server.runtime.system.production import (
+    SystemClock,
+    SystemFiles,
+    ThreadExecutor,
+    ThreadTeam,
+)
 from millstream_server.storage import (
     DirectoryConfig,
     DirectoryWriter,

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from millstream_server.broker.replicas.partition import Role
-from millstream_server.storage.errors import LogDamagedError, StorageError
+from millstream_server.storage.model.errors import LogDamagedError, StorageError
 from tests.fakes.broker_node import BrokerNode
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.scripted_leader import ScriptedLeader, leader_frame

@@ -11,14 +11,14 @@ import pytest
 
 from millstream.record import iterate_frames, parse_header
 from millstream.v1 import broker_service_pb2 as pb
-from millstream_server.broker import deletions, offsets
+from millstream_server.broker.admin import deletions, offsets
 from millstream_server.broker.replicas.followers import Followers
 from millstream_server.broker.replicas.refusal import Refusal
-from millstream_server.runtime.errors import reason_name
-from millstream_server.storage.errors import DiskFullError, OffsetOutOfRangeError
-from millstream_server.storage.log import Log
-from millstream_server.storage.points import LogPoints
-from millstream_server.storage.producers import AppendedBatch, ProducerState
+from millstream_server.runtime.rpc.errors import reason_name
+from millstream_server.storage.checkpoints.recovery_points import LogPoints
+from millstream_server.storage.log.log import Log
+from millstream_server.storage.model.errors import DiskFullError, OffsetOutOfRangeError
+from millstream_server.storage.model.producers import AppendedBatch, ProducerState
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request, with_config
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.waiting import until

@@ -9,7 +9,7 @@ from millstream_server.broker.replication.follower_rules import (
     end_epoch,
     truncation_target,
 )
-from millstream_server.storage.epochs import EpochHistory, EpochStart
+from millstream_server.storage.model.epochs import EpochHistory, EpochStart
 
 EPOCHS = EpochHistory([EpochStart(1, 0), EpochStart(3, 10), EpochStart(4, 25)])
 

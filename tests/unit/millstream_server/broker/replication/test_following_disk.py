@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from millstream_server.v1 import replication_service_pb2 as pb
+from millstream_protocol.v1 import replication_service_pb2 as pb
 from tests.fakes.broker_node import BrokerNode, with_config
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.scripted_leader import TAIL, ScriptedLeader, leader_frame

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.broker.replicas.in_sync import InSyncSet
-from millstream_server.runtime.errors import ServiceError, reason_name
-from millstream_server.v1 import controller_service_pb2 as pb
+from millstream_server.runtime.rpc.errors import ServiceError, reason_name
 from tests.fakes.broker_node import BrokerNode, with_config
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.scripted_follower import ScriptedFollower

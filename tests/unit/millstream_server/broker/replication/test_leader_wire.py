@@ -3,6 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
+from millstream_protocol.v1 import replication_service_pb2 as pb
 from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replication.leader_wire import (
     ENTRY_BYTES,
@@ -14,9 +15,8 @@ from millstream_server.broker.replication.leader_wire import (
     welcome_message,
 )
 from millstream_server.broker.replication.transfers import Transfer
-from millstream_server.runtime.errors import reason_name
-from millstream_server.storage.epochs import EpochEnd
-from millstream_server.v1 import replication_service_pb2 as pb
+from millstream_server.runtime.rpc.errors import reason_name
+from millstream_server.storage.model.epochs import EpochEnd
 from tests.fakes.broker_node import batch_of
 
 KEY = (bytes(range(16)), 7)

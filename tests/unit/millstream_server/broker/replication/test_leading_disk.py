@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from millstream_server.runtime.errors import reason_name
+from millstream_server.runtime.rpc.errors import reason_name
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.scripted_follower import ScriptedFollower, records_in

@@ -6,7 +6,7 @@ import pytest
 
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_server.broker.replicas.config import BrokerConfig
-from millstream_server.runtime.errors import reason_name
+from millstream_server.runtime.rpc.errors import reason_name
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request, with_config
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.scripted_leader import ScriptedLeader

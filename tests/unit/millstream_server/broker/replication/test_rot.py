@@ -10,9 +10,9 @@ import pytest
 
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_server.broker.replicas.partition import Role
-from millstream_server.runtime.errors import reason_name
+from millstream_server.runtime.rpc.errors import reason_name
 from millstream_server.storage.directory import LogDirectory
-from millstream_server.storage.errors import LogDamagedError
+from millstream_server.storage.model.errors import LogDamagedError
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.scripted_follower import ScriptedFollower

@@ -11,7 +11,7 @@ from millstream_server.broker.replication.transfers import (
     Transfer,
     divergence_of,
 )
-from millstream_server.storage.epochs import EpochEnd, EpochHistory, EpochStart
+from millstream_server.storage.model.epochs import EpochEnd, EpochHistory, EpochStart
 
 # Epoch 1 has 0-9, epoch 3 has 10-19, epoch 6 has 20-24.
 LOG = LeaderLog(EpochHistory([EpochStart(1, 0), EpochStart(3, 10), EpochStart(6, 20)]), 0, 25)

@@ -116,7 +116,7 @@ def test_topics_are_deleted_by_name_or_by_id(admin):
 
 def test_changes_and_refusals_are_audited_as_over_grpc(admin, monkeypatch):
     log = structlog.testing.CapturingLogger()
-    monkeypatch.setattr("millstream_server.runtime.audit._log", log)
+    monkeypatch.setattr("millstream_server.runtime.rpc.audit._log", log)
     admin.create("audited", configs={"flush.ms": "-1"})
     admin.create("audited")
     admin.ask("delete_topics", topics=[{"name": "audited"}])

@@ -10,9 +10,9 @@ from millstream_server.cluster.dead_nodes import DeadNodes
 from millstream_server.kafka.groups.finding import CoordinatorFinder
 from millstream_server.kafka.protocol.messages.find_coordinator import FindCoordinatorRequest
 from millstream_server.kafka.protocol.route import Call
-from tests.check.kafka_messages.schemas import versions
 from tests.fakes.coordinator_node import CoordinatorCluster
 from tests.fakes.kafka_groups import ASSIGNMENT, KafkaGroup
+from tools.generators.kafka_messages.schemas import versions
 
 
 @pytest.mark.parametrize("version", versions("find_coordinator"))

@@ -3,7 +3,7 @@
 import pytest
 from kio.schema.errors import ErrorCode
 
-from tests.check.kafka_messages.schemas import versions
+from tools.generators.kafka_messages.schemas import versions
 
 
 @pytest.fixture

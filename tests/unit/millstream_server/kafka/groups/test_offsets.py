@@ -11,7 +11,7 @@ from millstream import (
     Producer,
     TopicPartition,
 )
-from tests.check.kafka_messages.schemas import versions
+from tools.generators.kafka_messages.schemas import versions
 
 PLACE = TopicPartition("logs", 0)
 

@@ -8,8 +8,8 @@ import pytest
 from kio.schema.errors import ErrorCode
 
 from millstream import Consumer
-from millstream_server.broker import kafka_intake
-from millstream_server.broker.limits import ByteBudget
+from millstream_server.broker.produce import kafka_intake
+from millstream_server.broker.produce.limits import ByteBudget
 from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.replica import Replica
 from tests.fakes.kafka_batches import MIB, Sent, changed, kafka_batch, read_by_kafka

@@ -28,10 +28,10 @@ from millstream.transport.frames import (
 from millstream.transport.header_fields import FieldDecoder, encode_fields
 from millstream.transport.messages import prefix
 from millstream.v1 import broker_service_pb2 as pb
-from millstream_server.runtime.malformed import MalformedRequestInterceptor
+from millstream_protocol.v1 import controller_service_pb2
+from millstream_server.runtime.rpc.malformed import MalformedRequestInterceptor
 from millstream_server.runtime.web.front import WebFront
-from millstream_server.v1 import controller_service_pb2
-from tests.fakes.authority import LOOPBACK, Authority
+from tests.fakes.certificate_authority import LOOPBACK, Authority
 from tests.fakes.raw_http2 import RawClient
 from tests.fakes.waiting import until
 

@@ -1,0 +1,1 @@
+"""Calls that list offsets, delete records and describe log directories."""

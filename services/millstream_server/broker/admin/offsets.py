@@ -1,0 +1,241 @@
+"""`ListOffsets` and `DeleteRecords`: answered here for what this broker leads, else forwarded."""
+
+import asyncio
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+import grpc
+
+from millstream.transport.forwarding import forwarding
+from millstream.v1 import broker_service_pb2 as pb
+from millstream_metadata.image import TopicState
+from millstream_server.broker.admin.deletions import until_deleted
+from millstream_server.broker.forwarding.peers import Peers, unless_fenced
+from millstream_server.broker.forwarding.routing import Routing
+from millstream_server.broker.replicas.context import BrokerContext
+from millstream_server.broker.replicas.jobs import run_job
+from millstream_server.broker.replicas.refusal import Refusal
+from millstream_server.broker.replicas.registry import Replicas
+from millstream_server.broker.replicas.replica import Replica
+from millstream_server.runtime.rpc.errors import ServiceError, add_advice, error_of
+from millstream_server.runtime.text.time_formats import parse_moment_ms
+from millstream_server.storage.model.errors import StorageError
+
+# Items of one request; each costs at most one look-up in a file.
+_ITEMS_MAX = 10_000
+
+
+class Offsets:
+    """Serves both calls."""
+
+    def __init__(self, replicas: Replicas, routing: Routing, peers: Peers) -> None:
+        self._replicas = replicas
+        self._context = replicas.context
+        self._routing = routing
+        self._peers = peers
+
+    # ListOffsets
+
+    async def list_offsets(self, request: pb.ListOffsetsRequest) -> pb.ListOffsetsResponse:
+        """Look offsets up; every query has its own error."""
+        _check_count(len(request.queries), "queries")
+        await self._routing.catch_up(
+            (query.topic_id or query.topic, [query.partition]) for query in request.queries
+        )
+        now_ms = self._context.clock.wall_ms()
+        answers: list[Any] = [None] * len(request.queries)
+        remote: dict[int, list[int]] = {}
+        for index, query in enumerate(request.queries):
+            try:
+                settle_position(query.position, now_ms)
+                topic = self._query_topic(query)
+                leader = self._routing.remote_leader(topic, query.partition, request.forwarded)
+                if leader is not None:
+                    remote.setdefault(leader, []).append(index)
+                    continue
+                answers[index] = await self._look_up(topic, query)
+            except (ServiceError, Refusal) as error:
+                answers[index] = self._failed_answer(query, error)
+
+        async def ask(leader: int, indexes: list[int]) -> None:
+            queries = [request.queries[index] for index in indexes]
+            try:
+                stub = self._peers.stub(self._routing.image, leader)
+                call = stub.ListOffsets(
+                    pb.ListOffsetsRequest(queries=queries, forwarded=True),
+                    **forwarding(self._context.config.forward_timeout_ms / 1000),
+                )
+                response = await unless_fenced(call, leader, lambda: self._routing.image)
+                found = list(response.answers)
+            except (grpc.RpcError, ServiceError) as error:
+                failure = error if isinstance(error, ServiceError) else error_of(error)
+                found = [self._failed_answer(query, failure) for query in queries]
+            for index, answer in zip(indexes, found, strict=True):
+                answers[index] = answer
+
+        await asyncio.gather(*(ask(leader, indexes) for leader, indexes in remote.items()))
+        add_advice(answers)
+        return pb.ListOffsetsResponse(answers=answers)
+
+    def _query_topic(self, query: pb.OffsetQuery) -> TopicState:
+        if not query.topic_id:
+            return self._routing.topic(query.topic)
+        topic = self._routing.image.topics.get(query.topic_id)
+        if topic is None:
+            raise ServiceError("UNKNOWN_TOPIC", f"there is no topic with id {query.topic_id.hex()}")
+        return topic
+
+    async def _look_up(self, topic: TopicState, query: pb.OffsetQuery) -> pb.OffsetAnswer:
+        replica = self._replicas.find(topic.topic_id, query.partition)
+        end_offset = replica.end_offset_for_clients()
+        offset, time = await resolve(self._context, replica, query.position, end_offset)
+        self._context.check_session()
+        return pb.OffsetAnswer(
+            topic=topic.name,
+            topic_id=topic.topic_id,
+            partition=query.partition,
+            offset=offset,
+            timestamp_ms=time,
+            leader_epoch=replica.state.leader_epoch,
+        )
+
+    def _failed_answer(
+        self, query: pb.OffsetQuery, error: ServiceError | Refusal
+    ) -> pb.OffsetAnswer:
+        self._context.counters.errors["list_offsets", error.reason] += 1
+        return pb.OffsetAnswer(
+            topic=query.topic,
+            topic_id=query.topic_id,
+            partition=query.partition,
+            error=number_of(error),
+            message=error.message,
+        )
+
+    # DeleteRecords
+
+    async def delete_records(self, request: pb.DeleteRecordsRequest) -> pb.DeleteRecordsResponse:
+        """Move log starts; every deletion has its own error."""
+        _check_count(len(request.deletions), "deletions")
+        await self._routing.catch_up((one.topic, [one.partition]) for one in request.deletions)
+
+        async def answer(deletion: pb.RecordDeletion) -> pb.RecordDeletionResult:
+            try:
+                return await self._delete(deletion, request.forwarded)
+            except (ServiceError, Refusal) as error:
+                self._context.counters.errors["delete_records", error.reason] += 1
+                return pb.RecordDeletionResult(
+                    topic=deletion.topic,
+                    partition=deletion.partition,
+                    error=number_of(error),
+                    message=error.message,
+                )
+
+        results = await asyncio.gather(*map(answer, request.deletions))
+        add_advice(results)
+        return pb.DeleteRecordsResponse(results=results)
+
+    async def _delete(
+        self, deletion: pb.RecordDeletion, forwarded: bool
+    ) -> pb.RecordDeletionResult:
+        topic = self._routing.topic(deletion.topic)
+        if topic.internal:
+            raise ServiceError("INTERNAL_TOPIC", f"topic {topic.name} belongs to the system")
+        leader = self._routing.remote_leader(topic, deletion.partition, forwarded)
+        if leader is not None:
+            stub = self._peers.stub(self._routing.image, leader)
+            try:
+                call = stub.DeleteRecords(
+                    pb.DeleteRecordsRequest(deletions=[deletion], forwarded=True),
+                    **forwarding(self._context.config.forward_timeout_ms / 1000),
+                )
+                response = await unless_fenced(call, leader, lambda: self._routing.image)
+            except grpc.RpcError as error:
+                raise error_of(error) from None
+            return response.results[0]
+        replica = self._replicas.find(topic.topic_id, deletion.partition)
+        mark = replica.end_offset_for_clients()
+        before = deletion.before_offset if deletion.HasField("before_offset") else mark
+        if before > mark:
+            raise Refusal(
+                "OFFSET_OUT_OF_RANGE", f"offset {before} is beyond the high watermark {mark}"
+            )
+        epoch = replica.state.leader_epoch
+        start = await self._delete_before(replica, before)
+        await until_deleted(self._context, replica, before, epoch)
+        return pb.RecordDeletionResult(
+            topic=topic.name, partition=deletion.partition, log_start_offset=start
+        )
+
+    async def _delete_before(self, replica: Replica, before: int) -> int:
+        future: asyncio.Future[int] = asyncio.get_running_loop().create_future()
+
+        def done(start: int | None, error: StorageError | None) -> None:
+            if error is not None:
+                refusal = replica.note_failure(error)
+                if not future.done():
+                    future.set_exception(refusal)
+                return
+            replica.deliver([])
+            if not future.done():
+                future.set_result(replica.log.start_offset)
+
+        log = replica.log
+        if before <= log.start_offset:
+            return log.start_offset
+        self._context.writer.run(log, partial(log.delete_before, before), done)
+        return await future
+
+
+def settle_position(position: pb.Position, now_ms: int) -> None:
+    """Turn what people write into what every leader understands.
+
+    Raises Refusal INVALID_REQUEST for an invalid time or position.
+    """
+    kind = position.WhichOneof("kind")
+    if kind in ("earliest", "latest") and not getattr(position, kind):
+        raise Refusal("INVALID_REQUEST", f"{kind} is false: set it to true, or another position")
+    if kind == "time":
+        try:
+            position.timestamp_ms = parse_moment_ms(position.time, now_ms)
+        except ValueError as error:
+            raise Refusal("INVALID_REQUEST", f"time: {error}") from None
+
+
+async def resolve(
+    context: BrokerContext, replica: Replica, position: pb.Position, end_offset: int
+) -> tuple[int | None, int | None]:
+    """(offset, timestamp) of a position in a log that may be read up to ``end_offset``.
+
+    The offset is None when no record is as new as the time asked for. Raises Refusal.
+    """
+    kind = position.WhichOneof("kind")
+    if kind == "earliest":
+        return replica.start_offset, None
+    if kind == "latest":
+        return end_offset, None
+    if kind == "last":
+        return max(end_offset - position.last, replica.start_offset), None
+    if kind == "offset":
+        replica.check_offset(position.offset)
+        return position.offset, None
+    if kind is None:
+        raise Refusal("INVALID_REQUEST", "position: none is given")
+    find: Callable[[], Any] = partial(replica.log.find_offset, position.timestamp_ms, end_offset)
+    try:
+        found = await run_job(context.reads, find)
+    except StorageError as error:
+        raise replica.read_refusal(error) from None
+    return (None, None) if found is None else (found.offset, found.timestamp_ms)
+
+
+def number_of(error: ServiceError | Refusal) -> Any:
+    """The reason's number, for ``error`` fields."""
+    if isinstance(error, Refusal):
+        error = ServiceError(error.reason, error.message)
+    return error.number
+
+
+def _check_count(count: int, field: str) -> None:
+    if count > _ITEMS_MAX:
+        raise ServiceError("INVALID_REQUEST", f"{field}: at most {_ITEMS_MAX} are accepted")

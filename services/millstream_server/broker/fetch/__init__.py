@@ -1,0 +1,1 @@
+"""The read path: serves records to consumers."""

@@ -1,0 +1,1 @@
+"""Finds the leader of a partition, and connects to other brokers."""

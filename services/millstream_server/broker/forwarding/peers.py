@@ -1,0 +1,60 @@
+"""Calls to the other brokers: one-hop proxying, and copying from leaders."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import TypeVar
+
+from millstream.v1 import broker_service_pb2_grpc as pb_grpc
+from millstream_metadata.image import Image
+from millstream_protocol.v1 import replication_service_pb2_grpc as replication_pb_grpc
+from millstream_server.runtime.network.channels import NodeChannels
+from millstream_server.runtime.rpc.errors import ServiceError
+
+T = TypeVar("T")
+# How often a forwarded call checks whether its target has been fenced.
+_FENCE_CHECK_S = 0.25
+
+
+class Peers:
+    """Stubs of the other brokers by node id."""
+
+    def __init__(self, channels: NodeChannels) -> None:
+        self._channels = channels
+
+    def stub(self, image: Image, node_id: int) -> "pb_grpc.BrokerServiceAsyncStub":
+        """Stub of a broker. Raises ServiceError LEADER_NOT_AVAILABLE if it is not registered."""
+        return pb_grpc.BrokerServiceStub(self._channels.to(node_id, _address(image, node_id)))
+
+    def replication_stub(
+        self, image: Image, node_id: int
+    ) -> "replication_pb_grpc.ReplicationServiceAsyncStub":
+        """Stub of a leader to copy from. Raises as ``stub`` does."""
+        channel = self._channels.to(node_id, _address(image, node_id))
+        return replication_pb_grpc.ReplicationServiceStub(channel)
+
+    async def close(self) -> None:
+        """Close the connections; calls in flight fail."""
+        await self._channels.close()
+
+
+async def unless_fenced(call: Awaitable[T], node_id: int, image: Callable[[], Image]) -> T:
+    """The result of a call to a broker. Raises ServiceError UNAVAILABLE as soon as that broker is
+    fenced: if it is frozen, the call would otherwise wait for its timeout, long after failover."""
+    pending = asyncio.ensure_future(call)
+    try:
+        while True:
+            await asyncio.wait((pending,), timeout=_FENCE_CHECK_S)
+            if pending.done():
+                return pending.result()
+            node = image().node(node_id)
+            if node is None or node.fenced:
+                raise ServiceError("UNAVAILABLE", f"node {node_id} was fenced before it responded")
+    finally:
+        pending.cancel()
+
+
+def _address(image: Image, node_id: int) -> str:
+    node = image.node(node_id)
+    if node is None:
+        raise ServiceError("LEADER_NOT_AVAILABLE", f"node {node_id} is not registered")
+    return node.address

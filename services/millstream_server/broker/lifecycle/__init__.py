@@ -1,0 +1,1 @@
+"""Creates, deletes and reports replicas as the metadata image changes."""

@@ -1,0 +1,138 @@
+"""Reports of a broker to the controller about its logs, repeated until they are known there."""
+
+import asyncio
+from collections.abc import Mapping
+from typing import NamedTuple, TypeVar
+
+import structlog
+
+from millstream_protocol.v1 import controller_service_pb2 as pb
+from millstream_server.broker.replicas.context import BrokerContext
+from millstream_server.runtime.rpc.errors import ServiceError
+
+_log = structlog.get_logger()
+# As many as the controller takes at once.
+_LOGS_PER_REPORT = 1_000
+_RETRY_FIRST_S = 0.1
+_RETRY_MAX_S = 2.0
+
+Key = tuple[bytes, int]
+Report = TypeVar("Report")
+
+
+class LogEnd(NamedTuple):
+    """How far a log reaches: the epoch of its last record, and its synced end."""
+
+    last_epoch: int
+    synced_end_offset: int
+
+
+class Damage(NamedTuple):
+    """A log that is damaged: the partition epoch at which its replica has a place still, and what
+    was found."""
+
+    partition_epoch: int
+    reason: str
+
+
+class LogReports:
+    """Two kinds of report: logs that are damaged, whose replicas must leave every set (invariants 6
+    and 34), and how far logs reach when one of them has to be elected (invariant 7).
+
+    The reconciler goes by the image, and reports again while something is missing there, so only
+    what is on its way is kept here. A report of damage counts only at the partition epoch that it
+    names: a late one would hit a replica that was repaired since.
+    """
+
+    def __init__(self, context: BrokerContext) -> None:
+        self._context = context
+        self._damaged: dict[Key, Damage] = {}
+        self._recovered: dict[Key, LogEnd] = {}
+        self._wake = asyncio.Event()
+
+    def damaged(self, key: Key, damage: Damage) -> None:
+        """A log is damaged where it was synced."""
+        self._damaged[key] = damage
+        self._wake.set()
+
+    def recovered(self, key: Key, end: LogEnd) -> None:
+        """A replica that lost its place is whole up to here."""
+        self._recovered[key] = end
+        self._wake.set()
+
+    async def run(self) -> None:
+        """Send reports until cancelled."""
+        delay_s = _RETRY_FIRST_S
+        while True:
+            await self._wake.wait()
+            self._wake.clear()
+            node_epoch = self._context.cluster.node_epoch
+            try:
+                while self._damaged or self._recovered:
+                    node_epoch = self._context.cluster.node_epoch
+                    await self._send_some()
+                delay_s = _RETRY_FIRST_S
+            except ServiceError as error:
+                if error.reason == "STALE_NODE_EPOCH":
+                    if self._context.cluster.node_epoch != node_epoch:
+                        self._wake.set()  # the reports may have come in under the new one
+                        continue
+                    # The reconciler checks everything again once the image shows the new
+                    # registration.
+                    self._damaged.clear()
+                    self._recovered.clear()
+                    continue
+                _log.info("state of logs not reported to the controller yet", reason=str(error))
+                await asyncio.sleep(delay_s)
+                delay_s = min(2 * delay_s, _RETRY_MAX_S)
+                self._wake.set()
+
+    async def _send_some(self) -> None:
+        if self._damaged:
+            await self._send_damage()
+        else:
+            await self._send_ends()
+
+    async def _send_damage(self) -> None:
+        # A newer report for a key may come in meanwhile; it must not be dropped with this one.
+        sent = dict(list(self._damaged.items())[:_LOGS_PER_REPORT])
+        request = pb.ExecuteRequest()
+        report = request.report_damaged_logs
+        report.node_id, report.node_epoch = self._context.node_id, self._context.cluster.node_epoch
+        for (topic_id, partition), damage in sent.items():
+            report.logs.add(
+                topic_id=topic_id,
+                partition=partition,
+                reason=damage.reason,
+                partition_epoch=damage.partition_epoch,
+            )
+        response = await self._context.cluster.execute(request)
+        unknown = {
+            (answer.topic_id, answer.partition)
+            for answer in response.altered_partitions.partitions
+            if answer.reason == "NOT_CONTROLLER"
+        }
+        _forget(self._damaged, {key: sent[key] for key in sent if key not in unknown})
+        if unknown:
+            raise ServiceError("NOT_CONTROLLER", "the controller knows less than the image here")
+
+    async def _send_ends(self) -> None:
+        sent = dict(list(self._recovered.items())[:_LOGS_PER_REPORT])
+        request = pb.ExecuteRequest()
+        report = request.report_recovered_logs
+        report.node_id, report.node_epoch = self._context.node_id, self._context.cluster.node_epoch
+        for (topic_id, partition), end in sent.items():
+            report.logs.add(
+                topic_id=topic_id,
+                partition=partition,
+                last_epoch=end.last_epoch,
+                synced_end_offset=end.synced_end_offset,
+            )
+        await self._context.cluster.execute(request)
+        _forget(self._recovered, sent)
+
+
+def _forget(waiting: dict[Key, Report], sent: Mapping[Key, Report]) -> None:
+    for key, one in sent.items():
+        if waiting.get(key) == one:
+            del waiting[key]

@@ -1,0 +1,64 @@
+"""From a topic's configuration to the settings of its logs."""
+
+from dataclasses import replace
+
+from millstream_metadata.image import FLUSH_FSYNC, OFFSETS_TOPIC, PartitionState, TopicState
+from millstream_metadata.topic_config import TopicSettings
+from millstream_server.storage.model.config import BATCH_BYTES_MAX, FlushMode, LogConfig
+from millstream_server.storage.model.retention import excess_bytes_max
+
+_NEVER_MS = (1 << 62) - 1
+# Each segment costs three files and some syncs.
+_SEGMENT_BYTES_MIN = 64 * 1024
+# Logs are checked for a background sync once a second: up to a second passes before a check sees an
+# unsynced record, and up to a second between the end of the interval and the next check.
+_FLUSH_LEAD_MS = 2000
+_SEGMENT_MS_MIN = 1000
+# A coordinator that takes over a shard reads all of it, and open segments are not compacted.
+_OFFSETS_SEGMENT_BYTES = 512 * 1024
+
+
+def log_config(
+    defaults: LogConfig, settings: TopicSettings, topic: TopicState, state: PartitionState
+) -> LogConfig:
+    """The settings of one log. The flush mode is partition state (invariant 1), and fences of
+    ``__consumer_offsets`` never expire (invariant 28)."""
+    is_offsets_topic = topic.name == OFFSETS_TOPIC
+    retention_ms = _limit(settings, settings.retention_ms)
+    retention_bytes = _limit(settings, settings.retention_bytes)
+    segment_bytes, segment_ms = max(settings.segment_bytes, _SEGMENT_BYTES_MIN), settings.segment_ms
+    if retention_bytes is not None:
+        segment_bytes = min(segment_bytes, excess_bytes_max(retention_bytes))
+    if is_offsets_topic:
+        segment_bytes = min(segment_bytes, _OFFSETS_SEGMENT_BYTES)
+    if retention_ms is not None:
+        segment_ms = min(segment_ms, max(retention_ms, _SEGMENT_MS_MIN))
+    if settings.cleanup_compact and settings.compaction_lag_ms_max is not None:
+        # The active segment is never compacted (KIP-354).
+        segment_ms = min(segment_ms, settings.compaction_lag_ms_max)
+    flush_ms = settings.flush_ms
+    return replace(
+        defaults,
+        segment_bytes=segment_bytes,
+        segment_ms=segment_ms,
+        retention_ms=retention_ms,
+        retention_bytes=retention_bytes,
+        flush_mode=FlushMode.FSYNC if state.flush_mode == FLUSH_FSYNC else FlushMode.PAGE_CACHE,
+        flush_messages=settings.flush_messages,
+        background_flush_interval_ms=None
+        if flush_ms is None
+        else max(0, flush_ms - _FLUSH_LEAD_MS),
+        max_message_bytes=BATCH_BYTES_MAX,  # the broker itself measures single records
+        log_append_time=settings.original_log_append_time,
+        was_retyped=settings.was_retyped,
+        compacted=settings.cleanup_compact,
+        dirty_ratio_min=settings.dirty_ratio_min,
+        compaction_lag_ms=settings.compaction_lag_ms,
+        compaction_lag_ms_max=settings.compaction_lag_ms_max,
+        tombstone_retention_ms=settings.delete_retention_ms,
+        producer_expiry_ms=_NEVER_MS if is_offsets_topic else defaults.producer_expiry_ms,
+    )
+
+
+def _limit(settings: TopicSettings, value: int) -> int | None:
+    return value if settings.cleanup_delete and value >= 0 else None

@@ -1,0 +1,1 @@
+"""Background work on the logs: retention, compaction, scrubbing and the disk watchdog."""

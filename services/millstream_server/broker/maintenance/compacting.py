@@ -1,0 +1,137 @@
+"""Compacts the logs of a broker, one at a time, the one with the largest new part first.
+
+Reading, decoding and writing run on a thread of their own, in steps of a few milliseconds. While
+records arrive a pause follows each step, so that they do not wait for it.
+"""
+
+import asyncio
+from functools import partial
+from typing import NamedTuple
+
+import structlog
+
+from millstream_server.broker.replicas.jobs import run_job
+from millstream_server.broker.replicas.registry import Replicas
+from millstream_server.broker.replicas.replica import Replica
+from millstream_server.runtime.system.interfaces import Executor, T
+from millstream_server.storage.compaction.compaction import CompactionPlan, Replacement
+from millstream_server.storage.log.log import Log
+from millstream_server.storage.model.errors import LogChangedError, LogGoneError, StorageError
+
+_log = structlog.get_logger()
+# Pauses in relation to steps while records arrive.
+_PAUSES = 9
+# However busy the machine is, compaction goes on at this rate, and at twice the rate of the new
+# records: otherwise it would never catch up.
+_BYTES_PER_S_MIN = 4 * 1024 * 1024
+_TIMES_NEW = 2
+
+
+class _Candidate(NamedTuple):
+    """A log that may be compacted."""
+
+    replica: Replica
+    high_watermark: int
+    all_in_sync: bool
+
+    @classmethod
+    def of(cls, replica: Replica) -> "_Candidate":
+        """As things are now."""
+        state = replica.state
+        everybody = state.in_sync.committed >= frozenset(state.replicas)
+        return cls(replica, state.high_watermark, everybody)
+
+
+class Compacting:
+    """See the module's docstring. On the event loop."""
+
+    def __init__(self, replicas: Replicas, thread: Executor) -> None:
+        self._replicas = replicas
+        self._context = replicas.context
+        self._thread = thread
+
+    async def run(self) -> None:
+        """Until cancelled."""
+        interval_s = self._context.config.compaction_interval_ms / 1000
+        while True:
+            await asyncio.sleep(interval_s)
+            await self.compact_all()
+
+    async def compact_all(self) -> None:
+        """Compact every log that needs it, once."""
+        candidates = [
+            replica
+            for replica in self._replicas.by_key.values()
+            if replica.log.config.compacted and replica.log.segment_count > 1
+        ]
+        # It needs room before it makes some.
+        while candidates and not self._context.disk.refuses:
+            now_ms = self._context.clock.wall_ms()
+            logs = [_Candidate.of(replica) for replica in candidates if not replica.log.failure]
+            found = await run_job(self._thread, partial(_dirtiest, logs, now_ms))
+            if found is None:
+                return
+            replica, plan = found
+            candidates.remove(replica)
+            try:
+                await self._compact(replica, plan, now_ms)
+            except (LogGoneError, LogChangedError):
+                continue  # another time
+            except StorageError as error:
+                _log.warning(
+                    "a log cannot be compacted",
+                    topic=replica.state.topic,
+                    partition=replica.state.number,
+                    reason=str(error),
+                )
+                replica.note_failure(error)
+
+    async def _compact(self, replica: Replica, plan: CompactionPlan, now_ms: int) -> None:
+        context, log = self._context, replica.log
+        compaction = log.compaction(plan, now_ms, context.config.compaction_keys_max)
+        while not compaction.is_done:
+            began_s, read_before = context.loop_time(), compaction.read_bytes
+            step = partial(log.compact_some, compaction)
+            replacement: Replacement | None = await run_job(self._thread, step)
+            read_bytes = compaction.read_bytes - read_before
+            context.counters.compacted_bytes += read_bytes
+            if replacement is None:
+                await self._pause(context.loop_time() - began_s, read_bytes)
+            elif not await self._write(log, partial(log.replace_segments, replacement)):
+                return
+        await self._write(log, partial(log.note_compacted, compaction))
+
+    async def _pause(self, took_s: float, read_bytes: int) -> None:
+        new_per_s = self._context.cold_reads.new_bytes_per_s(self._context.loop_time())
+        if new_per_s:
+            longest_s = read_bytes / max(_BYTES_PER_S_MIN, _TIMES_NEW * new_per_s)
+            await asyncio.sleep(min(_PAUSES * took_s, longest_s))
+
+    async def _write(self, log: Log, job: partial[T]) -> T | None:
+        """Run a job after everything that was submitted for the log so far."""
+        finished: asyncio.Future[T | None] = asyncio.get_running_loop().create_future()
+
+        def done(result: T | None, error: StorageError | None) -> None:
+            if finished.done():  # the caller was cancelled
+                return
+            if error is not None:
+                finished.set_exception(error)
+            else:
+                finished.set_result(result)
+
+        self._context.writer.run(log, job, done)
+        return await finished
+
+
+def _dirtiest(candidates: list[_Candidate], now_ms: int) -> tuple[Replica, CompactionPlan] | None:
+    """The log that needs compaction most, with what there is to do. Reads timestamps of segments
+    from the disk where they matter."""
+    best: tuple[Replica, CompactionPlan] | None = None
+    for replica, high_watermark, all_in_sync in candidates:
+        try:
+            plan = replica.log.plan_compaction(now_ms, high_watermark, all_in_sync=all_in_sync)
+        except StorageError:
+            continue  # whoever reads or writes there next reports it
+        if plan is not None and (best is None or plan.dirty_ratio > best[1].dirty_ratio):
+            best = replica, plan
+    return best

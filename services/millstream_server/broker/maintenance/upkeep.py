@@ -1,0 +1,111 @@
+"""What a broker does at intervals: retention, recovery points, removal of what was deleted."""
+
+import asyncio
+from functools import partial
+
+import structlog
+
+from millstream_server.broker.lifecycle.reconciler import Reconciler
+from millstream_server.broker.replicas.jobs import run_job
+from millstream_server.broker.replicas.metrics import BrokerMetrics
+from millstream_server.broker.replicas.registry import Replicas
+from millstream_server.broker.replicas.replica import Replica
+from millstream_server.runtime.system.interfaces import Executor
+from millstream_server.storage.model.errors import StorageError
+
+_log = structlog.get_logger()
+_ANSWERED_POLL_S = 0.02
+
+
+class Upkeep:
+    """Looks after the logs of one broker, on the event loop; disk work runs on threads."""
+
+    def __init__(
+        self,
+        replicas: Replicas,
+        reconciler: Reconciler,
+        metrics: BrokerMetrics,
+        thread: Executor,
+    ) -> None:
+        self._replicas = replicas
+        self._context = replicas.context
+        self._reconciler = reconciler
+        self._metrics = metrics
+        self._thread = thread
+        self._retained_ms = replicas.context.clock.monotonic_ms()
+
+    async def run(self) -> None:
+        """Until cancelled."""
+        interval_s = self._context.config.upkeep_interval_ms / 1000
+        while True:
+            try:
+                await self.turn()
+            except (StorageError, OSError) as error:
+                _log.error("retention or removal of deleted logs failed", reason=str(error))
+            await asyncio.sleep(interval_s)
+
+    async def turn(self) -> None:
+        """Do what is due now."""
+        context = self._context
+        offline = context.directory.offline_reason
+        if offline is not None:
+            context.disk.go_offline(offline)
+            return
+        now_ms = context.clock.monotonic_ms()
+        context.writer.maintain(now_ms)
+        self._reconciler.try_again()
+        usage = await run_job(self._thread, context.directory.disk_usage)
+        self._metrics.disk_usage = usage
+        context.disk.note_usage(usage)
+        due = now_ms - self._retained_ms >= context.config.retention_interval_ms
+        soon = context.directory.retention_due
+        keys: list[tuple[bytes, int]] = [soon.pop() for _ in range(len(soon))]
+        if due:
+            self._retained_ms = now_ms
+            keys = list(self._replicas.by_key)
+        for key in keys:
+            replica = self._replicas.by_key.get(key)
+            if replica is not None:
+                self._retain(replica)
+
+    async def free_disk(self) -> None:
+        """Remove what was set aside, until cancelled. After each step the disk has as much time for
+        others as the step took."""
+        context = self._context
+        while True:
+            began_ms = context.clock.monotonic_ms()
+            more = False
+            if context.disk.offline is None:
+                try:
+                    more = await run_job(self._thread, context.directory.trash.free_some)
+                except StorageError as error:
+                    _log.error("deleted files are still on the disk", reason=str(error))
+            took_ms = context.clock.monotonic_ms() - began_ms
+            await asyncio.sleep((took_ms + 1 if more else context.config.upkeep_interval_ms) / 1000)
+
+    def _retain(self, replica: Replica) -> None:
+        """Drop old segments, and notify readers."""
+        context = self._context
+        log = replica.log
+        if log.failure is not None:
+            return
+
+        def done(removed: int | None, error: StorageError | None) -> None:
+            if error is not None:
+                replica.note_failure(error)
+            elif removed or log.is_trimming:
+                replica.deliver([])
+                self._retain(replica)
+
+        job = partial(log.retain, context.clock.wall_ms(), replica.state.high_watermark)
+        context.writer.run(log, job, done)
+
+    async def answered(self) -> None:
+        """Wait until every append is answered. Polls, since only the stop needs it."""
+        while self._anything_waits():  # noqa: ASYNC110
+            await asyncio.sleep(_ANSWERED_POLL_S)
+
+    def _anything_waits(self) -> bool:
+        return any(
+            replica.state.waiting or replica.checking for replica in self._replicas.by_key.values()
+        )

@@ -1,0 +1,95 @@
+"""Publishes the records of one OTLP export, and separates permanent errors from temporary ones.
+
+Exporters drop a batch unless its status is one of a few, of which UNAVAILABLE is the only one that
+all of them retry. So an error is permanent only if it is known to be, and any other is UNAVAILABLE.
+"""
+
+from millstream.v1 import broker_service_pb2 as pb
+from millstream_metadata.image import TopicState
+from millstream_server.broker.produce.publishing import Publishing, results_of
+from millstream_server.broker.replicas.config import BrokerConfig
+from millstream_server.broker.replicas.refusal import Refusal
+from millstream_server.runtime.rpc.errors import ServiceError
+
+_PERMANENT_FOR_A_TOPIC = frozenset({"INTERNAL_TOPIC", "INVALID_TOPIC_NAME", "UNKNOWN_TOPIC"})
+_PERMANENT_FOR_A_RECORD = frozenset(
+    {"CORRUPT_BATCH", "INVALID_REQUEST", "RECORD_TOO_LARGE", "REQUEST_TOO_LARGE"}
+)
+# Records are published in portions of at most this size.
+_PORTION_RECORDS = 2_000
+_PORTION_BYTES = 1024 * 1024
+
+
+def unavailable(error: ServiceError | Refusal) -> ServiceError:
+    """A temporary error, with the status that makes an exporter retry."""
+    return ServiceError(
+        "UNAVAILABLE", f"{error.reason}: {error.message}", retry_after_ms=error.retry_after_ms
+    )
+
+
+class Delivery:
+    """Publishes one portion after another, which keeps the order within each partition."""
+
+    def __init__(self, config: BrokerConfig, publishing: Publishing) -> None:
+        self.rejected = 0
+        self.first_error: ServiceError | None = None
+        self._publishing = publishing
+        # The other half is for the fields of a request around its records.
+        self._portion_bytes_max = min(_PORTION_BYTES, config.request_bytes_max // 2)
+        self._topics: dict[str, TopicState | ServiceError] = {}
+        # One request per partition, so that a rejected request has stored nothing.
+        self._portion: dict[tuple[str, int], list[pb.PublishRecord]] = {}
+        self._portion_records = 0
+        self._portion_bytes = 0
+
+    async def topic(self, name: str) -> TopicState | ServiceError:
+        """The topic, or the reason why it takes no records. Raises ServiceError UNAVAILABLE."""
+        if name not in self._topics:
+            try:
+                self._topics[name] = await self._publishing.writable_topic(name)
+            except ServiceError as error:
+                if error.reason not in _PERMANENT_FOR_A_TOPIC:
+                    raise unavailable(error) from None
+                self._topics[name] = error
+        return self._topics[name]
+
+    async def add(self, topic: str, partition: int, record: pb.PublishRecord) -> None:
+        """Add a record, after publishing the portion if it is full. Raises as ``flush`` does."""
+        size = record.ByteSize()
+        if (
+            self._portion_records == _PORTION_RECORDS
+            or self._portion_bytes + size > self._portion_bytes_max
+        ):
+            await self.flush()
+        self._portion.setdefault((topic, partition), []).append(record)
+        self._portion_records += 1
+        self._portion_bytes += size
+
+    async def flush(self) -> None:
+        """Publish the records that were added. Raises ServiceError UNAVAILABLE."""
+        portion, self._portion = self._portion, {}
+        self._portion_records = self._portion_bytes = 0
+        await results_of([self._publish(*place, records) for place, records in portion.items()])
+
+    def reject(self, count: int, error: ServiceError | Refusal) -> None:
+        """Count records that can never be stored."""
+        self.rejected += count
+        self.first_error = self.first_error or ServiceError(error.reason, error.message)
+
+    async def _publish(self, topic: str, partition: int, records: list[pb.PublishRecord]) -> None:
+        """Publish records. If the leader rejects them for a bad one, each half is published alone,
+        until only the bad records remain."""
+        try:
+            await self._publishing.publish(
+                pb.PublishRequest(topic=topic, partition=partition, records=records)
+            )
+            return
+        except (ServiceError, Refusal) as error:
+            if error.indeterminate or error.reason not in _PERMANENT_FOR_A_RECORD:
+                raise unavailable(error) from None
+            if len(records) == 1:
+                self.reject(1, error)
+                return
+        middle = len(records) // 2
+        await self._publish(topic, partition, records[:middle])
+        await self._publish(topic, partition, records[middle:])

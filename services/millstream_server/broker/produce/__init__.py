@@ -1,0 +1,1 @@
+"""The write path: validates batches and appends them, for every protocol."""

@@ -1,0 +1,166 @@
+"""The one way into the logs: checks a request for one partition, then appends it.
+
+`Produce`, `Publish` and everything else that writes comes through ``Appender.submit``. Payloads
+that are slow to check are checked on a thread; what comes later for the same partition queues
+behind, so that order holds (invariant 20).
+"""
+
+from functools import partial
+
+from millstream.record import CODEC_NUMBERS
+from millstream.record.batch import ATTRIBUTE_CONTROL
+from millstream.record.compression import NONE
+from millstream_metadata.image import OFFSETS_TOPIC
+from millstream_server.broker.produce import kafka_intake
+from millstream_server.broker.produce.limits import ByteBudget
+from millstream_server.broker.produce.recoding import with_codec
+from millstream_server.broker.produce.validation import (
+    any_slow_to_check,
+    check_headers,
+    check_payloads,
+    parse_batches,
+)
+from millstream_server.broker.replicas.appends import Append
+from millstream_server.broker.replicas.record_times import check_times
+from millstream_server.broker.replicas.refusal import Refusal
+from millstream_server.broker.replicas.registry import Replicas
+from millstream_server.broker.replicas.replica import Replica
+from millstream_server.storage.model.appends import IncomingBatch
+
+# By the values of the topic's compression.type, but for "producer".
+_CODECS = {**CODEC_NUMBERS, "uncompressed": NONE}
+
+
+def _passes_quickly(append: Append, record_bytes_max: int, codec: int | None) -> bool:
+    """Check the payloads; False if that is work for a thread. Raises Refusal."""
+    if append.from_kafka:
+        return kafka_intake.passes_quickly(append.batches, record_bytes_max, codec)
+    if codec is not None or any_slow_to_check(append.batches):
+        return False
+    check_payloads(append.batches, record_bytes_max)
+    return True
+
+
+class Appender:
+    """Checks and appends. Everything runs on the event loop but the checking of payloads."""
+
+    def __init__(self, replicas: Replicas) -> None:
+        self._replicas = replicas
+        self._context = replicas.context
+        self.config = self._context.config
+        self.counters = self._context.counters
+        self.budget = ByteBudget(self.config.inflight_bytes_max, "broker")
+        self._closed = False
+
+    def close(self) -> None:
+        """Refuse everything from now on; what was taken in goes on."""
+        self._closed = True
+
+    def check_open(self) -> None:
+        """Refuse when the broker is stopping."""
+        if self._closed:
+            raise Refusal("NODE_SHUTTING_DOWN", "the broker is stopping")
+
+    def newest_epoch(self, topic_id: bytes, partition: int) -> int:
+        """Newest leader epoch known here."""
+        return self._replicas.newest_epoch(topic_id, partition)
+
+    def submit(self, append: Append) -> None:
+        """Check and append; ``append.done`` is called once, with a Refusal on failure."""
+        try:
+            self.check_open()  # a publish may have waited for its leader since it was taken in
+            replica = self._replicas.find_any(append.topic_id, append.partition)
+            replica.check_append(append)
+            self._check_batches(replica, append)
+            wanted = replica.settings.compression_type
+            codec = None if wanted == "producer" or replica.internal else _CODECS[wanted]
+            record_bytes_max = replica.settings.max_message_bytes
+            bounds = replica.settings.timestamp_bounds
+            is_next = replica.checking == 0
+            if is_next and bounds is None and _passes_quickly(append, record_bytes_max, codec):
+                self._append(replica, append)
+                return
+        except Refusal as refusal:
+            append.done(append, refusal)
+            return
+        replica.checking += 1
+        batches, now_ms = append.batches, self._context.clock.wall_ms()
+
+        def job() -> list[IncomingBatch]:
+            if append.from_kafka:
+                checked = kafka_intake.checked(batches, record_bytes_max, codec)
+            else:
+                check_payloads(batches, record_bytes_max)
+                checked = batches if codec is None else with_codec(batches, codec)
+            if bounds is not None:
+                check_times(checked, bounds, now_ms)
+            return checked
+
+        self._context.checks.submit(job, partial(self._checked, replica, append))
+
+    def _check_batches(self, replica: Replica, append: Append) -> None:
+        append.batches = parse_batches(append.encoded)
+        append.encoded = ()
+        check_headers(
+            append.batches,
+            control_allowed=replica.internal,
+            acks_all=append.acks_all,
+            from_kafka=append.from_kafka,
+        )
+        if replica.internal:
+            self._check_internal(replica, append)
+
+    def _check_internal(self, replica: Replica, append: Append) -> None:
+        """Only the owner of a shard writes its partition (invariant 28); the log itself knows the
+        newest epoch. The producer id alone proves nothing: every reader of the topic sees it."""
+        if not append.from_node:
+            raise Refusal("INTERNAL_TOPIC", f"{replica.state.topic} is written by nodes only")
+        shards = self._context.cluster.image.shards
+        number = replica.state.number
+        permanent = None
+        if replica.state.topic == OFFSETS_TOPIC and number < len(shards):
+            permanent = shards[number].producer_id
+        known = replica.log.producers.get(permanent) if permanent is not None else None
+        newest = known.epoch if known is not None else -1
+        for _, header in append.batches:
+            if permanent is None or header.producer_id != permanent:
+                raise Refusal(
+                    "INTERNAL_TOPIC",
+                    f"partition {number} of {replica.state.topic} is written by its owner only",
+                )
+            is_fence = header.attributes & ATTRIBUTE_CONTROL
+            if header.producer_epoch > newest and not is_fence:
+                raise Refusal(
+                    "INVALID_PRODUCER_EPOCH",
+                    f"epoch {header.producer_epoch} of the shard has written no fence yet",
+                )
+            if is_fence and header.base_sequence:
+                raise Refusal("INVALID_REQUEST", "base_sequence: a fence has sequence zero")
+            newest = max(newest, header.producer_epoch)
+
+    def _checked(
+        self,
+        replica: Replica,
+        append: Append,
+        batches: list[IncomingBatch] | None,
+        error: BaseException | None,
+    ) -> None:
+        replica.checking -= 1
+        try:
+            if isinstance(error, Refusal):
+                raise error
+            if error is not None:
+                raise Refusal("INTERNAL", f"{type(error).__name__}: {error}")
+            assert batches is not None
+            append.batches = batches
+            replica.check_append(append)  # much may have changed while a thread checked
+            self._append(replica, append)
+        except Refusal as refusal:
+            append.done(append, refusal)
+
+    def _append(self, replica: Replica, append: Append) -> None:
+        begin_s = self._context.loop_time()
+        stages = self.counters.stages
+        stages["queue"].observe(begin_s - append.received_at_s)
+        replica.append(append)
+        stages["append"].observe(self._context.loop_time() - begin_s)

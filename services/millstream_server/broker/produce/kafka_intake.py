@@ -1,0 +1,219 @@
+"""Takes in the batches of Kafka's producers: wraps them for the log, and checks them. Pure.
+
+To take every record apart would cost more than all else that a broker does for it. So of most
+batches these are checked: the checksum, the decompression, the lengths of all records against their
+number, and the first and the last record in full, where a faulty encoder shows. What becomes of a
+malformed record between them: ``kafka_records.decode``.
+
+CORRUPT_BATCH is for bytes that may have been damaged on their way, INVALID_REQUEST for a batch
+that is as its producer made it.
+"""
+
+from collections.abc import Sequence
+from itertools import repeat
+
+import google_crc32c
+
+from millstream.record import (
+    UNCOMPRESSED_BYTES_MAX,
+    BatchHeader,
+    CorruptRecordsError,
+    DecompressionError,
+    build_batch,
+    parse_header,
+)
+from millstream.record.batch import (
+    ATTRIBUTE_CONTROL,
+    ATTRIBUTE_KAFKA,
+    ATTRIBUTE_TRANSACTIONAL,
+    CODEC_MASK,
+)
+from millstream.record.compression import PayloadTooLargeError
+from millstream_server.broker.produce.validation import TIMESTAMP_MS_MAX, check_record_size
+from millstream_server.broker.replicas.refusal import Refusal
+from millstream_server.storage.batches import kafka_batches, kafka_records
+from millstream_server.storage.batches.kafka_batches import (
+    CHECKED_FROM,
+    FRONT,
+    MAGIC,
+    MAGIC_AT,
+    RECORDS_AT,
+    UNCOUNTED_BYTES,
+    KafkaHeader,
+)
+from millstream_server.storage.model.appends import IncomingBatch
+
+# Clients send one for a partition.
+_BATCHES_MAX = 64
+# What is checked on the event loop, in a millisecond or two. The ratio keeps a small request for
+# many partitions from being much work there. Compressed bytes may be very many empty blocks.
+_QUICK_RECORDS = 1 << 14
+_QUICK_BYTES = 1024 * 1024
+_QUICK_COMPRESSED_BYTES = 32 * 1024
+_QUICK_RATIO = 32
+_QUICK_HEADERS = 64
+
+
+def wrap(records: memoryview | bytes) -> list[bytes]:
+    """Our batches for the ``records`` of one partition in a Produce request, with Kafka's checksums
+    verified. Raises Refusal."""
+    rest = memoryview(records)
+    batches: list[bytes] = []
+    while rest:
+        if len(batches) == _BATCHES_MAX:
+            raise Refusal("INVALID_REQUEST", f"more than {_BATCHES_MAX} batches for one partition")
+        if len(rest) > MAGIC_AT and rest[MAGIC_AT] != MAGIC:
+            raise Refusal(
+                "UNSUPPORTED", f"message format {rest[MAGIC_AT]} is not supported, only {MAGIC}"
+            )
+        if len(rest) < RECORDS_AT:
+            raise Refusal("CORRUPT_BATCH", f"batch of {len(rest)} bytes is shorter than its header")
+        _, length, _, _, crc = FRONT.unpack_from(rest)
+        end = UNCOUNTED_BYTES + length
+        if not RECORDS_AT <= end <= len(rest):
+            raise Refusal("CORRUPT_BATCH", f"batch says it has {end} bytes, {len(rest)} are there")
+        covered = bytes(rest[CHECKED_FROM:end])  # the library takes no view
+        if google_crc32c.value(covered) != crc:
+            raise Refusal("CORRUPT_BATCH", "crc does not match")
+        header = kafka_batches.read_header(rest, 0)
+        _check_header(header)
+        batches.append(_wrapped(header, bytes(rest[:CHECKED_FROM]), covered))
+        rest = rest[end:]
+    if not batches:
+        raise Refusal("INVALID_REQUEST", "no batch is given for the partition")
+    return batches
+
+
+def _check_header(header: KafkaHeader) -> None:
+    # These bits mean the same in both formats.
+    if header.attributes & ATTRIBUTE_CONTROL:
+        raise Refusal("INVALID_REQUEST", "only the system writes control batches")
+    if header.attributes & ATTRIBUTE_TRANSACTIONAL:
+        raise Refusal("UNSUPPORTED", "transactions are not supported")
+    if header.attributes & ~CODEC_MASK:
+        raise Refusal("INVALID_REQUEST", f"attributes {header.attributes:#x} are not for producers")
+    if header.record_count < 1 or header.last_offset_delta != header.record_count - 1:
+        raise Refusal(
+            "INVALID_REQUEST",
+            f"last offset delta is {header.last_offset_delta} for {header.record_count} records",
+        )
+    if header.producer_id > 0 and (header.producer_epoch < 0 or header.base_sequence < 0):
+        raise Refusal("INVALID_REQUEST", "a producer id without an epoch or a sequence")
+    _check_time(header.base_timestamp_ms)
+
+
+def _check_time(timestamp_ms: int) -> None:
+    if abs(timestamp_ms) > TIMESTAMP_MS_MAX:
+        raise Refusal("INVALID_REQUEST", f"timestamp {timestamp_ms} is out of range")
+
+
+def _wrapped(header: KafkaHeader, *pieces: bytes) -> bytes:
+    idempotent = header.producer_id > 0
+    return build_batch(
+        pieces,
+        record_count=header.record_count,
+        base_timestamp_ms=header.base_timestamp_ms,
+        max_timestamp_ms=header.max_timestamp_ms,
+        attributes=header.attributes | ATTRIBUTE_KAFKA,
+        producer_id=header.producer_id if idempotent else 0,
+        producer_epoch=header.producer_epoch if idempotent else 0,
+        base_sequence=header.base_sequence if idempotent else 0,
+    )
+
+
+def passes_quickly(
+    batches: Sequence[IncomingBatch], record_bytes_max: int, codec: int | None
+) -> bool:
+    """True if wrapped batches can be stored as they are, and it takes little time to see that.
+    Otherwise ``checked`` decides, on a thread."""
+    data, header = batches[0]
+    if (
+        len(batches) > 1
+        or header.record_count > _QUICK_RECORDS
+        or header.size > (_QUICK_COMPRESSED_BYTES if header.codec else _QUICK_BYTES)
+        or codec not in (None, header.codec)
+    ):
+        return False
+    try:
+        start = header.payload_start + RECORDS_AT
+        if header.codec:
+            bytes_max = _QUICK_RATIO * header.size
+            data, start = kafka_batches.records_of(data, header, bytes_max), 0
+        return _is_plain(data, start, header, record_bytes_max, _QUICK_HEADERS)
+    except (CorruptRecordsError, DecompressionError):
+        return False
+
+
+def checked(
+    batches: Sequence[IncomingBatch], record_bytes_max: int, codec: int | None
+) -> list[IncomingBatch]:
+    """Wrapped batches as they are to be stored: with this codec, unless it is None, and with the
+    largest timestamp put right. Raises Refusal."""
+    out = []
+    bytes_left = UNCOMPRESSED_BYTES_MAX
+    for batch in batches:
+        header = batch.header
+        max_ms = header.max_timestamp_ms
+        try:
+            records = kafka_batches.records_of(batch.data, header, bytes_left)
+            if not _is_plain(records, 0, header, record_bytes_max, len(records)):
+                max_ms = _check_all(records, header, record_bytes_max)
+        except PayloadTooLargeError:
+            raise Refusal(
+                "REQUEST_TOO_LARGE",
+                f"the records for a partition exceed {UNCOMPRESSED_BYTES_MAX} bytes uncompressed",
+            ) from None
+        except (CorruptRecordsError, DecompressionError) as error:
+            raise Refusal("INVALID_REQUEST", str(error)) from None
+        bytes_left -= len(records)
+        out.append(_rewritten(batch, records, header.codec if codec is None else codec, max_ms))
+    return out
+
+
+def _is_plain(
+    data: bytes, start: int, header: BatchHeader, record_bytes_max: int, headers_max: int
+) -> bool:
+    """The check of every batch; False if it takes all records to know their sizes or their largest
+    timestamp. Raises CorruptRecordsError."""
+    last_start, longest = kafka_records.walk(data, start, header.record_count)
+    first = last = kafka_records.read_record(data, start, headers_max)
+    if last_start != start:
+        last = kafka_records.read_record(data, last_start, headers_max)
+    if first.offset_delta or last.offset_delta != header.last_offset_delta:
+        raise CorruptRecordsError("the offsets of the records do not count up from zero")
+    first_ms = header.base_timestamp_ms + first.timestamp_delta_ms
+    last_ms = header.base_timestamp_ms + last.timestamp_delta_ms
+    return (
+        0 <= first_ms <= last_ms == header.max_timestamp_ms <= TIMESTAMP_MS_MAX
+        and min(longest, len(data) - start) <= record_bytes_max
+    )
+
+
+def _check_all(records: bytes, header: BatchHeader, record_bytes_max: int) -> int:
+    """Check every record; returns the largest timestamp. Raises Refusal, CorruptRecordsError."""
+    kept = kafka_records.NAMES_KEPT
+    keys, values, times, headers, _ = kafka_records.decode(
+        records, header.record_count, kept, strict=True
+    )
+    if len(records) > record_bytes_max:
+        for key, value, pairs in zip(keys or (), values or (), headers or repeat(()), strict=False):
+            size = sum(len(name.encode("utf-8", kept)) + len(one or b"") for name, one in pairs)
+            check_record_size(size + len(key or b"") + len(value or b""), record_bytes_max)
+    max_ms = header.base_timestamp_ms + max(times or (0,))
+    _check_time(header.base_timestamp_ms + min(times or (0,)))
+    _check_time(max_ms)
+    return max_ms
+
+
+def _rewritten(batch: IncomingBatch, records: bytes, codec: int, max_ms: int) -> IncomingBatch:
+    data, header = batch
+    if codec != header.codec:
+        body = kafka_batches.compress_records(codec, records)
+    elif max_ms != header.max_timestamp_ms:
+        body = data[header.payload_start + RECORDS_AT :]
+    else:
+        return batch
+    fields = kafka_batches.read_header(data, header.payload_start)
+    fields = fields._replace(attributes=codec, max_timestamp_ms=max_ms)
+    data = _wrapped(fields, kafka_batches.build(fields, body))
+    return IncomingBatch(data, parse_header(data))

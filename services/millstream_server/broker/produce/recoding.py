@@ -1,0 +1,28 @@
+"""Gives batches the codec that their topic demands. Decompresses and compresses: on a thread."""
+
+from collections.abc import Sequence
+
+from millstream.record import build_batch, compress, decompress, parse_header
+from millstream.record.batch import CODEC_MASK
+from millstream_server.storage.model.appends import IncomingBatch
+
+
+def with_codec(batches: Sequence[IncomingBatch], codec: int) -> list[IncomingBatch]:
+    """The same batches, whose payloads were checked before, with this codec."""
+    return [one if one.header.codec == codec else _recoded(one, codec) for one in batches]
+
+
+def _recoded(batch: IncomingBatch, codec: int) -> IncomingBatch:
+    data, header = batch
+    payload = decompress(header.codec, data[header.payload_start :])
+    recoded = build_batch(
+        compress(codec, payload),
+        record_count=header.record_count,
+        base_timestamp_ms=header.base_timestamp_ms,
+        max_timestamp_ms=header.max_timestamp_ms,
+        attributes=header.attributes & ~CODEC_MASK | codec,
+        producer_id=header.producer_id,
+        producer_epoch=header.producer_epoch,
+        base_sequence=header.base_sequence,
+    )
+    return IncomingBatch(recoded, parse_header(recoded))

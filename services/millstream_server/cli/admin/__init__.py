@@ -1,0 +1,1 @@
+"""The logic of the administrative commands, and their calls to the SDK."""

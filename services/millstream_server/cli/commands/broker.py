@@ -1,0 +1,141 @@
+"""``millstream broker``: list, describe, drain, decommission."""
+
+import time
+from typing import Annotated, Any
+
+import typer
+
+from millstream_server.cli.admin import gateway
+from millstream_server.cli.invocation.failures import CommandError
+from millstream_server.cli.invocation.invocation import Invocation, command
+from millstream_server.cli.invocation.output import Column, Table
+
+_ID = Annotated[int, typer.Argument(metavar="ID", help="Id of the broker.", min=1)]
+_WAIT = Annotated[
+    bool, typer.Option("-w", "--wait", help="Wait until it has no replicas, up to --timeout.")
+]
+_WAIT_PERIOD_S = 0.5
+_BROKER_COLUMNS = (
+    Column("broker", "nodeId", right=True),
+    Column("address", "address"),
+    Column("rack", "rack"),
+    Column("state", "state"),
+    Column("leads", "leaderCount", right=True),
+    Column("replicas", "replicaCount", right=True),
+    Column("not in sync", "outOfSyncCount", right=True),
+    Column("epoch", "epoch", wide=True, right=True),
+    Column("version", "version", wide=True),
+)
+_REPLICA_COLUMNS = (
+    Column("topic", "topic"),
+    Column("partition", "partition", right=True),
+    Column("leader", "leaderId", right=True),
+    Column("in sync", "inSync"),
+    Column("replicas", "replicaIds"),
+)
+
+
+def register(app: typer.Typer) -> None:
+    """Add the commands."""
+    group = typer.Typer(no_args_is_help=True, help="Brokers: list, describe, drain, decommission.")
+    app.add_typer(group, name="broker")
+    app.add_typer(group, name="brokers", hidden=True)
+    command(group, "list", aliases=("ls",))(list_brokers)
+    command(group, "describe", aliases=("show",))(describe)
+    command(group, "drain")(drain)
+    command(group, "decommission")(decommission)
+
+
+def list_brokers(invocation: Invocation) -> None:
+    """List the brokers with their number of leaders and replicas."""
+    with invocation.admin() as admin:
+        brokers = gateway.describe_brokers(admin)
+    invocation.output.show(brokers, Table(_BROKER_COLUMNS, [_row(one) for one in brokers]))
+
+
+def describe(invocation: Invocation, node_id: _ID) -> None:
+    """Describe a broker with its replicas."""
+    with invocation.admin() as admin:
+        broker = _broker(gateway.describe_brokers(admin), node_id)
+        topics = gateway.list_topics(admin, include_internal=True)
+    replicas = [
+        {
+            "topic": topic["name"],
+            "partition": partition["partition"],
+            "leaderId": partition["leaderId"],
+            "inSync": node_id in partition["inSyncReplicaIds"],
+            "replicaIds": partition["replicaIds"],
+        }
+        for topic in topics
+        for partition in topic["partitions"]
+        if node_id in partition["replicaIds"]
+    ]
+    invocation.output.show(
+        {**broker, "replicas": replicas},
+        Table(_BROKER_COLUMNS, [_row(broker)]),
+        Table(_REPLICA_COLUMNS, replicas),
+    )
+
+
+def drain(invocation: Invocation, node_id: _ID) -> None:
+    """Move all partition leaders and groups away from a node, until it restarts."""
+    with invocation.admin() as admin:
+        if invocation.dry_run:
+            invocation.output.note(f"would move leaders and groups away from node {node_id}")
+            return
+        invocation.confirm(f"Drain node {node_id}? It leads no partitions until it restarts.")
+        gateway.drain_broker(admin, node_id)
+        invocation.output.note(f"node {node_id} is drained: it leads no partitions")
+
+
+def decommission(
+    invocation: Invocation,
+    node_id: _ID,
+    cancel: Annotated[
+        bool, typer.Option("--cancel", help="Cancel it: the broker can get new replicas again.")
+    ] = False,
+    wait: _WAIT = False,
+) -> None:
+    """Move all replicas of a broker to others, and give it no new ones."""
+    with invocation.admin() as admin:
+        if invocation.dry_run:
+            count = _broker(gateway.describe_brokers(admin), node_id)["replicaCount"]
+            invocation.output.note(f"would move {count} replicas away from broker {node_id}")
+            return
+        if cancel:
+            gateway.decommission_broker(admin, node_id, cancel=True)
+            invocation.output.note(f"broker {node_id} can get replicas again")
+            return
+        invocation.confirm(f"Move all replicas away from broker {node_id}?")
+        left = gateway.decommission_broker(admin, node_id, cancel=False)
+        invocation.output.note(f"moving {left} replicas away from broker {node_id}")
+        if wait:
+            _wait_until_empty(invocation, admin, node_id)
+
+
+def _wait_until_empty(invocation: Invocation, admin: Any, node_id: int) -> None:
+    deadline = time.monotonic() + invocation.timeout_s
+    while left := _broker(gateway.describe_brokers(admin), node_id)["replicaCount"]:
+        if time.monotonic() >= deadline:
+            raise CommandError(
+                f"{left} replicas are still on broker {node_id}; the cluster continues to move them"
+            )
+        time.sleep(_WAIT_PERIOD_S)
+    invocation.output.note(f"broker {node_id} has no replicas")
+
+
+def _broker(brokers: list[dict[str, Any]], node_id: int) -> dict[str, Any]:
+    for broker in brokers:
+        if broker["nodeId"] == node_id:
+            return broker
+    known = ", ".join(str(broker["nodeId"]) for broker in brokers)
+    raise CommandError(f"there is no broker {node_id}; the brokers are {known}")
+
+
+def _row(broker: dict[str, Any]) -> dict[str, Any]:
+    state = "fenced" if broker["fenced"] else "up"
+    if broker["shuttingDown"] and not broker["fenced"]:
+        state = "drained"
+    if broker["decommissioning"]:
+        state += ", decommissioning" if broker["replicaCount"] else ", decommissioned"
+    return {**broker, "address": f"{broker['host']}:{broker['port']}", "state": state}

@@ -1,0 +1,309 @@
+"""``millstream consume``: reads records and writes them to stdout."""
+
+from collections.abc import Mapping
+from contextlib import suppress
+from time import monotonic
+from typing import Annotated, Any, Protocol
+
+import typer
+
+from millstream_server.broker.fetch.newest import newest
+from millstream_server.cli.admin import gateway
+from millstream_server.cli.invocation.failures import CommandError, UsageError
+from millstream_server.cli.invocation.invocation import Invocation, command
+from millstream_server.cli.invocation.names import complete_topic
+from millstream_server.cli.invocation.wall_clock import now_ms
+from millstream_server.cli.records.consume_progress import EndOfLog, Place
+from millstream_server.cli.records.positions import StartPosition, parse_partitions, parse_start
+from millstream_server.cli.records.record_format import RecordFormat, record_object, unescape
+from millstream_server.runtime.text.time_formats import format_moment, parse_moment_ms
+
+DEFAULT_FORMAT = "%v\\n"
+_POLL_MS = 250
+_RECORDS_PER_POLL = 500
+# How often positions are compared with the ends while records keep arriving.
+_POSITION_CHECK_S = 2.0
+
+
+def register(app: typer.Typer) -> None:
+    """Add the command."""
+    command(app, "consume", aliases=("sub",))(consume)
+
+
+def consume(
+    invocation: Invocation,
+    topics: Annotated[list[str], typer.Argument(metavar="TOPIC…", autocompletion=complete_topic)],
+    offset: Annotated[
+        str,
+        typer.Option(
+            "-o", "--offset",
+            help="start, end, an offset, +N after the start, -N before the end, or a time such as "
+            "'@yesterday 14:00', @2026-01-31T12:00 (UTC, unless a zone follows: +01:00, "
+            "Europe/Berlin, local) or @-2h; with a group: where it starts without committed "
+            "offsets.",
+        ),
+    ] = "",
+    number: Annotated[
+        int, typer.Option("-n", "--num", help="Stop after this many records; 0: never.", min=0)
+    ] = 0,
+    last: Annotated[
+        int | None,
+        typer.Option(
+            "--last",
+            help="The newest N records of all partitions together, by time; -o -N reads N of each.",
+            min=1,
+        ),
+    ] = None,
+    until: Annotated[
+        str,
+        typer.Option(
+            "--until", metavar="TIME", help="Stop before the records of this time, such as -1h."
+        ),
+    ] = "",
+    partitions: Annotated[
+        str, typer.Option("-p", "--partitions", help="Partitions such as 0,2-4; default: all.")
+    ] = "",
+    group: Annotated[
+        str, typer.Option("-g", "--group", help="Read as a member of this group, and commit.")
+    ] = "",
+    exit_at_end: Annotated[
+        bool, typer.Option("-e", "--exit", help="Stop at the current end of the log.")
+    ] = False,
+    record_format: Annotated[
+        str,
+        typer.Option(
+            "-f",
+            help=r"%t topic %p partition %o offset %k key %v value %h headers %T time %K %V "
+            r"lengths %d date %e epoch \n \t \xHH.",
+        ),
+    ] = DEFAULT_FORMAT,
+    null: Annotated[
+        str, typer.Option("-Z", "--null", help="Written for null keys and values.")
+    ] = "",
+) -> None:  # fmt: skip
+    """Read records, from the start by default, and write them to stdout."""
+    try:
+        form = RecordFormat(record_format, unescape(null))
+        start = parse_start(offset or ("stored" if group else "start"), now_ms())
+        chosen = parse_partitions(partitions) if partitions else None
+        until_ms = parse_moment_ms(until.removeprefix("@"), now_ms()) if until else None
+    except ValueError as error:
+        raise UsageError(str(error)) from None
+    if group and chosen is not None:
+        raise UsageError("-p and -g exclude each other: a group assigns the partitions itself")
+    if until_ms is not None and (group or last is not None or exit_at_end):
+        raise UsageError("--until excludes -g, --last and -e")
+    if until_ms is not None and until_ms > now_ms():
+        raise UsageError(f"--until {until} is in the future: there are no later records to stop at")
+    writer = _Writer(invocation, form)
+    if start.kind == "time":
+        invocation.output.note(f"Reading from {format_moment(start.number)}.")
+    if last is not None:
+        if group or offset or number:
+            raise UsageError("--last excludes -g, -o and -n")
+        kept = _Newest(last)
+        _read_alone(invocation, topics, chosen, StartPosition("before_end", last), 0, True, kept)
+        writer.write(kept.records())
+    elif group:
+        _read_as_member(invocation, topics, group, start, number, exit_at_end, writer)
+    else:
+        _read_alone(invocation, topics, chosen, start, number, exit_at_end, writer, until_ms)
+
+
+class _Sink(Protocol):
+    """Receives the records that are read."""
+
+    def write(self, records: list[Any]) -> None:
+        """Process records."""
+
+
+class _Writer:
+    """Writes records to stdout in the requested format."""
+
+    def __init__(self, invocation: Invocation, form: RecordFormat) -> None:
+        self._output = invocation.output
+        self._form = form
+
+    def write(self, records: list[Any]) -> None:
+        """Write the records and flush, so that a pipe gets them immediately."""
+        if self._output.for_people:
+            self._output.bytes.write(b"".join([self._form.render(record) for record in records]))
+            self._output.bytes.flush()
+            return
+        for record in records:
+            self._output.json_line(record_object(record))
+        self._output.stdout.flush()
+
+
+class _Before:
+    """Passes the records before these offsets on, for ``--until``."""
+
+    def __init__(self, ends: Mapping[tuple[str, int], int], sink: _Sink) -> None:
+        self._ends = ends
+        self._sink = sink
+
+    def write(self, records: list[Any]) -> None:
+        """Process records."""
+        ends = self._ends
+        self._sink.write([one for one in records if one.offset < ends[one.topic, one.partition]])
+
+
+class _Newest:
+    """Keeps all records that are read, for ``--last``."""
+
+    def __init__(self, count: int) -> None:
+        self._count = count
+        self._logs: dict[tuple[str, int], list[Any]] = {}
+
+    def write(self, records: list[Any]) -> None:
+        """Keep records."""
+        for record in records:
+            self._logs.setdefault((record.topic, record.partition), []).append(record)
+
+    def records(self) -> list[Any]:
+        """The newest records, oldest first."""
+        return newest(self._logs.values(), self._count, lambda record: record.timestamp_ms)
+
+
+def _read_alone(
+    invocation: Invocation,
+    topics: list[str],
+    chosen: list[int] | None,
+    start: StartPosition,
+    number: int,
+    exit_at_end: bool,
+    writer: _Sink,
+    until_ms: int | None = None,
+) -> None:
+    from millstream import TopicPartition
+
+    if start.kind == "stored":
+        raise UsageError("-o stored needs a group: pass -g too")
+    with invocation.admin() as admin:
+        places = [
+            (topic["name"], partition["partition"])
+            for topic in gateway.describe_topics(admin, topics)
+            for partition in topic["partitions"]
+            if chosen is None or partition["partition"] in chosen
+        ]
+        if not places:
+            raise CommandError(f"{', '.join(topics)} has none of these partitions")
+        starts = gateway.resolve_positions(admin, places, start)
+        ends = {place: end for place, (_, end) in gateway.log_bounds(admin, places).items()}
+        _tell_beyond(invocation, starts, ends)
+        if until_ms is not None:
+            later = gateway.offsets_at(admin, places, until_ms)
+            ends = {place: _or(later.get(place), end) for place, end in ends.items()}
+            writer, exit_at_end = _Before(ends, writer), True
+    progress = EndOfLog(ends if exit_at_end else None, starts)
+    with invocation.consumer({"auto.offset.reset": "none"}) as consumer:
+        consumer.assign([TopicPartition(*place) for place in places])
+        for place, position in starts.items():
+            consumer.seek(TopicPartition(*place), position)
+        wait_s_max = invocation.timeout_s if exit_at_end else None
+        _read_all(consumer, progress, number, writer, wait_s_max=wait_s_max)
+
+
+def _tell_beyond(
+    invocation: Invocation,
+    starts: Mapping[tuple[str, int], int],
+    ends: Mapping[tuple[str, int], int],
+) -> None:
+    """Say where a start lies beyond the end, because nothing is read there for a while."""
+    for (topic, partition), start in starts.items():
+        end = ends.get((topic, partition), start)
+        if start > end:
+            invocation.output.note(
+                f"{topic}:{partition} ends at offset {end}, so there is no offset {start} yet"
+            )
+
+
+def _or(offset: int | None, end: int) -> int:
+    return end if offset is None else offset
+
+
+def _read_as_member(
+    invocation: Invocation,
+    topics: list[str],
+    group: str,
+    start: StartPosition,
+    number: int,
+    exit_at_end: bool,
+    writer: _Sink,
+) -> None:
+    resets = {"stored": "earliest", "start": "earliest", "end": "latest"}
+    if start.kind not in resets:
+        raise UsageError(
+            "with -g, -o must be start or end; `millstream group reset` sets other positions"
+        )
+    config = {"group.id": group, "auto.offset.reset": resets[start.kind]}
+    with invocation.admin() as admin:
+        places = [
+            (topic["name"], partition["partition"])
+            for topic in gateway.describe_topics(admin, topics)
+            for partition in topic["partitions"]
+        ]
+        committed = gateway.committed_offsets(admin, group)
+        bounds = gateway.log_bounds(admin, places)
+    starts = {
+        place: committed[place]["offset"] if place in committed else begin
+        for place, (begin, end) in bounds.items()
+        if place in committed or start.kind != "end"
+    }
+    ends = {place: end for place, (_, end) in bounds.items()}
+    progress = EndOfLog(ends if exit_at_end else None, starts)
+    with invocation.consumer(config) as consumer:
+        consumer.subscribe(topics)
+        _read_all(consumer, progress, number, writer, shared=True)
+
+
+def _read_all(
+    consumer: Any,
+    progress: EndOfLog,
+    number: int,
+    writer: _Sink,
+    *,
+    shared: bool = False,
+    wait_s_max: float | None = None,
+) -> None:
+    """Read until the number or the end is reached. ``shared``: only the partitions that this
+    member owns must reach the end. Raises CommandError if nothing arrives for ``wait_s_max``
+    seconds although there is more to read."""
+    left = number
+    arrived_s = checked_s = monotonic()
+    while True:
+        owned = {(each.topic, each.partition) for each in consumer.assignment()} if shared else None
+        if progress.is_reached(owned):
+            return
+        wanted = min(left, _RECORDS_PER_POLL) if number else _RECORDS_PER_POLL
+        found = consumer.getmany(timeout_ms=_POLL_MS, max_records=wanted)
+        records = [record for of_partition in found.values() for record in of_partition]
+        if records:
+            writer.write(records)
+            arrived_s = monotonic()
+            progress.passed(records)
+            left -= len(records)
+            if number and left <= 0:
+                return
+        if not records or monotonic() - checked_s > _POSITION_CHECK_S:
+            progress.moved_to(_positions(consumer, progress.unfinished))
+            checked_s = monotonic()
+        waits = not records and progress.unfinished
+        if waits and wait_s_max is not None and monotonic() - arrived_s > wait_s_max:
+            raise CommandError(
+                f"no record arrived for {wait_s_max:g} s, although there are more to read; "
+                "`millstream health` shows what is down; try again, or raise --timeout"
+            )
+
+
+def _positions(consumer: Any, places: frozenset[Place]) -> dict[Place, int]:
+    """The consumer's positions in those of these partitions that it is reading."""
+    from millstream import InvalidRequestError
+
+    positions = {}
+    for partition in consumer.assignment() if places else ():
+        with suppress(InvalidRequestError):  # a rebalance has just revoked it
+            # Without a lag the position is unknown, and asking for it would wait.
+            if partition in places and consumer.lag(partition) is not None:
+                positions[partition.topic, partition.partition] = consumer.position(partition)
+    return positions

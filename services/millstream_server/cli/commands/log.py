@@ -1,0 +1,286 @@
+"""``millstream log dump`` and ``log verify``: read segment files without a running node."""
+
+import mmap
+import os
+import stat
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from typing import Annotated, Any
+
+import typer
+
+from millstream.record import CODEC_NAMES
+from millstream.record.batch import SEQUENCE_MODULUS
+from millstream_server.cli.invocation.failures import (
+    EXIT_FAILED,
+    CommandError,
+    Finished,
+    UsageError,
+)
+from millstream_server.cli.invocation.invocation import Invocation, command
+from millstream_server.cli.invocation.output import Column, Progress, Table
+from millstream_server.cli.records.record_format import RecordFormat, record_object
+from millstream_server.cli.segments.inspection import InspectedBatch, inspect_segment
+from millstream_server.cli.segments.records import batch_records
+from millstream_server.runtime.text.time_formats import format_moment
+from millstream_server.storage.segment.names import SegmentName
+from millstream_server.storage.segment.segment import LOG_SUFFIX
+
+_FILES = Annotated[
+    list[str], typer.Argument(help="Segment files, or folders with them.", metavar="FILE…")
+]
+_DUMP_COLUMNS = (
+    Column("position", "position", right=True),
+    Column("first offset", "baseOffset", right=True),
+    Column("last offset", "lastOffset", right=True),
+    Column("records", "recordCount", right=True),
+    Column("bytes", "bytes", right=True),
+    Column("codec", "codec"),
+    Column("epoch", "leaderEpoch", right=True),
+    Column("appended", "appendTime"),
+    Column("format", "format", wide=True),
+    Column("producer", "producerId", wide=True, right=True),
+    Column("producer epoch", "producerEpoch", wide=True, right=True),
+    Column("sequence", "baseSequence", wide=True, right=True),
+    Column("synced end", "syncedEndOffset", wide=True, right=True),
+    Column("problem", "problem"),
+)
+_VERIFY_COLUMNS = (
+    Column("file", "file"),
+    Column("batches", "batches", right=True),
+    Column("records", "records", right=True),
+    Column("bytes", "bytes", right=True),
+    Column("first offset", "firstOffset", right=True),
+    Column("next offset", "nextOffset", right=True),
+    Column("problems", "problemCount", right=True),
+)
+_FIRST_SEGMENT = SegmentName(0).stem + LOG_SUFFIX
+_PROBLEMS_SHOWN_MAX = 20
+_PROGRESS_PERIOD_S = 0.1
+
+
+def register(app: typer.Typer) -> None:
+    """Add the commands."""
+    group = typer.Typer(no_args_is_help=True, help="Read segment files on this machine.")
+    app.add_typer(group, name="log")
+    app.add_typer(group, name="logs", hidden=True)
+    command(group, "dump", cluster=False)(dump)
+    command(group, "verify", aliases=("check",), cluster=False)(verify)
+
+
+def dump(
+    invocation: Invocation,
+    files: _FILES,
+    records: Annotated[bool, typer.Option("--records", help="Show records, not batches.")] = False,
+    record_format: Annotated[
+        str, typer.Option("-f", help="Format of records, as in consume.")
+    ] = "%o %T %k %v\\n",
+    limit: Annotated[int, typer.Option("-n", help="Stop after this many; 0: never.", min=0)] = 0,
+) -> None:
+    """Show the batches, or the records, of segment files."""
+    if records:
+        _dump_records(invocation, expand(files), record_format, limit)
+        return
+    rows: list[dict[str, Any]] = []
+    for path in expand(files):
+        with mapped(path) as data:
+            for batch in inspect_segment(data, decode=False, gaps_allowed=True):
+                if limit and len(rows) >= limit:
+                    break
+                rows.append({"file": path, **batch_object(batch)})
+    invocation.output.show(rows, Table(_DUMP_COLUMNS, rows, empty="No batches."))
+
+
+def _dump_records(
+    invocation: Invocation, paths: Sequence[str], record_format: str, limit: int
+) -> None:
+    output = invocation.output
+    try:
+        form = RecordFormat(record_format)
+    except ValueError as error:
+        raise UsageError(f"-f: {error}") from None
+    shown = 0
+    for path in paths:
+        with mapped(path) as data:
+            for batch in inspect_segment(data, decode=True, gaps_allowed=True):
+                if batch.problem:
+                    output.note(f"{path}: at byte {batch.position}: {batch.problem}")
+                for record in batch_records(batch):
+                    if limit and shown >= limit:
+                        return
+                    shown += 1
+                    if output.for_people:
+                        output.bytes.write(form.render(record))
+                    else:
+                        output.json_line(record_object(record))
+
+
+def verify(
+    invocation: Invocation,
+    files: _FILES,
+    shallow: Annotated[
+        bool, typer.Option("--shallow", help="Check headers and checksums, not the payloads.")
+    ] = False,
+    compacted: Annotated[
+        bool, typer.Option("--compacted", help="The log is compacted: offsets may be missing.")
+    ] = False,
+) -> None:
+    """Check segment files: format, both checksums, order of offsets, payloads. The exit code is 1
+    if anything is wrong."""
+    output = invocation.output
+    paths = expand(files)
+    rows = []
+    total = sum(os.path.getsize(path) for path in paths)
+    with output.progress("verifying", total, "bytes") as progress:
+        before = 0
+        for path in paths:
+            row = _verify_file(path, not shallow, compacted, progress, before)
+            before += row["bytes"]
+            rows.append(row)
+    output.show(rows, Table(_VERIFY_COLUMNS, rows))
+    damaged = [row for row in rows if row["problemCount"]]
+    for row in damaged:
+        for problem in row["problems"]:
+            output.note(f"{row['file']}: {problem}")
+    if damaged:
+        output.note(
+            f"{len(damaged)} of {len(rows)} files are damaged: the node cuts a torn tail when it "
+            "starts; for other damage, restore the partition from a copy"
+        )
+        raise Finished(EXIT_FAILED)
+
+
+def _verify_file(
+    path: str, decode: bool, compacted: bool, progress: Progress, before: int
+) -> dict[str, Any]:
+    batches = records = count = 0
+    first: int | None = None
+    following: int | None = None
+    problems: list[str] = []
+    reported = time.monotonic()
+    with mapped(path) as data:
+        size = len(data)
+        for batch in inspect_segment(
+            data, decode=decode, gaps_allowed=compacted, first_offset=offset_in_name(path)
+        ):
+            if batch.problem:
+                count += 1
+                if len(problems) < _PROBLEMS_SHOWN_MAX:
+                    problems.append(f"at byte {batch.position}: {batch.problem}")
+            if batch.header is not None:
+                batches += 1
+                records += batch.header.record_count
+                first = batch.header.base_offset if first is None else first
+                following = batch.header.next_offset
+            if time.monotonic() - reported > _PROGRESS_PERIOD_S:
+                reported = time.monotonic()
+                progress.set(before + batch.end)
+    return {
+        "file": path,
+        "batches": batches,
+        "records": records,
+        "bytes": size,
+        "firstOffset": first,
+        "nextOffset": following,
+        "problemCount": count,
+        "problems": problems,
+    }
+
+
+def batch_object(batch: InspectedBatch) -> dict[str, Any]:
+    """The batch with the field names of the proto."""
+    header = batch.header
+    if header is None:
+        return {"position": batch.position, "problem": batch.problem}
+    return {
+        "position": batch.position,
+        "bytes": batch.end - batch.position,
+        "baseOffset": header.base_offset,
+        "lastOffset": header.last_offset,
+        "recordCount": header.record_count,
+        "codec": CODEC_NAMES.get(header.codec, str(header.codec)),
+        "format": "kafka" if header.is_kafka else "columnar",
+        "leaderEpoch": header.leader_epoch,
+        "appendTimestampMs": header.append_timestamp_ms,
+        "appendTime": format_moment(header.append_timestamp_ms),
+        "baseTimestampMs": header.base_timestamp_ms,
+        "maxTimestampMs": header.max_timestamp_ms,
+        "producerId": header.producer_id,
+        "producerEpoch": header.producer_epoch,
+        "baseSequence": header.base_sequence % SEQUENCE_MODULUS,
+        "syncedEndOffset": header.synced_end_offset,
+        "attributes": header.attributes,
+        "problem": batch.problem,
+    }
+
+
+def expand(files: Sequence[str]) -> list[str]:
+    """Replace each folder with its segment files, sorted by name. A folder may also hold other
+    ``.log`` files, such as the output of nodes. Raises CommandError."""
+    out = []
+    for path in files:
+        try:
+            is_folder = stat.S_ISDIR(os.stat(path).st_mode)
+        except FileNotFoundError:
+            raise CommandError(f"there is no file {path}") from None
+        except OSError as error:
+            raise _unreadable(error) from None
+        if not is_folder:
+            _check_is_segment(path)
+            out.append(path)
+            continue
+        found = [
+            os.path.join(folder, name)
+            for folder, _, names in os.walk(path, onerror=_refuse)
+            for name in names
+            if name.endswith(LOG_SUFFIX) and offset_in_name(name) is not None
+        ]
+        if not found:
+            raise CommandError(f"{path} contains no segment files, such as {_FIRST_SEGMENT}")
+        out.extend(sorted(found))
+    return out
+
+
+def _check_is_segment(path: str) -> None:
+    """A segment may have been renamed, or its first batch may be corrupt. Raises CommandError if
+    neither the name nor the content is that of a segment."""
+    if path.endswith(LOG_SUFFIX) and offset_in_name(path) is not None:
+        return
+    with mapped(path) as data:
+        if next((batch.header is None for batch in inspect_segment(data, decode=False)), False):
+            raise CommandError(
+                f"{path} is not a segment file: it does not begin with a batch, and its name is "
+                f"not like {_FIRST_SEGMENT}"
+            )
+
+
+def _unreadable(error: OSError) -> CommandError:
+    return CommandError(f"{error.filename} cannot be read: {error.strerror}")
+
+
+def _refuse(error: OSError) -> None:
+    raise _unreadable(error)
+
+
+def offset_in_name(path: str) -> int | None:
+    """The first offset according to the file's name; None if no segment has such a name."""
+    stem = os.path.basename(path).partition(".")[0]
+    name = SegmentName.parse(stem)
+    # A date such as 2026-12-01 parses too, but lacks the padding.
+    return name.base_offset if name is not None and name.stem == stem else None
+
+
+@contextmanager
+def mapped(path: str) -> Iterator[memoryview]:
+    """The content of a file without reading it all into memory. Raises OSError."""
+    with open(path, "rb") as file:
+        if os.fstat(file.fileno()).st_size == 0:
+            yield memoryview(b"")
+            return
+        with mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as whole:
+            view = memoryview(whole)
+            try:
+                yield view
+            finally:
+                view.release()

@@ -1,0 +1,297 @@
+"""``millstream produce``: sends the lines of stdin or of a file as records."""
+
+import os
+import stat
+import sys
+from collections import deque
+from collections.abc import Callable, Iterable
+from contextlib import AbstractContextManager, nullcontext
+from typing import Annotated, Any, BinaryIO
+
+import typer
+
+from millstream_server.cli.invocation.failures import (
+    EXIT_FAILED,
+    CommandError,
+    UsageError,
+    exit_code_of,
+    sentence_of,
+)
+from millstream_server.cli.invocation.invocation import Invocation, command
+from millstream_server.cli.invocation.names import complete_topic
+from millstream_server.cli.invocation.output import Progress
+from millstream_server.cli.records.record_format import unescape
+from millstream_server.cli.records.record_input import JsonReader, LineReader, parse_headers
+from millstream_server.cli.records.text_input import TextInput
+
+_CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
+_ACKS = ("all", "-1", "1", "0")
+# Most unfinished sends. With more, the command waits for the oldest one, to limit memory.
+_PENDING_MAX = 20_000
+# The most that a topic can allow, so that the topic's max.message.bytes is the only limit.
+_RECORD_BYTES_MAX = 15 * 1024 * 1024
+# So many invalid lines are reported as they are read.
+_NOTED_FAILURES_MAX = 10
+
+
+def register(app: typer.Typer) -> None:
+    """Add the command."""
+    command(app, "produce", aliases=("pub",))(produce)
+
+
+def produce(
+    invocation: Invocation,
+    topic: Annotated[str, typer.Argument(metavar="TOPIC", autocompletion=complete_topic)],
+    file: Annotated[
+        str, typer.Option("-f", "--file", metavar="FILE", help="File with the lines; -: stdin.")
+    ] = "-",
+    key: Annotated[str | None, typer.Option("-k", "--key", help="Key of every record.")] = None,
+    key_delimiter: Annotated[
+        str | None,
+        typer.Option("-K", "--key-delimiter", help="Splits each line into key and value."),
+    ] = None,
+    headers: Annotated[
+        list[str] | None,
+        typer.Option("-H", "--header", metavar="NAME=VALUE", help="A header of every record."),
+    ] = None,
+    partition: Annotated[
+        int | None, typer.Option("-p", "--partition", help="Default: by the key.", min=0)
+    ] = None,
+    codec: Annotated[
+        str, typer.Option("-z", "--compression", help=f"One of {', '.join(_CODECS)}.")
+    ] = "none",
+    acks: Annotated[
+        str, typer.Option("--acks", help="all, 1 (only the leader) or 0 (none).")
+    ] = "all",
+    empty_is_null: Annotated[
+        bool, typer.Option("-Z", "--null", help="Empty keys and values become null.")
+    ] = False,
+    from_json: Annotated[
+        bool,
+        typer.Option(
+            "-J",
+            "--json",
+            help="Each line is a record in the format of `consume --format jsonl` or `kcat -J`; "
+            "partition, key, value, headers and time are kept.",
+        ),
+    ] = False,
+    raw: Annotated[
+        bool,
+        typer.Option("--raw", help="Send input that begins with a byte-order mark as it is."),
+    ] = False,
+) -> None:
+    """Send each line as a record. With --format json, print the partition and offset of each."""
+    if codec not in _CODECS:
+        raise UsageError(f"-z {codec} is unknown: there are {', '.join(_CODECS)}")
+    if acks not in _ACKS:
+        raise UsageError(f"--acks {acks} is unknown: use all, 1 or 0")
+    try:
+        delimiter = None if key_delimiter is None else unescape(key_delimiter)
+        shared_headers = parse_headers(headers or ())
+    except ValueError as error:
+        raise UsageError(str(error)) from None
+    if delimiter == b"":
+        raise UsageError("-K needs a delimiter, such as -K : or -K '\\t'")
+    if from_json and (key is not None or delimiter or headers or empty_is_null):
+        raise UsageError("-J takes key, value and headers from the line: leave out -k, -K, -H, -Z")
+    key_bytes = None if key is None else key.encode("utf-8", "surrogateescape")
+    reader = LineReader(key_bytes, delimiter, empty_is_null)
+
+    def read_text(line: bytes) -> dict[str, Any]:
+        key, value = reader.read(line)
+        return {"key": key, "value": value, "headers": shared_headers or None}
+
+    json_reader = JsonReader()
+    config: dict[str, object] = {"acks": acks, "compression.type": codec}
+    if "message.max.bytes" not in invocation.properties:
+        config["max.request.size"] = _RECORD_BYTES_MAX
+    with (
+        _open(file) as opened,
+        _progress(invocation, topic, opened) as progress,
+        invocation.producer(config) as producer,
+    ):
+        if opened.isatty():
+            invocation.output.note(f"each line is a record for {topic}; Ctrl-D ends")
+        lines = TextInput(opened, raw=raw)
+        if lines.note:
+            invocation.output.note(lines.note)
+        sending = _Sending(invocation, producer, topic, partition, progress)
+        sending.send_lines(lines, json_reader.read if from_json else read_text)
+    for note in json_reader.notes():
+        invocation.output.note(note)
+    sending.report()
+
+
+class _Sending:
+    """Sends records and collects their results in order."""
+
+    def __init__(
+        self,
+        invocation: Invocation,
+        producer: Any,
+        topic: str,
+        partition: int | None,
+        progress: Progress,
+    ) -> None:
+        self._invocation = invocation
+        self._producer = producer
+        # How long to wait for the first result and, at the end, between results. No limit if the
+        # user has set delivery.timeout.ms, which then applies alone.
+        given = "delivery.timeout.ms" in invocation.properties
+        self._wait_s_max = None if given else invocation.timeout_s
+        self._topic = topic
+        self._partition = partition
+        self._progress = progress
+        # Line numbers and receipts.
+        self._pending: deque[tuple[int, Any]] = deque()
+        self._delivered = 0
+        self._failed = 0
+        # The line, and an error of the SDK or the reason why the line is invalid.
+        self._first_failure: tuple[int, Any] | None = None
+        # The error of each partition that the topic lacks: the producer would wait for it again.
+        self._missing: dict[int, Any] = {}
+        self._gave_up = False
+        # The last line that was read, if the command stopped before the end of its input.
+        self._stopped_at: int | None = None
+
+    def send_lines(
+        self, lines: Iterable[bytes], read: Callable[[bytes], dict[str, Any] | None]
+    ) -> None:
+        """Send every line, then wait for all results. ``read`` converts a line to the arguments of
+        ``send``, or to None if it holds no record. A line that is invalid or too large is counted
+        as failed, and the others are sent. Raises CommandError if the first record is invalid,
+        because the input then has another format."""
+        number = 0
+        try:
+            for number, line in enumerate(lines, 1):
+                self._send_line(number, line, read)
+                self._progress.advance(len(line))
+                self._settle(_PENDING_MAX)
+                if self._gave_up:
+                    self._stopped_at = number
+                    break
+        except UnicodeDecodeError as error:
+            self._fail(number + 1, f"the input is not valid {error.encoding.upper()}")
+            self._stopped_at = number
+        self._wait_for_results()
+
+    def _send_line(
+        self, number: int, line: bytes, read: Callable[[bytes], dict[str, Any] | None]
+    ) -> None:
+        try:
+            record = read(line)
+        except ValueError as error:
+            problem = f"line {number} is not a record: {error}"
+            if not (self._delivered or self._failed or self._pending):
+                raise CommandError(f"{problem}; nothing was sent") from None
+            if self._failed < _NOTED_FAILURES_MAX:
+                self._invocation.output.note(problem)
+            self._fail(number, str(error))
+            return
+        if record is None:
+            return
+        if self._invocation.dry_run:
+            self._delivered += 1
+        else:
+            self._send(number, record)
+
+    def _send(self, number: int, record: dict[str, Any]) -> None:
+        from millstream import MillstreamError, RecordTooLargeError, UnknownPartitionError
+
+        if self._partition is not None:
+            record["partition"] = self._partition
+        if record.get("partition") in self._missing:
+            self._fail(number, self._missing[record["partition"]])
+            return
+        try:
+            receipt = self._producer.send(self._topic, **record)
+        except MillstreamError as error:
+            self._fail(number, error)
+            if isinstance(error, UnknownPartitionError) and self._partition is None:
+                self._missing[record["partition"]] = error
+            else:  # the other lines would fail in the same way
+                self._gave_up = not isinstance(error, RecordTooLargeError)
+        else:
+            self._pending.append((number, receipt))
+
+    def _fail(self, number: int, error: Any) -> None:
+        self._failed += 1
+        if self._first_failure is None or number < self._first_failure[0]:
+            self._first_failure = (number, error)
+
+    def _wait_for_results(self) -> None:
+        """Wait until every send has finished, or no result has arrived for too long."""
+        waiting = len(self._producer)
+        while waiting and not self._gave_up:
+            left = self._producer.flush(self._wait_s_max)
+            self._gave_up = left >= waiting
+            waiting = left
+        self._settle(0)
+        if self._gave_up:
+            self._producer.purge()
+
+    def _settle(self, pending_max: int) -> None:
+        """Process finished sends. With more than ``pending_max`` unfinished ones, wait for the
+        oldest."""
+        from millstream import MillstreamError
+
+        pending = self._pending
+        while pending and (len(pending) > pending_max or pending[0][1].done()):
+            number, receipt = pending.popleft()
+            limit_s = None if self._delivered else self._wait_s_max
+            try:
+                place = receipt.result(0 if self._gave_up else limit_s)
+            except MillstreamError as error:
+                self._gave_up = self._gave_up or not receipt.done()
+                self._fail(number, error)
+                continue
+            self._delivered += 1
+            if not self._invocation.output.for_people:
+                self._invocation.output.json_line(
+                    {
+                        "topic": place.topic,
+                        "partition": place.partition,
+                        "offset": place.offset,
+                        "timestampMs": place.timestamp_ms,
+                    }
+                )
+
+    def report(self) -> None:
+        """Print how many records were sent. Raises CommandError if any was not."""
+        if self._first_failure is not None:
+            number, error = self._first_failure
+            text, code = str(error), EXIT_FAILED
+            if not isinstance(error, str):
+                text = sentence_of(error, self._invocation.bootstrap_servers)
+                code = exit_code_of(error)
+            if self._stopped_at is not None:
+                text += f"; the input was not read after line {self._stopped_at}"
+            first = f"line {number}" if self._failed == 1 else f"the first is line {number}"
+            raise CommandError(
+                f"{self._failed} of {self._failed + self._delivered} records were not sent"
+                f" ({first}): {text}",
+                code,
+            )
+        verb = "would send" if self._invocation.dry_run else "sent"
+        noun = "record" if self._delivered == 1 else "records"
+        self._invocation.output.note(f"{verb} {self._delivered} {noun} to {self._topic}")
+
+
+def _progress(
+    invocation: Invocation, topic: str, file: BinaryIO
+) -> AbstractContextManager[Progress]:
+    if file.isatty():  # it would be drawn over what is typed
+        return nullcontext(Progress(None, None))
+    return invocation.output.progress(f"sending to {topic}", _size(file), "bytes")
+
+
+def _open(path: str) -> BinaryIO:
+    if path != "-":
+        return open(path, "rb")
+    # A duplicate, so that closing it does not close the stdin of the process.
+    return os.fdopen(os.dup(sys.stdin.fileno()), "rb")
+
+
+def _size(file: BinaryIO) -> int | None:
+    found = os.fstat(file.fileno())
+    return found.st_size if stat.S_ISREG(found.st_mode) else None

@@ -1,0 +1,78 @@
+"""``millstream topic describe-config`` and ``alter-config``: show and change topic keys."""
+
+from collections.abc import Mapping
+from typing import Annotated, Any
+
+import typer
+
+from millstream_metadata.inert_configs import INERT_KEYS
+from millstream_server.cli.admin import gateway
+from millstream_server.cli.invocation.failures import UsageError
+from millstream_server.cli.invocation.invocation import Invocation, command
+from millstream_server.cli.invocation.names import complete_topic
+from millstream_server.cli.invocation.output import Column, Table
+from millstream_server.cli.invocation.properties import parse_assignments
+
+_COLUMNS = (
+    Column("key", "key"),
+    Column("value", "value"),
+    Column("source", "source"),
+    Column("description", "documentation", wide=True),
+)
+_MIN_INSYNC_REPLICAS = "min.insync.replicas"
+_TOPIC = Annotated[str, typer.Argument(metavar="TOPIC", autocompletion=complete_topic)]
+
+
+def add_to(group: typer.Typer) -> None:
+    """Add the commands to the group ``topic``."""
+    command(group, "describe-config", aliases=("describe-configs",))(describe_config)
+    command(group, "alter-config", aliases=("alter-configs",))(alter_config)
+
+
+def describe_config(invocation: Invocation, topic: _TOPIC) -> None:
+    """Show every configuration key of a topic, and where its value comes from."""
+    with invocation.admin() as admin:
+        rows = gateway.describe_configs(admin, topic)
+    invocation.output.show(rows, Table(_COLUMNS, rows))
+
+
+def alter_config(
+    invocation: Invocation,
+    topic: _TOPIC,
+    set_: Annotated[
+        list[str] | None,
+        typer.Option("-s", "--set", metavar="KEY=VALUE", help="Set a key; repeat for more."),
+    ] = None,
+    delete: Annotated[
+        list[str] | None,
+        typer.Option("-d", "--delete", metavar="KEY", help="Reset a key to its default."),
+    ] = None,
+) -> None:
+    """Change the configuration of a topic: all given keys, or none of them."""
+    wanted = parse_assignments(set_ or (), "--set")
+    if not wanted and not delete:
+        raise UsageError("nothing to change: pass --set key=value or --delete key")
+    with invocation.admin() as admin:
+        (described,) = gateway.describe_topics(admin, [topic])
+        gateway.alter_configs(admin, topic, wanted, delete or [], validate_only=invocation.dry_run)
+    changed = ", ".join([*wanted, *(delete or [])])
+    verb = "could be changed" if invocation.dry_run else "changed"
+    invocation.output.note(f"{topic}: {changed} {verb}")
+    note_ineffective(invocation, described, wanted)
+
+
+def note_ineffective(
+    invocation: Invocation, topic: Mapping[str, Any], settings: Mapping[str, str]
+) -> None:
+    """Print a note for each accepted setting that does not have the effect that its value
+    suggests."""
+    name = topic["name"]
+    for key in INERT_KEYS:
+        if key.name in settings:
+            invocation.output.note(f"{name}: {key.name} is only stored. {key.documentation}")
+    factor = min(len(partition["replicaIds"]) for partition in topic["partitions"])
+    if (minimum := int(settings.get(_MIN_INSYNC_REPLICAS, 1))) > factor:
+        invocation.output.note(
+            f"{name}: {_MIN_INSYNC_REPLICAS}={minimum} exceeds the replication factor, so the "
+            f"effective value is {factor}"
+        )

@@ -1,0 +1,275 @@
+"""``millstream up``: starts a cluster on this machine with one command. Its data is kept.
+
+Without ``--brokers`` it is one process with all three roles. With ``--brokers`` it is a cluster as
+in a data centre, with separate processes on loopback ports.
+"""
+
+import os
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from millstream_server.cli.invocation.failures import CommandError, Finished
+from millstream_server.cli.invocation.invocation import Invocation, command
+from millstream_server.cli.invocation.properties import parse_assignments
+from millstream_server.cli.invocation.server_extra import load_node_config, require_server
+
+if TYPE_CHECKING:
+    from millstream_server.node.config import NodeConfig
+
+DATA_VARIABLE = "MILLSTREAM_DATA"
+DEFAULT_DATA = "millstream-data"
+DEFAULT_PORT = 9092
+_ADMIN_PORT = 9644
+_EMBEDDED_MARK = "node.json"
+_METADATA_NODES = 3
+_COORDINATORS = 2
+_KAFKA_KEY = "kafka.listener"
+_ADMIN_KEY = "admin.listener"
+
+
+def register(app: typer.Typer) -> None:
+    """Add the command."""
+    command(app, "up", cluster=False)(up)
+
+
+def up(
+    invocation: Invocation,
+    port: Annotated[
+        int, typer.Option("--port", help="Port of the (first) broker.", min=1, max=65535)
+    ] = DEFAULT_PORT,
+    kafka_port: Annotated[
+        int | None,
+        typer.Option(
+            "--kafka-port",
+            help="Port of the (first) broker for Kafka clients; 0: none. By default the one after "
+            "--port, or after those of all brokers, or any free one if that is in use.",
+            min=0,
+            max=65535,
+        ),
+    ] = None,
+    data: Annotated[
+        str,
+        typer.Option(
+            "--data",
+            metavar="FOLDER",
+            help=f"Data folder. [env: {DATA_VARIABLE}; default: ./{DEFAULT_DATA}]",
+        ),
+    ] = "",
+    brokers: Annotated[
+        int,
+        typer.Option(
+            "--brokers",
+            help="Start a cluster of separate processes with this many brokers; 0: one process.",
+            min=0,
+            max=64,
+        ),
+    ] = 0,
+    config: Annotated[
+        str, typer.Option("--config", metavar="FILE", help="A node's TOML file.")
+    ] = "",
+    settings: Annotated[
+        list[str] | None,
+        typer.Option("-X", metavar="KEY=VALUE", help="Any key of a node's configuration."),
+    ] = None,
+) -> None:
+    """Start Millstream on this machine; Ctrl-C stops it."""
+    require_server()
+    folder = Path(data or os.environ.get(DATA_VARIABLE) or DEFAULT_DATA)
+    given = parse_assignments(settings or (), "-X")
+    if kafka_port is not None and _KAFKA_KEY in given:
+        raise CommandError(f"give either --kafka-port or -X {_KAFKA_KEY}, not both")
+    if kafka_port == 0:
+        given[_KAFKA_KEY] = ""
+    if brokers:
+        _up_cluster(invocation, folder, port, kafka_port, brokers, config, given)
+    else:
+        _up_embedded(invocation, folder, port, kafka_port, config, given)
+
+
+def _up_embedded(
+    invocation: Invocation,
+    folder: Path,
+    port: int,
+    kafka_port: int | None,
+    config_path: str,
+    given: dict[str, str],
+) -> None:
+    from millstream_server.cli.local.embedded import Announcement, run_embedded
+    from millstream_server.local_cluster.connection import CONNECTION_FILE
+    from millstream_server.runtime.network.addresses import join_address, split_address
+
+    if (folder / CONNECTION_FILE).exists():
+        raise CommandError(
+            f"{folder} contains a cluster of several processes: start it with --brokers, or choose "
+            "another folder with --data"
+        )
+    if "listeners" not in given:
+        _check_port(port)
+    flags: dict[str, Any] = {
+        "auto.create.topics.enable": "true",
+        "log.level": _log_level(invocation),
+        **given,
+        "data.dir": str(folder),
+        "listeners": given.get("listeners", f"127.0.0.1:{port}"),
+    }
+    loaded = load_node_config(config_path, os.environ, flags)
+    flags["listeners"] = _with_fixed_port(loaded.config.listeners)
+    if _ADMIN_KEY not in loaded.origins:
+        flags[_ADMIN_KEY] = f"127.0.0.1:{_free_port(_ADMIN_PORT)}"
+    loaded = load_node_config(config_path, os.environ, flags)
+    if kafka_port or _KAFKA_KEY not in loaded.origins or loaded.config.speaks_kafka:
+        flags[_KAFKA_KEY] = _kafka_listener(invocation, loaded.config, kafka_port)
+        loaded = load_node_config(config_path, os.environ, flags)
+    node = loaded.config
+    kafka_address = ""
+    if node.speaks_kafka:
+        kafka_address = join_address(*node.kafka_address(split_address(node.kafka_listener)[1]))
+    address = node.advertised_listeners or node.listeners
+    announcement = Announcement(invocation.output, address, str(folder), kafka_address)
+    raise Finished(run_embedded(loaded, announcement))
+
+
+def _with_fixed_port(listener: str) -> str:
+    """The address with a free port in place of port 0, because the address is printed."""
+    from millstream_server.local_cluster.ports import ReservedPorts
+    from millstream_server.runtime.network.addresses import join_address, split_address
+
+    host, port = split_address(listener)
+    if port:
+        return listener
+    try:
+        with ReservedPorts(host) as ports:
+            return join_address(host, ports.take())
+    except OSError as error:
+        raise CommandError(f"cannot listen on {host}: {error.strerror}") from None
+
+
+def _kafka_listener(invocation: Invocation, config: "NodeConfig", asked: int | None) -> str:
+    """Where the node of one process listens for Kafka clients: as asked for by the flag or the
+    configuration, else beside the gRPC port. Never port 0, because the address is printed."""
+    from millstream_server.local_cluster.ports import ReservedPorts
+    from millstream_server.runtime.network.addresses import join_address, split_address
+
+    host, port = split_address(config.kafka_listener or config.listeners)
+    if config.kafka_listener and port and not asked:
+        return config.kafka_listener
+    wanted = asked or (port + 1 if port else 0)
+    try:
+        with ReservedPorts(host) as ports:
+            for own in filter(None, (config.listeners, config.admin_listener)):
+                ports.take_preferred(split_address(own)[1])
+            found = ports.take_preferred(wanted)
+    except OSError as error:
+        raise CommandError(f"cannot listen on {host}: {error.strerror}") from None
+    if wanted:
+        _check_kafka_port(invocation, wanted, found, is_asked=bool(asked))
+    return join_address(host, found)
+
+
+def _check_kafka_port(invocation: Invocation, wanted: int, found: int, *, is_asked: bool) -> None:
+    """A start must not fail because of a port that nobody asked for. Raises CommandError."""
+    if found == wanted:
+        return
+    if is_asked:
+        raise CommandError(f"port {wanted} is not free: choose another port with --kafka-port")
+    invocation.output.note(
+        f"port {wanted} is not free, so Kafka clients get port {found}; choose with --kafka-port"
+    )
+
+
+def _up_cluster(
+    invocation: Invocation,
+    folder: Path,
+    port: int,
+    kafka_port: int | None,
+    brokers: int,
+    config_path: str,
+    given: dict[str, str],
+) -> None:
+    from millstream_server.cli.local.cluster_foreground import run_cluster
+    from millstream_server.local_cluster import LocalCluster, PortsTakenError
+    from millstream_server.local_cluster.reopening import ClusterShapeError, stored_layout
+
+    if (folder / _EMBEDDED_MARK).exists():
+        raise CommandError(
+            f"{folder} contains a cluster of one process: start it without --brokers, or choose "
+            "another folder with --data"
+        )
+    flags = {"auto.create.topics.enable": "true", **given}
+    # Checked here too, because a mistake can be reported here in one sentence. Each node checks its
+    # own configuration again.
+    shared = load_node_config(config_path, os.environ, flags)
+    values = shared.config.model_dump(by_alias=True)
+    config = {key: _plain(values[key]) for key in shared.origins}
+    for key in ("listeners", _ADMIN_KEY):
+        if key in config:
+            invocation.output.note(
+                f"{key} is ignored: with --brokers, each node has a gRPC port and an admin port of "
+                "its own on 127.0.0.1"
+            )
+    if kafka_port:
+        config.pop(_KAFKA_KEY, None)
+    if config.get(_KAFKA_KEY) or config.get("kafka.advertised.listener"):
+        raise CommandError("with --brokers each node needs its own Kafka address: use --kafka-port")
+    first = kafka_port or port + brokers
+    kafka_ports = range(first, first + brokers)
+    counts = {"metadata": _METADATA_NODES, "broker": brokers, "coordinator": _COORDINATORS}
+    try:
+        stored = stored_layout(folder, counts)
+        cluster = LocalCluster.create(
+            folder,
+            metadata=_METADATA_NODES,
+            brokers=brokers,
+            coordinators=_COORDINATORS,
+            ports=stored.ports if stored else (),
+            broker_ports=tuple(range(port, port + brokers)),
+            kafka_ports=kafka_ports,
+            cluster_id=stored.cluster_id if stored else "",
+            config=config,
+        )
+    except ClusterShapeError as error:
+        raise CommandError(f"{error}: choose another folder with --data") from None
+    except PortsTakenError as error:
+        raise _port_taken(error) from None
+    with cluster:
+        for wanted, node in zip(kafka_ports, cluster.plan.with_role("broker"), strict=True):
+            if node.kafka_port:
+                _check_kafka_port(invocation, wanted, node.kafka_port, is_asked=bool(kafka_port))
+        raise Finished(run_cluster(cluster, invocation.output))
+
+
+def _log_level(invocation: Invocation) -> str:
+    return ("warning", "info", "debug")[min(invocation.output.verbosity, 2)]
+
+
+def _plain(value: object) -> object:
+    return list(value) if isinstance(value, tuple) else value
+
+
+def _check_port(port: int) -> None:
+    """Raise CommandError if the port is in use. The node itself would report that only in its
+    log."""
+    from millstream_server.local_cluster.ports import PortsTakenError, ReservedPorts
+
+    with ReservedPorts() as ports:
+        try:
+            ports.take(port)
+        except PortsTakenError as error:
+            raise _port_taken(error) from None
+
+
+def _port_taken(error: OSError) -> CommandError:
+    return CommandError(
+        f"{error} with --port (another 'millstream up' also takes the port after its own, unless "
+        "it has --kafka-port)"
+    )
+
+
+def _free_port(wanted: int) -> int:
+    """The port, or another free one if it is in use: a start should not fail because of metrics."""
+    from millstream_server.local_cluster.ports import ReservedPorts
+
+    with ReservedPorts() as ports:
+        return ports.take_preferred(wanted)

@@ -1,0 +1,1 @@
+"""The parts that all commands share: flags, clients, output and errors."""

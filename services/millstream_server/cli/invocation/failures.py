@@ -1,0 +1,97 @@
+"""Errors that end a command: each has one plain sentence and an exit code.
+
+0    success
+1    failure
+2    wrong usage
+64+n an RPC failed with gRPC code n
+130  interrupted
+"""
+
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from millstream import MillstreamError
+
+EXIT_OK = 0
+EXIT_FAILED = 1
+EXIT_USAGE = 2
+EXIT_RPC = 64
+EXIT_INTERRUPTED = 130
+
+# What to do about an error, if the server's message does not say it.
+_ADVICE = {
+    "UNKNOWN_TOPIC": "`millstream topic list` shows them, `millstream topic create` creates one",
+    "UNKNOWN_PARTITION": "`millstream topic describe` shows the partitions",
+    "TOPIC_ALREADY_EXISTS": "use it, choose another name, or pass --if-not-exists",
+    "UNKNOWN_GROUP": "`millstream group list` shows the groups",
+    "GROUP_NOT_EMPTY": "stop the group's members first; `millstream group describe` shows them",
+    "INVALID_CONFIG": "`millstream topic describe-config` shows the keys",
+    "LEADER_NOT_AVAILABLE": "try again in a moment; `millstream cluster health` shows what is down",
+    "QUORUM_UNAVAILABLE": "`millstream metadata quorum describe` shows the metadata nodes",
+    "DISK_FULL": "make space on the broker's disk, or lower retention",
+    "RECORD_TOO_LARGE": "send smaller records, or raise the topic's max.message.bytes (15 MiB at "
+    "most) with `millstream topic alter-config`",
+    "COORDINATOR_LOADING": "try again in a moment",
+    "OFFSET_OUT_OF_RANGE": "start at `-o start`, or at an offset that the log still has",
+}
+
+
+class CommandError(Exception):
+    """The command failed. The message is one plain sentence that says what to do."""
+
+    def __init__(self, message: str, exit_code: int = EXIT_FAILED) -> None:
+        super().__init__(message)
+        self.message = message
+        self.exit_code = exit_code
+
+
+class UsageError(CommandError):
+    """The arguments of the command are wrong."""
+
+    def __init__(self, message: str) -> None:
+        super().__init__(message, EXIT_USAGE)
+
+
+class Finished(Exception):
+    """Ends a command with an exit code and without a message."""
+
+    def __init__(self, exit_code: int) -> None:
+        super().__init__(exit_code)
+        self.exit_code = exit_code
+
+
+def exit_code_of(error: "MillstreamError") -> int:
+    """64 + the gRPC code for errors of servers, 1 for the client's own."""
+    # Imported here, because importing gRPC is slow and most commands succeed.
+    from millstream_server.runtime.rpc.errors import ServiceError, status_of
+
+    try:
+        return EXIT_RPC + int(status_of(ServiceError(error.code, "")).code)
+    except KeyError:
+        return EXIT_FAILED
+
+
+def sentence_of(error: "MillstreamError", bootstrap_servers: str) -> str:
+    """The error as one plain sentence that says what to do."""
+    if "advertised_address" in error.details:
+        return _flat(error.message)
+    if error.code == "UNAVAILABLE":
+        if "sent no HTTP/2 settings" in error.message:  # a server is listening at the address
+            return f"cannot reach the cluster at {bootstrap_servers}: {_flat(error.message)}"
+        return (
+            f"cannot reach the cluster at {bootstrap_servers}; start one with `millstream up`, or "
+            f"name its brokers with -b host:port ({_flat(error.message or error.code)})"
+        )
+    text = _flat(error.message or error.code.lower().replace("_", " ")).rstrip(".")
+    if error.code == "TIMED_OUT":
+        return f"{text}; the cluster did not answer in time; try again, or raise --timeout"
+    if error.code == "RECORD_TOO_LARGE" and "max.request.size" in text:  # the client's own limit
+        return f"{text}; send smaller records, or raise that limit (15 MiB at most) with -X"
+    advice = _ADVICE.get(error.code)
+    if not advice:
+        return text
+    return f"{text} {advice}" if text.endswith("?") else f"{text}; {advice}"
+
+
+def _flat(text: str) -> str:
+    return " ".join(text.split())

@@ -1,0 +1,58 @@
+"""Reads client properties from ``-X key=value``, Kafka's ``.properties`` files and TOML."""
+
+import tomllib
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from millstream_server.cli.invocation.failures import UsageError
+from millstream_server.runtime.text.properties import parse_properties
+from millstream_server.runtime.text.text_files import decode_text
+
+BOOTSTRAP = "bootstrap.servers"
+
+
+def parse_assignments(items: Iterable[str], flag: str) -> dict[str, str]:
+    """Parse ``key=value`` items. Raises UsageError with the name of the flag."""
+    out: dict[str, str] = {}
+    for item in items:
+        key, equals, value = item.partition("=")
+        if not equals or not key.strip():
+            raise UsageError(f"{flag} {item}: write it as {flag} key=value")
+        out[key.strip()] = value.strip()
+    return out
+
+
+def read_properties_file(path: str) -> dict[str, str]:
+    """Read client properties from a file: TOML if its name ends in ``.toml``, ``key=value`` lines
+    otherwise. Raises UsageError if it cannot be read."""
+    try:
+        with open(path, "rb") as file:
+            data = file.read()
+    except OSError as error:
+        raise UsageError(f"cannot read --config {path}: {error.strerror}") from None
+    try:
+        if path.lower().endswith(".toml"):
+            return _from_toml(decode_text(data))
+        return parse_properties(decode_text(data, fallback="latin-1"))
+    except (ValueError, tomllib.TOMLDecodeError) as error:
+        raise UsageError(f"--config {path}: {error}") from None
+
+
+def _from_toml(text: str) -> dict[str, str]:
+    return {key: _text(value) for key, value in _flatten(tomllib.loads(text), "")}
+
+
+def _flatten(table: Mapping[str, Any], prefix: str) -> Iterable[tuple[str, Any]]:
+    for name, value in table.items():
+        if isinstance(value, Mapping):
+            yield from _flatten(value, f"{prefix}{name}.")
+        else:
+            yield prefix + name, value
+
+
+def _text(value: object) -> str:
+    if isinstance(value, bool):
+        return "true" if value else "false"
+    if isinstance(value, list):
+        return ",".join(_text(item) for item in value)
+    return str(value)

@@ -1,0 +1,1 @@
+"""Runs a node or a cluster on this machine, in the foreground."""

@@ -1,0 +1,79 @@
+"""Runs a local cluster in the foreground: starts it, restarts nodes that ended, stops it."""
+
+import signal
+import threading
+import time
+from collections.abc import Callable
+from types import FrameType
+
+from millstream_server.cli.invocation.failures import EXIT_OK, CommandError
+from millstream_server.cli.invocation.output import Output
+from millstream_server.cli.local.embedded import Announcement
+from millstream_server.local_cluster import ClusterStartError, LocalCluster
+
+_WATCH_PERIOD_S = 0.5
+# So that a node that keeps failing does not use all CPU.
+_RESTART_PAUSE_S = 2.0
+
+
+def run_cluster(cluster: LocalCluster, output: Output) -> int:
+    """Run until SIGINT or SIGTERM. A second signal during the stop kills the nodes. Returns the
+    exit code. Raises CommandError if the cluster does not start."""
+    from millstream_server.node.data_folder import DataFolderError
+
+    stopping = threading.Event()
+
+    def on_signal(number: int, frame: FrameType | None) -> None:
+        if stopping.is_set():
+            cluster.kill_all()
+        stopping.set()
+
+    previous = {
+        number: signal.signal(number, on_signal) for number in (signal.SIGINT, signal.SIGTERM)
+    }
+    try:
+        with output.progress("starting", len(cluster.plan.nodes), "nodes") as progress:
+            cluster.start(progress=_until(stopping, lambda ready, total: progress.set(ready)))
+        folder = str(cluster.plan.folder)
+        Announcement(output, cluster.bootstrap_servers, folder, cluster.kafka_bootstrap).make()
+        _watch(cluster, output, stopping)
+    except _Stopped:
+        pass
+    except (ClusterStartError, DataFolderError) as error:
+        raise CommandError(str(error)) from None
+    finally:
+        if not stopping.is_set():
+            stopping.set()
+        output.note("stopping")
+        cluster.stop()
+        for number, handler in previous.items():
+            signal.signal(number, handler)
+    return EXIT_OK
+
+
+class _Stopped(Exception):
+    """A signal arrived while the cluster was starting."""
+
+
+def _until(
+    stopping: threading.Event, progress: Callable[[int, int], None]
+) -> Callable[[int, int], None]:
+    def step(ready: int, total: int) -> None:
+        if stopping.is_set():
+            raise _Stopped
+        progress(ready, total)
+
+    return step
+
+
+def _watch(cluster: LocalCluster, output: Output, stopping: threading.Event) -> None:
+    ended_at: dict[str, float] = {}
+    while not stopping.wait(_WATCH_PERIOD_S):
+        for name in cluster.ended():
+            now = time.monotonic()
+            if name not in ended_at:
+                ended_at[name] = now
+                output.note(f"{name} ended; restarting it in {_RESTART_PAUSE_S:g} s")
+            elif now - ended_at[name] >= _RESTART_PAUSE_S:
+                del ended_at[name]
+                cluster.restart(name)

@@ -1,0 +1,1 @@
+"""Parses and formats the records that commands produce and consume."""

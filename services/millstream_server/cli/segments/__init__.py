@@ -1,0 +1,1 @@
+"""Reads segment files without a running node."""

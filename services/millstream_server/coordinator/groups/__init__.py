@@ -1,0 +1,1 @@
+"""The logic of consumer groups. Pure: it has no I/O and no clock."""

@@ -1,0 +1,198 @@
+"""One shard without its log: the state, sessions, timers and handlers of its groups.
+
+Pure: ``ShardRuntime`` passes in requests, time and topics. It stores the records of each result
+before it sends replies and pushes. Requests and replay change the state with the same ``apply``.
+"""
+
+from collections.abc import Callable, Iterator, Mapping
+
+from millstream_server.coordinator.groups.handlers.added_partitions import (
+    assigned_counts,
+    note_created,
+)
+from millstream_server.coordinator.groups.handlers.classic_membership import ClassicMembership
+from millstream_server.coordinator.groups.handlers.classic_rebalancing import ClassicRebalancer
+from millstream_server.coordinator.groups.handlers.group_requests import GroupRequests
+from millstream_server.coordinator.groups.handlers.membership import Membership
+from millstream_server.coordinator.groups.handlers.offset_requests import OffsetRequests
+from millstream_server.coordinator.groups.handlers.polling_membership import PollingMembership
+from millstream_server.coordinator.groups.handlers.rebalancing import RebalanceObserver, Rebalancer
+from millstream_server.coordinator.groups.state.changes import Changes, Moment, Reason, Result
+from millstream_server.coordinator.groups.state.config import CoordinatorConfig
+from millstream_server.coordinator.groups.state.group import Group
+from millstream_server.coordinator.groups.state.records import (
+    CurrentAssignmentRecord,
+    Record,
+    TargetAssignmentRecord,
+)
+from millstream_server.coordinator.groups.state.sessions import (
+    CLASSIC_PHASE,
+    CLASSIC_SESSION,
+    EXPIRY,
+    GRACE,
+    REBALANCE,
+    RELEASE,
+    SESSION,
+    MemberSession,
+    Sessions,
+)
+from millstream_server.coordinator.groups.state.shard_state import ShardState
+from millstream_server.coordinator.groups.state.topics import TopicIndex
+
+_EXPIRY_KEY = (EXPIRY, "", "")
+
+
+class GroupShard:
+    """The groups of one shard, with the handlers for all their requests."""
+
+    def __init__(
+        self,
+        config: CoordinatorConfig,
+        observer: RebalanceObserver,
+        new_member_id: Callable[[], str],
+    ) -> None:
+        self._config = config
+        self.state = ShardState()
+        self.sessions = Sessions()
+        self._rebalancer = Rebalancer(self.sessions, observer, config)
+        self.membership = Membership(
+            self.state, self.sessions, self._rebalancer, config, new_member_id
+        )
+        self.polling = PollingMembership(
+            self.state, self.sessions, self.membership, self._rebalancer, config
+        )
+        self._classic_rebalancer = ClassicRebalancer(
+            self.state, self.sessions.timers, self._rebalancer, observer, config
+        )
+        self.classic = ClassicMembership(
+            self.state, self._classic_rebalancer, config, new_member_id
+        )
+        self.offsets = OffsetRequests(self.state, self.membership, self._rebalancer, config)
+        self.groups = GroupRequests(self.state, self._rebalancer)
+
+    @property
+    def topics(self) -> TopicIndex:
+        """The topics as of the last ``loaded`` or ``topics_changed``."""
+        return self._rebalancer.topics
+
+    def apply(self, record: Record) -> None:
+        """Apply a record during replay."""
+        self.state.apply(record)
+
+    def loaded(self, topics: TopicIndex, now: Moment) -> Result[None]:
+        """The replay is complete: start a full session for every member, and handle what changed
+        while the shard had no owner (invariant 25)."""
+        former, self._rebalancer.topics = self.topics, topics
+        changes = Changes(self.state)
+        for group in list(self.state.groups.values()):
+            for member_id in (group.currents.keys() | group.targets.keys()) - group.members.keys():
+                # Only left over if the log ends between records that belong together.
+                changes.emit(CurrentAssignmentRecord(group.group_id, member_id, None))
+                changes.emit(TargetAssignmentRecord(group.group_id, member_id, None))
+            for member_id, member in group.members.items():
+                current = group.current(member_id)
+                session = MemberSession(
+                    None,
+                    current.held,
+                    current.previous_epoch,
+                    current.member_epoch,
+                    now.monotonic_ms + member.session_timeout_ms,
+                )
+                self.sessions.open(group.group_id, member_id, session)
+                self._rebalancer.watch_release(group, member_id, now)
+            if group.members and group.group_epoch > group.target_epoch:
+                self._rebalancer.expect_target(group, Reason.RECONNECTED, now)
+            if group.members:
+                self._rebalancer.start_grace(group, now)
+            self._classic_rebalancer.loaded(group, changes, now)
+        self._expect_expiry(now)
+        self._rebalance_where_topics_changed(frozenset(), former, changes, now)
+        return changes.result(None)
+
+    def topics_changed(self, topics: TopicIndex, now: Moment) -> Result[None]:
+        """Topics were created or deleted, or got more partitions."""
+        created = frozenset(topics.by_id.keys() - self.topics.by_id.keys())
+        former, self._rebalancer.topics = self.topics, topics
+        changes = Changes(self.state)
+        for group in self.state.groups.values():
+            if group.group_epoch > group.target_epoch:
+                # The assignment that is about to be made takes these changes into account.
+                names = self._changed_topics(group, former, _partition_counts(group, former))
+                if names:
+                    self._rebalancer.note(group, Reason.TOPICS_CHANGED, now, topics=names)
+        self._rebalance_where_topics_changed(created, former, changes, now)
+        return changes.result(None)
+
+    def fire(self, now: Moment) -> Iterator[Result[None]]:
+        """Run the timers that are due; yields one result per timer."""
+        for (kind, group_id, member_id), due_ms in self.sessions.timers.take_due(now.monotonic_ms):
+            if kind == SESSION:
+                yield self.membership.on_session_timer(group_id, member_id, due_ms, now)
+            elif kind == RELEASE:
+                yield self.membership.on_release_timer(group_id, member_id)
+            elif kind == CLASSIC_SESSION:
+                yield self._classic_rebalancer.on_session_timer(group_id, member_id, due_ms, now)
+            elif kind == CLASSIC_PHASE:
+                yield self._classic_rebalancer.on_phase_timer(group_id, due_ms, now)
+            elif kind in (REBALANCE, GRACE):
+                changes = Changes(self.state)
+                group = self.state.group(group_id)
+                if group is not None and kind == REBALANCE:
+                    self._rebalancer.make_target(group, changes, now)
+                elif group is not None:
+                    self._rebalancer.end_grace(group, changes, now)
+                yield changes.result(None)
+            else:
+                self._expect_expiry(now)
+                yield self.offsets.expire(now)
+
+    def next_timer_ms(self) -> int | None:
+        """When the next timer is due, monotonic milliseconds; None without timers."""
+        return self.sessions.timers.next_due_ms()
+
+    def _expect_expiry(self, now: Moment) -> None:
+        self.sessions.timers.set(_EXPIRY_KEY, now.monotonic_ms + self._config.expiry_interval_ms)
+
+    def _rebalance_where_topics_changed(
+        self, created: frozenset[bytes], former: TopicIndex, changes: Changes, now: Moment
+    ) -> None:
+        """Rebalance the groups whose topics changed. ``created``: ids of new topics."""
+        for group in self.state.groups.values():
+            if not group.members or group.metadata is None:
+                continue
+            if group.group_epoch > group.target_epoch:
+                if created:
+                    note_created(group, created & self._subscribed(group), changes)
+                continue
+            fingerprint = self.topics.fingerprint(group.members.values())
+            if fingerprint != group.metadata.topics_fingerprint:
+                # The last target assignment included all partitions that existed then.
+                note_created(group, self._subscribed(group), changes)
+                self._rebalancer.request(
+                    group,
+                    Reason.TOPICS_CHANGED,
+                    changes,
+                    now,
+                    # Since the last assignment, maybe one that another owner of the shard made.
+                    topics=self._changed_topics(group, former, assigned_counts(group)),
+                )
+
+    def _changed_topics(
+        self, group: Group, former: TopicIndex, before: Mapping[bytes, int]
+    ) -> tuple[str, ...]:
+        """Names of the topics that were created, deleted or grown since they had ``before``
+        partitions, by id."""
+        after = _partition_counts(group, self.topics)
+        known = {**former.by_id, **self.topics.by_id}
+        candidates = after.keys() | _partition_counts(group, former)
+        changed = [known[one].name for one in candidates if before.get(one) != after.get(one)]
+        return tuple(sorted(changed))
+
+    def _subscribed(self, group: Group) -> frozenset[bytes]:
+        return frozenset(_partition_counts(group, self.topics))
+
+
+def _partition_counts(group: Group, topics: TopicIndex) -> dict[bytes, int]:
+    """The topics that a group subscribes to: number of partitions by id."""
+    ids = frozenset().union(*map(topics.subscribed, group.members.values()))
+    return {one: topics.by_id[one].partition_count for one in ids}

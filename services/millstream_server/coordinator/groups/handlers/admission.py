@@ -1,0 +1,132 @@
+"""Checks and limits for requests, applied before the handlers run (invariant 40)."""
+
+from dataclasses import replace
+
+from millstream_server.coordinator.groups.handlers.assignors import ASSIGNORS, DEFAULT_ASSIGNOR
+from millstream_server.coordinator.groups.handlers.membership import JoinRequest
+from millstream_server.coordinator.groups.state.config import CoordinatorConfig
+from millstream_server.coordinator.groups.state.records import ClassicMember, MemberMetadata
+from millstream_server.coordinator.groups.state.refusal import Refusal
+from millstream_server.coordinator.groups.state.topic_pattern import PatternError, TopicPattern
+
+
+def may_name_topic(name: str) -> bool:
+    """False if no topic can have a name of this length."""
+    return 0 < len(name) <= 249
+
+
+class Admission:
+    """Checks requests against the limits of one configuration."""
+
+    def __init__(self, config: CoordinatorConfig) -> None:
+        self._config = config
+
+    def check_group_id(self, group_id: str, *, allow_empty: bool = False) -> None:
+        """Raises Refusal INVALID_GROUP_ID.
+
+        The empty id was the default of Java's consumer before Kafka 2.2. Kafka therefore allows it
+        for committing and fetching offsets, and for describing and deleting the group. That group
+        never has members.
+        """
+        size = len(group_id.encode())
+        if size > self._config.id_bytes_max or not (size or allow_empty):
+            raise Refusal(
+                "INVALID_GROUP_ID",
+                f"the group id has {size} bytes; 1 to {self._config.id_bytes_max} are allowed",
+            )
+
+    def check_join(self, request: JoinRequest, *, needs_topics: bool = True) -> JoinRequest:
+        """The request with defaults filled in and its session timeout within the limits.
+
+        Raises Refusal INVALID_GROUP_ID, UNSUPPORTED_ASSIGNOR or INVALID_REQUEST.
+        """
+        self.check_group_id(request.group_id)
+        metadata = request.metadata
+        self._check_ids(
+            member_id=request.member_id,
+            instance_id=metadata.instance_id,
+            client_id=metadata.client_id,
+            rack=metadata.rack,
+        )
+        assignor = metadata.assignor or DEFAULT_ASSIGNOR
+        if assignor not in ASSIGNORS:
+            known = ", ".join(sorted(ASSIGNORS))
+            raise Refusal("UNSUPPORTED_ASSIGNOR", f"no assignor {assignor!r}; there are {known}")
+        if needs_topics and not metadata.topics and not metadata.topic_pattern:
+            raise Refusal("INVALID_REQUEST", "topics: name at least one, or set topic_pattern")
+        return replace(
+            request,
+            metadata=replace(
+                metadata,
+                assignor=assignor,
+                topics=self.check_topics(metadata.topics),
+                topic_pattern=self.check_pattern(metadata.topic_pattern),
+                session_timeout_ms=self._session_timeout_ms(metadata),
+                rebalance_timeout_ms=metadata.rebalance_timeout_ms
+                or self._config.rebalance_timeout_ms,
+            ),
+        )
+
+    def check_classic_member(self, protocol_type: str, member: ClassicMember) -> ClassicMember:
+        """The member with its default rebalance timeout filled in. Its session timeout cannot be
+        adjusted, because the response has no field for it.
+
+        Raises Refusal INVALID_SESSION_TIMEOUT, INCONSISTENT_GROUP_PROTOCOL or INVALID_REQUEST.
+        """
+        config, metadata = self._config, member.metadata
+        lowest, highest = config.session_timeout_ms_min, config.session_timeout_ms_max
+        if not lowest <= metadata.session_timeout_ms <= highest:
+            raise Refusal(
+                "INVALID_SESSION_TIMEOUT",
+                f"session.timeout.ms is {metadata.session_timeout_ms}, not {lowest} to {highest}",
+            )
+        if not protocol_type or not 0 < len(member.protocols) <= config.protocols_per_member_max:
+            raise Refusal(
+                "INCONSISTENT_GROUP_PROTOCOL",
+                f"a member needs a protocol type and 1 to {config.protocols_per_member_max} "
+                "protocols",
+            )
+        self._check_ids(
+            instance_id=metadata.instance_id,
+            client_id=metadata.client_id,
+            protocol_type=protocol_type,
+        )
+        for name, _ in member.protocols:
+            self._check_ids(protocol=name)
+        timeout_ms = max(0, metadata.rebalance_timeout_ms) or metadata.session_timeout_ms
+        return replace(member, metadata=replace(metadata, rebalance_timeout_ms=timeout_ms))
+
+    def check_topics(self, topics: tuple[str, ...]) -> tuple[str, ...]:
+        """The topic names, sorted and without duplicates. Raises Refusal INVALID_REQUEST."""
+        if not all(map(may_name_topic, topics)):
+            raise Refusal("INVALID_REQUEST", "topics: a name is empty or too long")
+        return tuple(sorted(set(topics)))
+
+    def check_pattern(self, pattern: str) -> str:
+        """The pattern, if it is valid. Raises Refusal INVALID_REQUEST."""
+        if pattern:
+            try:
+                TopicPattern(pattern)
+            except PatternError as error:
+                raise Refusal("INVALID_REQUEST", f"topic_pattern: {error}") from None
+        return pattern
+
+    def check_offset_count(self, count: int) -> None:
+        """Raises Refusal REQUEST_TOO_LARGE."""
+        if count > self._config.offsets_per_commit_max:
+            raise Refusal(
+                "REQUEST_TOO_LARGE",
+                f"{count} offsets; at most {self._config.offsets_per_commit_max} are allowed",
+            )
+
+    def _check_ids(self, **ids: str) -> None:
+        limit = self._config.id_bytes_max
+        for name, text in ids.items():
+            if len(text.encode()) > limit:
+                raise Refusal("INVALID_REQUEST", f"{name}: longer than {limit} bytes")
+
+    def _session_timeout_ms(self, metadata: MemberMetadata) -> int:
+        asked = metadata.session_timeout_ms or self._config.session_timeout_ms
+        return min(
+            max(asked, self._config.session_timeout_ms_min), self._config.session_timeout_ms_max
+        )

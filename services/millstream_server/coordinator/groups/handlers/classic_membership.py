@@ -1,0 +1,317 @@
+"""Handlers for members of classic groups: join, sync, heartbeat and leave.
+
+Handlers do all their checks before they emit records, so a Refusal changes nothing. A join or sync
+without a reply is held: its ticket is answered by the same result or a later one.
+"""
+
+from collections import OrderedDict
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, replace
+
+from millstream_server.coordinator.groups.handlers.classic_rebalancing import (
+    ClassicRebalancer,
+    Joined,
+    chosen_protocol,
+    classic_of,
+    joined,
+    rebalance_in_progress,
+    shared_protocols,
+)
+from millstream_server.coordinator.groups.handlers.membership import check_room
+from millstream_server.coordinator.groups.state.changes import Changes, Moment, Reason, Result
+from millstream_server.coordinator.groups.state.config import CoordinatorConfig
+from millstream_server.coordinator.groups.state.consumer_protocol import topics_of
+from millstream_server.coordinator.groups.state.group import Group
+from millstream_server.coordinator.groups.state.record_codec import encode_record
+from millstream_server.coordinator.groups.state.records import (
+    ClassicAssignmentRecord,
+    ClassicMember,
+    ClassicMemberRecord,
+    ClassicPhase,
+    Record,
+)
+from millstream_server.coordinator.groups.state.refusal import Refusal
+from millstream_server.coordinator.groups.state.shard_state import ShardState
+
+# A member id must stay shorter than the longest string of Kafka's protocol.
+_NAME_IN_ID_MAX = 255
+
+
+@dataclass(frozen=True, slots=True)
+class ClassicJoin:
+    """A member that joins. Checked by ``admission.check_classic_member``."""
+
+    group_id: str
+    # Empty for a new member, and for a static one that was restarted.
+    member_id: str
+    protocol_type: str
+    member: ClassicMember
+    # Whether the client understands ``IdGiven``, and ``Joined.skip_assignment``.
+    joins_in_two_steps: bool = True
+    can_skip_assignment: bool = True
+
+
+@dataclass(frozen=True, slots=True)
+class IdGiven:
+    """The client has to join again with this id. So a join that it repeats adds no second member
+    (KIP-394)."""
+
+    member_id: str
+
+
+@dataclass(frozen=True, slots=True)
+class Sender:
+    """Who a request says that it is from."""
+
+    group_id: str
+    member_id: str
+    generation: int
+    instance_id: str = ""
+
+
+class ClassicMembership:
+    """The handlers of one shard. All raise Refusal UNKNOWN_MEMBER or FENCED_INSTANCE, and those
+    with a ``Sender`` ILLEGAL_GENERATION."""
+
+    def __init__(
+        self,
+        state: ShardState,
+        rebalancer: ClassicRebalancer,
+        config: CoordinatorConfig,
+        new_member_id: Callable[[], str],
+    ) -> None:
+        self._state = state
+        self._rebalancer = rebalancer
+        self._config = config
+        self._new_member_id = new_member_id
+        # (group id, member id) that were given out and not used yet, oldest first. Nobody waits for
+        # them, and a client whose id was forgotten asks for another.
+        self._pending: OrderedDict[tuple[str, str], None] = OrderedDict()
+
+    def join(
+        self, request: ClassicJoin, ticket: int, now: Moment
+    ) -> Result[Joined | IdGiven | None]:
+        """Add a member, or let one join the next generation.
+
+        Raises Refusal INCONSISTENT_GROUP_PROTOCOL, GROUP_FULL, THROTTLED or REQUEST_TOO_LARGE.
+        """
+        group_id, member = request.group_id, request.member
+        group = self._state.group(group_id)
+        former_id = self._former_id(group, request)
+        former = None if group is None else group.classic_members.get(former_id)
+        if group is not None:
+            _check_protocols(group, request, former_id)
+        if former is None:
+            check_room(self._state, group, self._config)
+        # Assignors sort members by id, and tools show it: as in Kafka, it begins with a name.
+        name = (member.metadata.instance_id or member.metadata.client_id)[:_NAME_IN_ID_MAX]
+        member_id = request.member_id or f"{name}-{self._new_member_id()}"
+        record = ClassicMemberRecord(group_id, member_id, member)
+        self._check_bytes(group, [record], member.size - (former.size if former else 0))
+        if request.joins_in_two_steps and not (request.member_id or member.metadata.instance_id):
+            self._pending[group_id, member_id] = None
+            if len(self._pending) > self._config.pending_members_per_shard_max:
+                self._pending.popitem(last=False)
+            return Result(IdGiven(member_id))
+
+        self._pending.pop((group_id, member_id), None)
+        changes = Changes(self._state)
+        if (member_id, member) != (former_id, former):
+            changes.emit(record)
+        group = self._state.groups[group_id]
+        self._rebalancer.renew(group, member_id, now)
+        if former is None:
+            if group.member_count == 1:
+                self._rebalancer.open(group, request.protocol_type, changes, now)
+            reply, reason = None, Reason.MEMBER_JOINED
+        elif member_id == former_id:
+            reply, reason = _repeated(group, member_id, former), Reason.SUBSCRIPTION_CHANGED
+        else:
+            self._rebalancer.hand_over(group, former_id, member_id, changes)
+            reply = _restarted(group, request, member_id, former_id, former)
+            reason = Reason.RECONNECTED
+        if reply is None:
+            self._rebalancer.join(group, member_id, ticket, reason, changes, now)
+        return changes.result(reply)
+
+    def sync(
+        self,
+        sender: Sender,
+        assignments: Mapping[str, bytes],
+        ticket: int,
+        now: Moment,
+        *,
+        protocol_type: str | None = None,
+        protocol: str | None = None,
+    ) -> Result[None]:
+        """A member asks for its assignment. The leader brings those of all, by member id.
+
+        Raises Refusal REBALANCE_IN_PROGRESS, INCONSISTENT_GROUP_PROTOCOL, GROUP_FULL, THROTTLED or
+        REQUEST_TOO_LARGE.
+        """
+        group = self._heard_from(sender, now)
+        classic = classic_of(group)
+        if classic.phase is ClassicPhase.JOINING:
+            raise rebalance_in_progress()
+        if protocol_type not in (None, classic.protocol_type) or protocol not in (
+            None,
+            group.assignor,
+        ):
+            raise Refusal(
+                "INCONSISTENT_GROUP_PROTOCOL",
+                f"the group uses protocol {group.assignor!r} of type {classic.protocol_type!r}",
+            )
+        changes = Changes(self._state)
+        if classic.phase is ClassicPhase.SYNCING and sender.member_id == classic.leader_id:
+            self._assign(group, assignments, changes)
+        self._rebalancer.sync(group, sender.member_id, ticket, changes, now)
+        # Assignments count only from the last record on, which ends the phase.
+        return changes.result(None, divisible=True)
+
+    def heartbeat(self, sender: Sender, now: Moment) -> Result[bool]:
+        """Renew a session. The reply is True if the member has to join again."""
+        phase = classic_of(self._heard_from(sender, now)).phase
+        return Result(phase is ClassicPhase.JOINING, membership_of=sender.group_id)
+
+    def leave(
+        self,
+        group_id: str,
+        member_id: str,
+        instance_id: str,
+        now: Moment,
+        reason: Reason = Reason.MEMBER_LEFT,
+    ) -> Result[None]:
+        """Remove a member; without a member id, the one that has the instance id."""
+        if (group_id, member_id) in self._pending:
+            del self._pending[group_id, member_id]
+            return Result(None)
+        group = self._state.group(group_id)
+        if group is not None and not member_id:
+            member_id = group.classic_instances.get(instance_id, "")
+        group = _with_member(group, member_id, instance_id)
+        changes = Changes(self._state)
+        self._rebalancer.remove(group, [member_id], reason, changes, now)
+        return changes.result(None)
+
+    def check_commit(self, sender: Sender, now: Moment) -> None:
+        """Members may commit until the next generation begins, and again once it has assignments.
+        Raises Refusal REBALANCE_IN_PROGRESS in between."""
+        if classic_of(self._heard_from(sender, now)).phase is ClassicPhase.SYNCING:
+            raise rebalance_in_progress()
+
+    def _heard_from(self, sender: Sender, now: Moment) -> Group:
+        group = _with_member(
+            self._state.group(sender.group_id), sender.member_id, sender.instance_id
+        )
+        if sender.generation != group.group_epoch:
+            raise Refusal(
+                "ILLEGAL_GENERATION",
+                f"generation {sender.generation}; the current one is {group.group_epoch}",
+            )
+        self._rebalancer.renew(group, sender.member_id, now)
+        return group
+
+    def _former_id(self, group: Group | None, request: ClassicJoin) -> str:
+        """The id under which the group knows the member; empty for a new one."""
+        instance_id = request.member.metadata.instance_id
+        if not request.member_id:
+            return "" if group is None else group.classic_instances.get(instance_id, "")
+        if not instance_id and (request.group_id, request.member_id) in self._pending:
+            return ""
+        _with_member(group, request.member_id, instance_id)
+        return request.member_id
+
+    def _assign(self, group: Group, assignments: Mapping[str, bytes], changes: Changes) -> None:
+        records, growth = [], 0
+        for member_id in sorted(group.classic_members):
+            before = group.classic_assignments.get(member_id, b"")
+            after = assignments.get(member_id, b"")
+            if after != before:
+                records.append(ClassicAssignmentRecord(group.group_id, member_id, after or None))
+                growth += len(after) - len(before)
+        self._check_bytes(group, records, growth)
+        for record in records:
+            changes.emit(record)
+
+    def _check_bytes(self, group: Group | None, records: Iterable[Record], growth: int) -> None:
+        config = self._config
+        # A record that the log refuses would interrupt all groups of the shard.
+        for key, value in map(encode_record, records):
+            if (size := len(key) + len(value or b"")) > config.record_bytes_max:
+                raise Refusal(
+                    "REQUEST_TOO_LARGE",
+                    f"a member's protocols or assignment take {size} bytes; "
+                    f"at most {config.record_bytes_max} are stored",
+                )
+        limit = config.classic_bytes_per_group_max
+        if (group.classic_bytes if group else 0) + growth > limit:
+            raise Refusal("GROUP_FULL", f"the group's members would take more than {limit} bytes")
+        limit = config.classic_bytes_per_shard_max
+        if self._state.classic_bytes + growth > limit:
+            raise Refusal("THROTTLED", f"the shard's members would take more than {limit} bytes")
+
+
+def _with_member(group: Group | None, member_id: str, instance_id: str) -> Group:
+    if group is not None:
+        holder = group.classic_instances.get(instance_id) if instance_id else member_id
+        if holder not in (None, member_id):
+            raise Refusal("FENCED_INSTANCE", f"instance {instance_id} is now another member")
+        if holder in group.classic_members:
+            return group
+    raise Refusal("UNKNOWN_MEMBER", f"member {member_id} is not in the group")
+
+
+def _check_protocols(group: Group, request: ClassicJoin, former_id: str) -> None:
+    if group.members:
+        raise Refusal(
+            "INCONSISTENT_GROUP_PROTOCOL",
+            "the group has members that do not use Kafka's classic protocol; "
+            "set group.protocol=consumer, or use another group",
+        )
+    if not group.classic_members:
+        return
+    protocol_type = classic_of(group).protocol_type
+    if request.protocol_type != protocol_type:
+        raise Refusal(
+            "INCONSISTENT_GROUP_PROTOCOL", f"the group's protocol type is {protocol_type!r}"
+        )
+    offered = dict(request.member.protocols).keys()
+    former = group.classic_members.get(former_id)
+    if former is not None and dict(former.protocols).keys() == offered:
+        return  # the usual case, in which not every join has to look at every member
+    others = [one for key, one in group.classic_members.items() if key != former_id]
+    if others and (shared := shared_protocols(others)).isdisjoint(offered):
+        raise Refusal(
+            "INCONSISTENT_GROUP_PROTOCOL",
+            f"the member offers none of the group's protocols: {', '.join(sorted(shared))}",
+        )
+
+
+def _repeated(group: Group, member_id: str, former: ClassicMember) -> Joined | None:
+    """The answer for a member that only missed it; None if its join asks for a rebalance."""
+    classic = classic_of(group)
+    changed = group.classic_members[member_id].protocols != former.protocols
+    # This is how a leader says that topics have changed.
+    leader_asks = classic.phase is ClassicPhase.SETTLED and member_id == classic.leader_id
+    if changed or leader_asks or classic.phase is ClassicPhase.JOINING:
+        return None
+    return joined(group, member_id)
+
+
+def _restarted(
+    group: Group, request: ClassicJoin, member_id: str, former_id: str, former: ClassicMember
+) -> Joined | None:
+    """The answer for a static member that can go on with its assignment, else None."""
+    if (
+        classic_of(group).phase is not ClassicPhase.SETTLED
+        or chosen_protocol(group.classic_members.values()) != group.assignor
+        or topics_of(group, former) != topics_of(group, request.member)
+    ):
+        return None
+    reply = joined(group, member_id)
+    if reply.leader_id != member_id:
+        return reply
+    if request.can_skip_assignment:
+        return replace(reply, skip_assignment=True)
+    # An older client assigns unless it believes that another member leads (KIP-814).
+    return replace(reply, leader_id=former_id, members=())

@@ -1,0 +1,372 @@
+"""Rebalances and sessions of classic groups, in which one of the members assigns.
+
+    JOINING    something changed. Joins are held until all members are back or the time is up
+    SYNCING    the next generation has begun. Syncs are held until its leader sends the assignments
+    SETTLED    the assignments are stored, or the group is empty
+
+Phase, generation, members and assignments are stored, so another coordinator goes on where this one
+was. Held requests and deadlines are not: members ask again, and get their full time again.
+"""
+
+from collections import Counter
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import dataclass, field, replace
+
+from millstream_server.coordinator.groups.handlers.rebalancing import RebalanceObserver, Rebalancer
+from millstream_server.coordinator.groups.state.changes import Changes, Moment, Reason, Result
+from millstream_server.coordinator.groups.state.config import CoordinatorConfig
+from millstream_server.coordinator.groups.state.group import Group
+from millstream_server.coordinator.groups.state.records import (
+    ClassicAssignmentRecord,
+    ClassicGroup,
+    ClassicMember,
+    ClassicMemberRecord,
+    ClassicPhase,
+    GroupMetadata,
+    GroupMetadataRecord,
+)
+from millstream_server.coordinator.groups.state.refusal import Refusal
+from millstream_server.coordinator.groups.state.sessions import (
+    CLASSIC_PHASE,
+    CLASSIC_SESSION,
+    TimerKey,
+)
+from millstream_server.coordinator.groups.state.shard_state import ShardState
+from millstream_server.coordinator.groups.state.timers import Timers
+
+
+@dataclass(frozen=True, slots=True)
+class Joined:
+    """The answer to a join."""
+
+    member_id: str
+    generation: int
+    protocol_type: str
+    protocol: str
+    leader_id: str
+    # For the leader: (member id, instance id, what the member sent for the protocol).
+    members: Sequence[tuple[str, str, bytes]] = ()
+    # True for a leader that must not assign, because the generation has its assignments.
+    skip_assignment: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Synced:
+    """The answer to a sync."""
+
+    protocol_type: str
+    protocol: str
+    assignment: bytes
+
+
+@dataclass(slots=True)
+class _Round:
+    """What is not stored of a group's newest rebalance."""
+
+    started_ms: int
+    # True while the first members of a group wait for more.
+    gathering: bool = False
+    # Tickets by member id: of joins while JOINING, of syncs while SYNCING.
+    held: dict[str, int] = field(default_factory=dict)
+    # Members that have not asked for their assignment in this generation.
+    unsynced: set[str] = field(default_factory=set)
+
+
+class ClassicRebalancer:
+    """Moves the classic groups of one shard through their phases. Requests were checked by
+    ``ClassicMembership``."""
+
+    def __init__(
+        self,
+        state: ShardState,
+        timers: Timers[TimerKey],
+        history: Rebalancer,
+        observer: RebalanceObserver,
+        config: CoordinatorConfig,
+    ) -> None:
+        self._state = state
+        self._timers = timers
+        self._history = history
+        self._observer = observer
+        self._config = config
+        # Of every classic group that has members.
+        self._rounds: dict[str, _Round] = {}
+
+    def loaded(self, group: Group, changes: Changes, now: Moment) -> None:
+        """Go on with a group after the replay."""
+        if group.classic is None:
+            # A version that does not know classic members has deleted or reused their group.
+            for member_id in sorted(group.classic_members):
+                _erase(group, member_id, changes)
+        elif group.classic_members:
+            current = self._rounds[group.group_id] = _Round(now.monotonic_ms)
+            for member_id in group.classic_members:
+                self.renew(group, member_id, now)
+            if group.classic.phase is ClassicPhase.SYNCING:
+                current.unsynced = set(group.classic_members)
+            if group.classic.phase is not ClassicPhase.SETTLED:
+                self._observer.rebalance_started(group.group_id)
+                self._limit_phase(group, now)
+
+    def open(self, group: Group, protocol_type: str, changes: Changes, now: Moment) -> None:
+        """A group got its first member: it is a classic one now, whatever it was."""
+        _store(
+            group, group.group_epoch, "", ClassicGroup(protocol_type, ClassicPhase.JOINING), changes
+        )
+        self._rounds[group.group_id] = _Round(now.monotonic_ms, gathering=True)
+        self._observer.rebalance_started(group.group_id)
+
+    def renew(self, group: Group, member_id: str, now: Moment) -> None:
+        """Give a member a full session from now."""
+        timeout_ms = group.classic_members[member_id].metadata.session_timeout_ms
+        self._timers.set(
+            (CLASSIC_SESSION, group.group_id, member_id), now.monotonic_ms + timeout_ms
+        )
+
+    def join(
+        self,
+        group: Group,
+        member_id: str,
+        ticket: int,
+        reason: Reason,
+        changes: Changes,
+        now: Moment,
+    ) -> None:
+        """Hold a join until the next generation begins."""
+        if reason is Reason.MEMBER_JOINED or classic_of(group).phase is not ClassicPhase.JOINING:
+            self._note(group, member_id, reason, now)
+        self._start_joining(group, changes, now)
+        self._hold(group, member_id, ticket, changes)
+        current = self._rounds[group.group_id]
+        if current.gathering:
+            due_ms = min(
+                now.monotonic_ms + self._config.classic_gathering_ms,
+                current.started_ms + _rebalance_timeout_ms(group),
+            )
+            self._timers.set(_phase_key(group), due_ms)
+        self._begin_if_all_joined(group, changes, now)
+
+    def sync(
+        self, group: Group, member_id: str, ticket: int, changes: Changes, now: Moment
+    ) -> None:
+        """Answer a sync as soon as the generation has its assignments. If it is the leader's, they
+        were just emitted."""
+        current, classic = self._rounds[group.group_id], classic_of(group)
+        self._hold(group, member_id, ticket, changes)
+        current.unsynced.discard(member_id)
+        if not current.unsynced:
+            self._timers.cancel(_phase_key(group))
+        if classic.phase is ClassicPhase.SYNCING:
+            if member_id != classic.leader_id:
+                return
+            _change(group, replace(classic, phase=ClassicPhase.SETTLED), changes)
+            self._observer.rebalance_finished(group.group_id, now.monotonic_ms - current.started_ms)
+        for one, held in self._take_held(group, now):
+            assignment = group.classic_assignments.get(one, b"")
+            changes.answer(held, Synced(classic.protocol_type, group.assignor, assignment))
+
+    def hand_over(self, group: Group, former_id: str, member_id: str, changes: Changes) -> None:
+        """A static member was restarted: its new id gets what the former one had."""
+        assignment = group.classic_assignments.get(former_id)
+        refusal = Refusal("FENCED_INSTANCE", "the instance is now another member")
+        self._drop(group, former_id, refusal, changes)
+        if assignment is not None:
+            changes.emit(ClassicAssignmentRecord(group.group_id, member_id, assignment))
+        if classic_of(group).leader_id == former_id:
+            _change(group, replace(classic_of(group), leader_id=member_id), changes)
+
+    def remove(
+        self, group: Group, member_ids: Iterable[str], reason: Reason, changes: Changes, now: Moment
+    ) -> None:
+        """Remove members, and have the others join again."""
+        self._start_joining(group, changes, now)
+        for member_id in sorted(member_ids):
+            self._note(group, member_id, reason, now)
+            refusal = Refusal("UNKNOWN_MEMBER", f"member {member_id} was removed")
+            self._drop(group, member_id, refusal, changes)
+        if group.classic_members:
+            self._begin_if_all_joined(group, changes, now)
+            return
+        empty = ClassicGroup(classic_of(group).protocol_type)
+        _store(group, group.group_epoch + 1, "", empty, changes, empty_since_ms=now.wall_ms)
+        self._timers.cancel(_phase_key(group))
+        started_ms = self._rounds.pop(group.group_id).started_ms
+        self._observer.rebalance_finished(group.group_id, now.monotonic_ms - started_ms)
+
+    # Timers
+
+    def on_session_timer(
+        self, group_id: str, member_id: str, due_ms: int, now: Moment
+    ) -> Result[None]:
+        """A member was silent for a whole session: remove it, unless it waits for an answer."""
+        group, changes = self._state.groups[group_id], Changes(self._state)
+        if member_id in self._rounds[group_id].held:
+            self.renew(group, member_id, now)
+        elif not self._put_off((CLASSIC_SESSION, group_id, member_id), due_ms, now):
+            self.remove(group, [member_id], Reason.MEMBER_FENCED, changes, now)
+        return changes.result(None)
+
+    def on_phase_timer(self, group_id: str, due_ms: int, now: Moment) -> Result[None]:
+        """The time to join or to sync is up: go on without those who have not."""
+        group, changes = self._state.groups[group_id], Changes(self._state)
+        current = self._rounds[group_id]
+        if current.gathering:
+            self._begin_generation(group, changes, now)
+        elif not self._put_off(_phase_key(group), due_ms, now):
+            if classic_of(group).phase is ClassicPhase.JOINING:
+                self._stop_waiting_for_joins(group, changes, now)
+            elif current.unsynced:
+                self.remove(group, list(current.unsynced), Reason.MEMBER_FENCED, changes, now)
+        return changes.result(None)
+
+    def _put_off(self, key: TimerKey, due_ms: int, now: Moment) -> bool:
+        """If this process was stalled, requests may be waiting to be read: set the timer again."""
+        stalled = now.monotonic_ms - due_ms > self._config.stall_ms
+        if stalled:
+            self._timers.set(key, now.monotonic_ms + self._config.heartbeat_interval_ms)
+        return stalled
+
+    def _limit_phase(self, group: Group, now: Moment) -> None:
+        self._timers.set(_phase_key(group), now.monotonic_ms + _rebalance_timeout_ms(group))
+
+    # Phases
+
+    def _start_joining(self, group: Group, changes: Changes, now: Moment) -> None:
+        classic, current = classic_of(group), self._rounds[group.group_id]
+        if classic.phase is ClassicPhase.JOINING:
+            return
+        if classic.phase is ClassicPhase.SETTLED:
+            current.started_ms = now.monotonic_ms
+            self._observer.rebalance_started(group.group_id)
+        for _, ticket in self._take_held(group, now):
+            changes.answer(ticket, rebalance_in_progress())
+        _change(group, replace(classic, phase=ClassicPhase.JOINING), changes)
+        self._limit_phase(group, now)
+
+    def _stop_waiting_for_joins(self, group: Group, changes: Changes, now: Moment) -> None:
+        current = self._rounds[group.group_id]
+        # Static members stay until their sessions end, and are assigned to in their absence.
+        late = group.classic_members.keys() - current.held.keys()
+        late -= set(group.classic_instances.values())
+        # A member joins from its poll, and the rebalance timeout is its max.poll.interval.ms.
+        self.remove(group, late, Reason.POLL_INTERVAL_EXCEEDED, changes, now)
+        if current.held:
+            self._begin_generation(group, changes, now)
+        elif classic_of(group).phase is ClassicPhase.JOINING:
+            self._limit_phase(group, now)
+
+    def _begin_if_all_joined(self, group: Group, changes: Changes, now: Moment) -> None:
+        current = self._rounds[group.group_id]
+        if not current.gathering and len(current.held) == len(group.classic_members):
+            self._begin_generation(group, changes, now)
+
+    def _begin_generation(self, group: Group, changes: Changes, now: Moment) -> None:
+        classic, current = classic_of(group), self._rounds[group.group_id]
+        stays = classic.leader_id in current.held
+        leader_id = classic.leader_id if stays else next(iter(current.held))
+        classic = replace(classic, phase=ClassicPhase.SYNCING, leader_id=leader_id)
+        protocol = chosen_protocol(group.classic_members.values())
+        _store(group, group.group_epoch + 1, protocol, classic, changes)
+        current.gathering, current.unsynced = False, set(group.classic_members)
+        self._limit_phase(group, now)
+        for member_id, ticket in self._take_held(group, now):
+            changes.answer(ticket, joined(group, member_id))
+
+    # Members
+
+    def _hold(self, group: Group, member_id: str, ticket: int, changes: Changes) -> None:
+        held = self._rounds[group.group_id].held
+        if member_id in held:
+            changes.answer(held[member_id], rebalance_in_progress())
+        held[member_id] = ticket
+
+    def _take_held(self, group: Group, now: Moment) -> Iterable[tuple[str, int]]:
+        """Member ids and tickets to answer. These members could send no heartbeats meanwhile."""
+        current = self._rounds[group.group_id]
+        held, current.held = current.held, {}
+        for member_id in held:
+            self.renew(group, member_id, now)
+        return held.items()
+
+    def _drop(self, group: Group, member_id: str, refusal: Refusal, changes: Changes) -> None:
+        current = self._rounds[group.group_id]
+        if member_id in current.held:
+            changes.answer(current.held.pop(member_id), refusal)
+        current.unsynced.discard(member_id)
+        self._timers.cancel((CLASSIC_SESSION, group.group_id, member_id))
+        _erase(group, member_id, changes)
+
+    def _note(self, group: Group, member_id: str, reason: Reason, now: Moment) -> None:
+        member = member_id, group.classic_members[member_id].metadata
+        self._history.note(group, reason, now, member=member, epoch=group.group_epoch + 1)
+
+
+def classic_of(group: Group) -> ClassicGroup:
+    """For a group that is known to be a classic one."""
+    assert group.classic is not None
+    return group.classic
+
+
+def rebalance_in_progress() -> Refusal:
+    """Makes a member join again."""
+    return Refusal("REBALANCE_IN_PROGRESS", "the group is rebalancing")
+
+
+def joined(group: Group, member_id: str) -> Joined:
+    """What a member is told of the current generation."""
+    classic = classic_of(group)
+    told = sorted(group.classic_members.items()) if member_id == classic.leader_id else []
+    members = [(key, one.metadata.instance_id, one.offer(group.assignor)) for key, one in told]
+    return Joined(
+        member_id,
+        group.group_epoch,
+        classic.protocol_type,
+        group.assignor,
+        classic.leader_id,
+        members,
+    )
+
+
+def shared_protocols(members: Iterable[ClassicMember]) -> set[str]:
+    """Names of the protocols that all members offer. There must be a member."""
+    return set.intersection(*({name for name, _ in one.protocols} for one in members))
+
+
+def chosen_protocol(members: Collection[ClassicMember]) -> str:
+    """The shared protocol that most members prefer; of several, the first by name."""
+    shared = shared_protocols(members)
+    votes = Counter(next(name for name, _ in one.protocols if name in shared) for one in members)
+    return min(votes, key=lambda name: (-votes[name], name))
+
+
+def _phase_key(group: Group) -> TimerKey:
+    return CLASSIC_PHASE, group.group_id, ""
+
+
+def _rebalance_timeout_ms(group: Group) -> int:
+    return max(one.metadata.rebalance_timeout_ms for one in group.classic_members.values())
+
+
+def _store(
+    group: Group,
+    generation: int,
+    protocol: str,
+    classic: ClassicGroup,
+    changes: Changes,
+    *,
+    empty_since_ms: int = 0,
+) -> None:
+    value = GroupMetadata(
+        generation, generation, protocol, empty_since_ms=empty_since_ms, classic=classic
+    )
+    changes.emit(GroupMetadataRecord(group.group_id, value))
+
+
+def _change(group: Group, classic: ClassicGroup, changes: Changes) -> None:
+    _store(group, group.group_epoch, group.assignor, classic, changes)
+
+
+def _erase(group: Group, member_id: str, changes: Changes) -> None:
+    if member_id in group.classic_assignments:
+        changes.emit(ClassicAssignmentRecord(group.group_id, member_id, None))
+    changes.emit(ClassicMemberRecord(group.group_id, member_id, None))

@@ -1,0 +1,126 @@
+"""Handlers that list, describe and delete groups."""
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass, replace
+
+from millstream_server.coordinator.groups.handlers.rebalancing import Rebalancer
+from millstream_server.coordinator.groups.state.changes import Changes, GroupChange, Result
+from millstream_server.coordinator.groups.state.consumer_protocol import partitions_of, topics_of
+from millstream_server.coordinator.groups.state.group import Group, GroupState
+from millstream_server.coordinator.groups.state.records import (
+    CommittedOffsetRecord,
+    GroupMetadataRecord,
+    MemberMetadata,
+    Partitions,
+)
+from millstream_server.coordinator.groups.state.refusal import Refusal
+from millstream_server.coordinator.groups.state.shard_state import ShardState
+
+
+@dataclass(frozen=True, slots=True)
+class GroupSummary:
+    """A group in a list."""
+
+    group_id: str
+    state: GroupState
+    member_count: int
+    # See ``classic_type``.
+    classic_type: str | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class MemberDescription:
+    """A member of a described group."""
+
+    member_id: str
+    metadata: MemberMetadata
+    member_epoch: int
+    owned: Partitions
+    target: Partitions
+
+
+@dataclass(frozen=True, slots=True)
+class GroupDescription:
+    """A described group."""
+
+    group_id: str
+    state: GroupState
+    group_epoch: int
+    assignor: str
+    members: Sequence[MemberDescription]
+    # The newest changes, oldest first.
+    history: Sequence[GroupChange]
+
+
+class GroupRequests:
+    """The handlers of one shard."""
+
+    def __init__(self, state: ShardState, rebalancer: Rebalancer) -> None:
+        self._state = state
+        self._rebalancer = rebalancer
+
+    def list_groups(self, states: Collection[GroupState]) -> Result[Sequence[GroupSummary]]:
+        """The groups in one of these states; without states: all groups."""
+        return Result(
+            [
+                GroupSummary(group_id, group.state, group.member_count, classic_type(group))
+                for group_id, group in sorted(self._state.groups.items())
+                if not states or group.state in states
+            ]
+        )
+
+    def describe(self, group_id: str) -> Result[GroupDescription]:
+        """A group with its members. Raises Refusal UNKNOWN_GROUP."""
+        group = self.known(group_id)
+        members = [
+            MemberDescription(
+                member_id,
+                metadata,
+                group.current(member_id).member_epoch,
+                group.current(member_id).held,
+                group.target(member_id),
+            )
+            for member_id, metadata in sorted(group.members.items())
+        ]
+        members += (self._classic_member(group, one) for one in sorted(group.classic_members))
+        assignor = f"classic:{group.assignor}" if group.classic_members else group.assignor
+        history = self._rebalancer.history(group_id)
+        return Result(
+            GroupDescription(group_id, group.state, group.group_epoch, assignor, members, history)
+        )
+
+    def delete(self, group_id: str) -> Result[None]:
+        """Delete a group and its committed offsets. Raises Refusal UNKNOWN_GROUP or
+        GROUP_NOT_EMPTY."""
+        group = self.known(group_id)
+        if group.member_count:
+            raise Refusal("GROUP_NOT_EMPTY", f"the group has {group.member_count} members")
+        changes = Changes(self._state)
+        for topic_id, number in sorted(group.committed_offsets):
+            changes.emit(CommittedOffsetRecord(group_id, topic_id, number, None))
+        if group.metadata is not None:
+            changes.emit(GroupMetadataRecord(group_id, None))
+        self._rebalancer.forget(group_id)
+        # After a crash in between, the group has fewer committed offsets and can be deleted again.
+        return changes.result(None, divisible=True)
+
+    def known(self, group_id: str) -> Group:
+        """The group. Raises Refusal UNKNOWN_GROUP."""
+        group = self._state.group(group_id)
+        if group is None:
+            raise Refusal("UNKNOWN_GROUP", f"no group {group_id!r} is known")
+        return group
+
+    def _classic_member(self, group: Group, member_id: str) -> MemberDescription:
+        member = group.classic_members[member_id]
+        metadata = replace(member.metadata, topics=topics_of(group, member) or ())
+        owned = partitions_of(group, member_id, self._rebalancer.topics)
+        return MemberDescription(member_id, metadata, group.group_epoch, owned, owned)
+
+
+def classic_type(group: Group) -> str | None:
+    """The protocol type of a classic group, None for any other. As in Kafka, a group that never had
+    members counts as a classic one with an empty type."""
+    if group.metadata is None:
+        return ""
+    return None if group.classic is None else group.classic.protocol_type

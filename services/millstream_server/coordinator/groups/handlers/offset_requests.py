@@ -1,0 +1,326 @@
+"""Handlers that commit, fetch, reset, delete and expire committed offsets."""
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import replace
+
+import structlog
+
+from millstream_protocol.shortening import shortened
+from millstream_server.coordinator.groups.handlers.added_partitions import added_without_offset
+from millstream_server.coordinator.groups.handlers.membership import Membership
+from millstream_server.coordinator.groups.handlers.rebalancing import Rebalancer
+from millstream_server.coordinator.groups.state.changes import Changes, Moment, Result
+from millstream_server.coordinator.groups.state.committed_offsets import (
+    LogBounds,
+    OffsetCommit,
+    OffsetLimits,
+    after_commit,
+    after_commit_beyond_end,
+    after_cut,
+    after_overwrite,
+    after_reset,
+    is_expired,
+)
+from millstream_server.coordinator.groups.state.config import CoordinatorConfig
+from millstream_server.coordinator.groups.state.consumer_protocol import topics_of
+from millstream_server.coordinator.groups.state.group import Group
+from millstream_server.coordinator.groups.state.records import (
+    CommittedOffset,
+    CommittedOffsetRecord,
+    GroupMetadataRecord,
+    Partition,
+)
+from millstream_server.coordinator.groups.state.refusal import Refusal
+from millstream_server.coordinator.groups.state.shard_state import ShardState
+
+_log = structlog.get_logger()
+# Changes nothing: the group with the empty id never has members, so it has no metadata to delete.
+_PROOF = (GroupMetadataRecord("", None),)
+Bounds = Mapping[Partition, LogBounds]
+# One for each requested offset, in order; None: stored.
+Outcomes = Sequence[Refusal | None]
+CommittedOffsets = Sequence[tuple[Partition, CommittedOffset]]
+_Change = Callable[
+    [CommittedOffset | None, OffsetCommit, LogBounds | None, OffsetLimits, int],
+    CommittedOffset | None,
+]
+
+
+class OffsetRequests:
+    """The offset handlers of one shard."""
+
+    def __init__(
+        self,
+        state: ShardState,
+        membership: Membership,
+        rebalancer: Rebalancer,
+        config: CoordinatorConfig,
+    ) -> None:
+        self._state = state
+        self._membership = membership
+        self._rebalancer = rebalancer
+        self._config = config
+        self._limits = OffsetLimits(
+            config.offset_metadata_characters_max, config.ranges_per_offset_max
+        )
+        # Committed offsets that were found to be beyond the end of their log, by group id.
+        self._beyond_end: dict[tuple[str, Partition], CommittedOffset] = {}
+
+    def commit_as_member(
+        self,
+        group_id: str,
+        member_id: str,
+        member_epoch: int,
+        instance_id: str,
+        commits: Sequence[OffsetCommit],
+        bounds: Bounds,
+        *,
+        stream: int,
+        now: Moment,
+    ) -> Result[Outcomes]:
+        """Commit for a member at its current epoch (invariant 27).
+
+        With any other epoch, every outcome is STALE_MEMBER_EPOCH. Raises Refusal UNKNOWN_MEMBER,
+        FENCED_INSTANCE or FENCED_MEMBER_EPOCH.
+        """
+        group, _ = self._membership.member_on(group_id, member_id, instance_id, stream)
+        current = group.current(member_id).member_epoch
+        if member_epoch != current:
+            stale = Refusal(
+                "STALE_MEMBER_EPOCH", f"member epoch {member_epoch}; the current one is {current}"
+            )
+            return Result([stale] * len(commits))
+        return self._change(group_id, group, after_commit, commits, bounds, now)
+
+    def commit(
+        self, group_id: str, commits: Sequence[OffsetCommit], bounds: Bounds, now: Moment
+    ) -> Result[Outcomes]:
+        """Commit for a group without members. Raises Refusal GROUP_NOT_EMPTY or THROTTLED."""
+        group = self._without_members(group_id)
+        return self._change(group_id, group, after_commit, commits, bounds, now)
+
+    def reset(
+        self, group_id: str, commits: Sequence[OffsetCommit], bounds: Bounds, now: Moment
+    ) -> Result[Outcomes]:
+        """Replace committed offsets, forward or back, and increment their generations (invariant
+        29).
+
+        Raises Refusal GROUP_NOT_EMPTY or THROTTLED.
+        """
+        group = self._without_members(group_id)
+        return self._change(group_id, group, after_reset, commits, bounds, now)
+
+    def overwrite(
+        self, group_id: str, commits: Sequence[OffsetCommit], now: Moment, *, by_member: bool
+    ) -> Result[Outcomes]:
+        """Commit by Kafka's rules: any offset, whatever the log holds. ``by_member``: the caller
+        has checked that a member asks. Raises Refusal GROUP_NOT_EMPTY or THROTTLED."""
+        group = self._state.group(group_id) if by_member else self._without_members(group_id)
+        result = self._change(group_id, group, after_overwrite, commits, {}, now)
+        return replace(result, divisible=True)
+
+    def note_beyond_end(
+        self, group_id: str, partition: Partition, committed: CommittedOffset
+    ) -> None:
+        """Let the next commit replace this offset, which is beyond the end of its log."""
+        key = group_id, partition
+        if self._stored(*key) is committed and self._beyond_end.get(key) is not committed:
+            self._beyond_end[key] = committed
+            _log.warning(
+                "a committed offset is beyond the end of its log; the next commit replaces it",
+                group=shortened(group_id),
+                topic=self._topic_name(partition),
+                partition=partition[1],
+                committed=committed.offset,
+            )
+
+    def fetch_with_added(
+        self, group_id: str, wanted: Collection[Partition] | None, *, provisional: bool
+    ) -> Result[CommittedOffsets]:
+        """Like ``fetch``, with offset 0 for the wanted partitions that were added to the group's
+        topics. ``provisional``: even if the group has not committed (see ``added_partitions``)."""
+        result, group = self.fetch(group_id, wanted), self._state.group(group_id)
+        if group is None or wanted is None or not (provisional or group.committed_offsets):
+            return result
+        added = [(one, CommittedOffset(0)) for one in added_without_offset(group, wanted)]
+        return replace(result, reply=[*result.reply, *added])
+
+    def fetch(
+        self, group_id: str, wanted: Collection[Partition] | None
+    ) -> Result[CommittedOffsets]:
+        """The committed offsets of these partitions; None: all of the group.
+
+        The response waits for a write to the shard's log, which proves that this node still owns
+        the shard: the log rejects writes from a former owner.
+        """
+        group = self._state.group(group_id)
+        known = {} if group is None else group.committed_offsets
+        if wanted is None:
+            # Those of a topic that was deleted while the shard had no owner stay until they expire.
+            wanted = sorted(one for one in known if one[0] in self._rebalancer.topics.by_id)
+        found = [(partition, known[partition]) for partition in wanted if partition in known]
+        return Result(found, _PROOF)
+
+    def delete(self, group_id: str, partitions: Collection[Partition]) -> Result[None]:
+        """Delete committed offsets. Raises Refusal GROUP_NOT_EMPTY if a member subscribes to the
+        topic."""
+        group = self._state.group(group_id)
+        if group is None:
+            return Result(None)
+        subscribed = self._subscribed(group)
+        if any(topic_id in subscribed for topic_id, _ in partitions):
+            raise Refusal("GROUP_NOT_EMPTY", "a member of the group subscribes to the topic")
+        return self._forget(group, partitions)
+
+    def delete_unused(self, group: Group, partitions: Collection[Partition]) -> Result[set[bytes]]:
+        """Delete committed offsets, except in topics that members subscribe to. The reply has the
+        ids of those."""
+        subscribed = self._subscribed(group)
+        result = self._forget(group, [one for one in partitions if one[0] not in subscribed])
+        return Result(subscribed, result.records, divisible=True)
+
+    def cut(self, bounds: Bounds, now: Moment) -> Result[None]:
+        """Logs were cut, maybe: move back committed offsets that are beyond the end of theirs."""
+        changes = Changes(self._state)
+        for group in list(self._state.groups.values()):
+            for partition in group.committed_offsets.keys() & bounds.keys():
+                known = group.committed_offsets[partition]
+                committed = after_cut(known, bounds[partition], now.wall_ms)
+                if committed is not known:
+                    self._tell_if_cut(group.group_id, partition, known, committed)
+                    changes.emit(CommittedOffsetRecord(group.group_id, *partition, committed))
+        return changes.result(None, divisible=True)
+
+    def topics_removed(self, topic_ids: Collection[bytes]) -> Result[None]:
+        """Delete the committed offsets of deleted topics, whose ids are never used again."""
+        changes = Changes(self._state)
+        for group in list(self._state.groups.values()):
+            deleted = [
+                partition for partition in group.committed_offsets if partition[0] in topic_ids
+            ]
+            for topic_id, number in deleted:
+                changes.emit(CommittedOffsetRecord(group.group_id, topic_id, number, None))
+        return changes.result(None, divisible=True)
+
+    def expire(self, now: Moment) -> Result[None]:
+        """Delete committed offsets that have been unused for longer than the retention, and groups
+        without members and offsets."""
+        retention_ms = self._config.offsets_retention_minutes * 60_000
+        changes = Changes(self._state)
+        for group in list(self._state.groups.values()):
+            subscribed = self._subscribed(group)
+            empty_since_ms = group.metadata.empty_since_ms if group.metadata is not None else 0
+            expired = [
+                partition
+                for partition, committed in group.committed_offsets.items()
+                if partition[0] not in subscribed
+                and is_expired(committed, empty_since_ms, retention_ms, now.wall_ms)
+            ]
+            for topic_id, number in expired:
+                changes.emit(CommittedOffsetRecord(group.group_id, topic_id, number, None))
+            if (
+                group.metadata is not None
+                and not group.member_count
+                and not group.committed_offsets
+                and empty_since_ms + self._config.empty_group_retention_ms <= now.wall_ms
+                and not self._rebalancer.expects_member(group.group_id, now)
+            ):
+                changes.emit(GroupMetadataRecord(group.group_id, None))
+                self._rebalancer.forget(group.group_id)
+        self._beyond_end = {
+            key: one for key, one in self._beyond_end.items() if self._stored(*key) is one
+        }
+        return changes.result(None, divisible=True)
+
+    def _without_members(self, group_id: str) -> Group | None:
+        group = self._state.group(group_id)
+        if group is not None and group.member_count:
+            raise Refusal("GROUP_NOT_EMPTY", f"the group has {group.member_count} members")
+        if group is None and len(self._state.groups) >= self._config.groups_per_shard_max:
+            raise Refusal("THROTTLED", f"the shard has {len(self._state.groups)} groups already")
+        return group
+
+    def _change(
+        self,
+        group_id: str,
+        group: Group | None,
+        change: _Change,
+        commits: Sequence[OffsetCommit],
+        bounds: Bounds,
+        now: Moment,
+    ) -> Result[Outcomes]:
+        changes = Changes(self._state)
+        outcomes: list[Refusal | None] = []
+        for commit in commits:
+            partition = (commit.topic_id, commit.partition)
+            group = self._state.group(group_id)
+            known = group.committed_offsets.get(partition) if group is not None else None
+            beyond_end = known is not None and self._beyond_end.get((group_id, partition)) is known
+            rule = after_commit_beyond_end if beyond_end and change is after_commit else change
+            try:
+                # It may have been deleted while the request waited for the bounds of its log.
+                if commit.topic_id not in self._rebalancer.topics.by_id:
+                    raise Refusal("UNKNOWN_TOPIC", "the topic was deleted")
+                if known is None and group is not None:
+                    self._check_room(group)
+                committed = rule(known, commit, bounds.get(partition), self._limits, now.wall_ms)
+            except Refusal as refusal:
+                outcomes.append(refusal)
+                continue
+            if known and committed and committed.generation == known.generation and not beyond_end:
+                self._tell_if_cut(group_id, partition, known, committed)
+            changes.emit(CommittedOffsetRecord(group_id, *partition, committed))
+            outcomes.append(None)
+        return changes.result(outcomes)
+
+    def _tell_if_cut(
+        self,
+        group_id: str,
+        partition: Partition,
+        before: CommittedOffset,
+        after: CommittedOffset,
+    ) -> None:
+        if after.offset < before.offset:
+            _log.warning(
+                "a log lost records that a group had processed; its commits go on from what exists",
+                group=shortened(group_id),
+                topic=self._topic_name(partition),
+                partition=partition[1],
+                committed_before=before.offset,
+                committed=after.offset,
+            )
+
+    def _topic_name(self, partition: Partition) -> str:
+        topic = self._rebalancer.topics.by_id.get(partition[0])
+        return topic.name if topic is not None else partition[0].hex()
+
+    def _stored(self, group_id: str, partition: Partition) -> CommittedOffset | None:
+        group = self._state.group(group_id)
+        return None if group is None else group.committed_offsets.get(partition)
+
+    def _check_room(self, group: Group) -> None:
+        if len(group.committed_offsets) >= self._config.entries_max(
+            self._config.offsets_per_group_max, group.group_id
+        ):
+            raise Refusal(
+                "THROTTLED", f"the group has {len(group.committed_offsets)} offsets already"
+            )
+
+    def _forget(self, group: Group, partitions: Collection[Partition]) -> Result[None]:
+        changes = Changes(self._state)
+        for partition in partitions:
+            if partition in group.committed_offsets:
+                changes.emit(CommittedOffsetRecord(group.group_id, *partition, None))
+        return changes.result(None, divisible=True)
+
+    def _subscribed(self, group: Group) -> set[bytes]:
+        subscribed: set[bytes] = set()
+        for member in group.members.values():
+            subscribed |= self._rebalancer.topics.subscribed(member)
+        known = self._rebalancer.topics.by_name
+        for classic_member in group.classic_members.values():
+            names = topics_of(group, classic_member)
+            if names is None:  # it may use any
+                return {topic_id for topic_id, _ in group.committed_offsets}
+            subscribed.update(known[name].topic_id for name in names if name in known)
+        return subscribed

@@ -1,0 +1,195 @@
+"""Handlers for members that ask for their assignment instead of having it pushed (KIP-848).
+
+They are ordinary members whose stream lasts for one request. So their epoch and partitions change
+only while they are being answered, and an answer that was lost is simply given again.
+"""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from typing import Any
+
+from millstream_server.coordinator.groups.handlers.membership import (
+    CLASSIC_IN_USE,
+    HeartbeatRequest,
+    JoinRequest,
+    Membership,
+)
+from millstream_server.coordinator.groups.handlers.rebalancing import Rebalancer
+from millstream_server.coordinator.groups.state.changes import Changes, Moment, Result
+from millstream_server.coordinator.groups.state.config import CoordinatorConfig
+from millstream_server.coordinator.groups.state.group import Group, GroupState
+from millstream_server.coordinator.groups.state.records import NO_PARTITIONS, Partitions
+from millstream_server.coordinator.groups.state.refusal import Refusal
+from millstream_server.coordinator.groups.state.sessions import MemberSession, Sessions
+from millstream_server.coordinator.groups.state.shard_state import ShardState
+
+# No real stream has this number.
+_REQUEST = -1
+# A large group asks less often, so that it sends some 200 heartbeats a second while it is stable.
+_INTERVAL_MS_PER_MEMBER = 5
+# A member that waits for a change asks this many times as often.
+_HURRY = 5
+# Up to this size a group is assigned at each join, without waiting for others: librdkafka does not
+# leave if it is closed before its join is answered, and its partitions lie idle for a session.
+_SMALL_GROUP = 32
+
+
+@dataclass(frozen=True, slots=True)
+class Poll:
+    """A heartbeat. None: unchanged since the last one."""
+
+    group_id: str
+    member_id: str
+    member_epoch: int
+    instance_id: str = ""
+    owned: Partitions | None = None
+    topics: tuple[str, ...] | None = None
+    topic_pattern: str | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class PollReply:
+    """What a member should do."""
+
+    member_id: str
+    # 0 until the first target assignment with this member is made: it has to join again.
+    member_epoch: int
+    heartbeat_interval_ms: int
+    # None if the member is known to have it.
+    assigned: Partitions | None
+
+
+class PollingMembership:
+    """The handlers of one shard. They raise the refusals of ``Membership``."""
+
+    def __init__(
+        self,
+        state: ShardState,
+        sessions: Sessions,
+        membership: Membership,
+        rebalancer: Rebalancer,
+        config: CoordinatorConfig,
+    ) -> None:
+        self._state = state
+        self._sessions = sessions
+        self._membership = membership
+        self._rebalancer = rebalancer
+        self._config = config
+
+    def join(self, request: JoinRequest, now: Moment) -> Result[PollReply]:
+        """Add a member, or let one begin again without partitions. Raises Refusal UNKNOWN_GROUP for
+        a classic group, as Kafka does."""
+        group = self._state.group(request.group_id)
+        if group is not None and group.classic_members:
+            raise Refusal("UNKNOWN_GROUP", CLASSIC_IN_USE)
+        self._has_released(request.group_id, request.member_id)
+        result = self._membership.join(request, _REQUEST, now)
+        member_id = result.reply.member_id
+        group, changes = self._state.groups[request.group_id], Changes(self._state)
+        if len(group.members) <= _SMALL_GROUP:
+            self._rebalancer.make_target(group, changes, now)
+        self._membership.stream_broken(request.group_id, member_id, _REQUEST)
+        records, pushes = [*result.records, *changes.records], [*result.pushes, *changes.pushes]
+        result = replace(result, records=records, pushes=pushes)
+        return self._answer(result, group, member_id, NO_PARTITIONS, tell=True)
+
+    def heartbeat(self, poll: Poll, now: Moment) -> Result[PollReply]:
+        """Renew a session, and move the member towards its target."""
+        member_id = poll.member_id
+        with self._connected(poll.group_id, member_id, poll.instance_id) as (group, session):
+            before = group.current(member_id)
+            if before.away:
+                raise Refusal("FENCED_MEMBER_EPOCH", f"member {member_id} has left")
+            owned = session.owned if poll.owned is None else poll.owned
+            # No assignment changes until its member has taken all of it, which it would never do.
+            taken = owned | self._unusable(group, member_id, owned)
+            if poll.owned is None:  # it may be taking them right now: only a report releases them
+                existing = self._rebalancer.topics.by_id
+                taken |= {one for one in before.revoking & session.offered if one[0] in existing}
+            request = HeartbeatRequest(
+                poll.group_id, member_id, poll.member_epoch, taken, poll.topics, poll.topic_pattern
+            )
+            result = self._membership.heartbeat(request, _REQUEST, now)
+            session.owned = owned
+            if poll.owned is not None:
+                session.offered = NO_PARTITIONS
+        current = group.current(member_id)
+        has_it = current.member_epoch == poll.member_epoch and current.assigned == owned
+        tell = poll.owned is not None or current is not before or not has_it
+        return self._answer(result, group, member_id, owned, tell=tell)
+
+    def leave(
+        self, group_id: str, member_id: str, instance_id: str, now: Moment, *, temporary: bool
+    ) -> Result[None]:
+        """Remove a member; without a member id, the one that has the instance id."""
+        group = self._state.group(group_id)
+        if group is not None and not member_id:
+            member_id = group.instances.get(instance_id, "")
+        self._has_released(group_id, member_id)
+        with self._connected(group_id, member_id, instance_id):
+            return self._membership.leave(
+                group_id,
+                member_id,
+                temporary=temporary,
+                instance_id=instance_id,
+                stream=_REQUEST,
+                now=now,
+            )
+
+    def check_commit(self, group_id: str, member_id: str, instance_id: str, epoch: int) -> None:
+        """Raises Refusal STALE_MEMBER_EPOCH unless the member has this epoch (invariant 27)."""
+        with self._connected(group_id, member_id, instance_id) as (group, _):
+            current = group.current(member_id)
+        if current.away or epoch != current.member_epoch:
+            raise Refusal("STALE_MEMBER_EPOCH", f"member epoch {epoch} is not the current one")
+
+    @contextmanager
+    def _connected(
+        self, group_id: str, member_id: str, instance_id: str
+    ) -> Iterator[tuple[Group, MemberSession]]:
+        session = self._sessions.get(group_id, member_id)
+        if session is not None and session.stream is None:
+            session.stream = _REQUEST
+        try:
+            yield self._membership.member_on(group_id, member_id, instance_id, _REQUEST)
+        finally:
+            self._membership.stream_broken(group_id, member_id, _REQUEST)
+
+    def _has_released(self, group_id: str, member_id: str) -> None:
+        """A member that was too slow keeps its id, and need not wait for the end of its session
+        once it says that it uses nothing."""
+        session = self._sessions.get(group_id, member_id)
+        if session is not None:
+            session.rebalance_timed_out = False
+
+    def _unusable(self, group: Group, member_id: str, owned: Partitions) -> Partitions:
+        """Assigned partitions that the member has not taken and cannot take, because their topic
+        was deleted or is no longer subscribed to."""
+        missing = group.current(member_id).assigned - owned
+        if not missing:
+            return NO_PARTITIONS
+        subscribed = self._rebalancer.topics.subscribed(group.members[member_id])
+        return frozenset(one for one in missing if one[0] not in subscribed)
+
+    def _answer(
+        self, result: Result[Any], group: Group, member_id: str, owned: Partitions, *, tell: bool
+    ) -> Result[PollReply]:
+        current = group.current(member_id)
+        assigned = current.assigned - self._unusable(group, member_id, owned) if tell else None
+        if assigned and (session := self._sessions.get(group.group_id, member_id)) is not None:
+            session.offered |= assigned
+        reply = PollReply(
+            member_id, current.member_epoch, self._interval_ms(group, member_id), assigned
+        )
+        pushes = [push for push in result.pushes if push.stream != _REQUEST]
+        return replace(result, reply=reply, pushes=pushes)
+
+    def _interval_ms(self, group: Group, member_id: str) -> int:
+        interval_ms = min(
+            max(self._config.polling_interval_ms, _INTERVAL_MS_PER_MEMBER * len(group.members)),
+            self._config.heartbeat_interval_ms,
+            group.members[member_id].session_timeout_ms // 3,
+        )
+        waits = member_id in group.unreconciled or group.state is GroupState.ASSIGNING
+        return max(1, interval_ms // _HURRY if waits else interval_ms)

@@ -1,0 +1,82 @@
+"""How a member moves from its current to its target assignment (KIP-848, invariants 25 and 26).
+
+The member first releases the partitions that it should no longer own, and keeps its epoch until it
+has. Then it gets the epoch of the target and all free partitions of the target. Partitions that
+other members still hold are added in the same epoch, once they are released.
+"""
+
+from collections.abc import Callable
+from dataclasses import replace
+
+from millstream_server.coordinator.groups.state.records import (
+    CurrentAssignment,
+    Partition,
+    Partitions,
+)
+from millstream_server.coordinator.groups.state.refusal import Refusal
+
+
+def next_assignment(
+    current: CurrentAssignment,
+    *,
+    target: Partitions,
+    target_epoch: int,
+    owned: Partitions,
+    confirmed_epoch: int,
+    is_free: Callable[[Partition], bool],
+) -> CurrentAssignment:
+    """The next assignment of a member; ``current`` itself if there is nothing to change.
+
+    ``owned``: what the member last reported, after it received ``current``. ``confirmed_epoch``:
+    newest epoch that the member is known to have received. ``is_free``: True for a partition that
+    no other member holds.
+    """
+    still_used = current.revoking & owned
+    if still_used:
+        return current if still_used == current.revoking else replace(current, revoking=still_used)
+    kept = current.assigned & target
+    leaving = (current.assigned - kept) & owned
+    if leaving:
+        return replace(current, assigned=kept, revoking=leaving)
+    granted = frozenset(filter(is_free, target - kept))
+    assigned = kept | granted
+    epoch_moves = target_epoch != current.member_epoch
+    following = CurrentAssignment(
+        member_epoch=target_epoch,
+        previous_epoch=confirmed_epoch if epoch_moves else current.previous_epoch,
+        # Using the same object for equal sets makes later comparisons cheap.
+        assigned=target if len(assigned) == len(target) else assigned,
+        away=current.away,
+    )
+    return current if following == current else following
+
+
+def check_member_epoch(
+    current: CurrentAssignment, epoch: int, owned: Partitions, confirmed_epoch: int | None
+) -> None:
+    """Check the epoch and partitions that a member reports (invariant 26). Raises Refusal
+    FENCED_MEMBER_EPOCH.
+
+    An older epoch is accepted if the member may not have received a newer one: several pushes in a
+    row can be lost or still on the way. ``confirmed_epoch``: newest epoch that the member is known
+    to have received on this stream. A member that uses partitions it does not hold is always
+    fenced.
+    """
+    if epoch > current.member_epoch:
+        raise Refusal(
+            "FENCED_MEMBER_EPOCH",
+            f"member epoch {epoch} is ahead of {current.member_epoch}, the newest one given out",
+        )
+    oldest = current.previous_epoch
+    if confirmed_epoch is not None:
+        oldest = min(oldest, confirmed_epoch)
+    if epoch < current.member_epoch and epoch < oldest:
+        raise Refusal(
+            "FENCED_MEMBER_EPOCH",
+            f"member epoch {epoch} is behind {oldest}; the current one is {current.member_epoch}",
+        )
+    if not owned <= current.held:
+        raise Refusal(
+            "FENCED_MEMBER_EPOCH",
+            f"the member uses {len(owned - current.held)} partitions that are not assigned to it",
+        )

@@ -1,0 +1,1 @@
+"""The state of consumer groups, and the records that store it."""

@@ -1,0 +1,116 @@
+"""The result of a request handler: records to store, a reply, and pushes to members.
+
+``Changes.emit`` applies each record to the state immediately, with the same ``apply`` as replay. So
+a handler sees its own changes, and must do all its checks before it emits the first record. The
+reply and the pushes may only be sent after these records and all earlier ones are stored.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from enum import Enum
+from typing import Generic, TypeVar
+
+from millstream_server.coordinator.groups.state.records import Partitions, Record
+from millstream_server.coordinator.groups.state.refusal import Refusal
+from millstream_server.coordinator.groups.state.shard_state import ShardState
+
+T = TypeVar("T")
+
+
+class Reason(Enum):
+    """Why an assignment changed; see ``AssignmentReason`` in the public proto."""
+
+    MEMBER_JOINED = 1
+    MEMBER_LEFT = 2
+    MEMBER_FENCED = 3
+    SUBSCRIPTION_CHANGED = 4
+    TOPICS_CHANGED = 5
+    PARTITION_RELEASED = 6
+    RECONNECTED = 7
+    POLL_INTERVAL_EXCEEDED = 8
+
+
+@dataclass(frozen=True, slots=True)
+class GroupChange:
+    """What made a group rebalance."""
+
+    wall_ms: int
+    reason: Reason
+    group_epoch: int
+    # The member that came, changed or went, if it was one.
+    member_id: str = ""
+    client_id: str = ""
+    # Names of the topics that changed, if it was them.
+    topics: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Moment:
+    """The current time by both clocks: monotonic for sessions, wall clock for what is stored
+    (invariant 36)."""
+
+    monotonic_ms: int
+    wall_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class AssignmentPush:
+    """Sends a member its new assignment."""
+
+    member_epoch: int
+    partitions: Partitions
+    # Assigned to the member once their current owners release them.
+    pending: Partitions
+    reason: Reason
+    group_epoch: int
+
+
+@dataclass(frozen=True, slots=True)
+class Push:
+    """A message for a member's stream, or the error that ends it."""
+
+    # Number of the member's stream.
+    stream: int
+    message: AssignmentPush | Refusal
+
+
+@dataclass(frozen=True, slots=True)
+class Result(Generic[T]):
+    """What a handler returns. The reply is sent before the pushes, once everything is stored."""
+
+    reply: T
+    records: Sequence[Record] = ()
+    pushes: Sequence[Push] = ()
+    # True if the records may be stored in several batches.
+    divisible: bool = False
+    # Set if reply and pushes say nothing but what a member of this group has to know.
+    membership_of: str = ""
+    # (ticket, reply or Refusal) for requests that were held, see ``ShardRuntime.hold``.
+    answers: Sequence[tuple[int, object]] = ()
+
+
+class Changes:
+    """Collects the records and pushes of a result."""
+
+    def __init__(self, state: ShardState) -> None:
+        self._state = state
+        self.records: list[Record] = []
+        self.pushes: list[Push] = []
+        self.answers: list[tuple[int, object]] = []
+
+    def emit(self, record: Record) -> None:
+        """Apply a record and add it to the result."""
+        self._state.apply(record)
+        self.records.append(record)
+
+    def push(self, stream: int, message: AssignmentPush | Refusal) -> None:
+        """Send a message on a stream, or end the stream with a refusal."""
+        self.pushes.append(Push(stream, message))
+
+    def answer(self, ticket: int, reply: object) -> None:
+        """Answer a request that is held, maybe with a Refusal."""
+        self.answers.append((ticket, reply))
+
+    def result(self, reply: T, *, divisible: bool = False, membership_of: str = "") -> Result[T]:
+        """The result with everything collected so far."""
+        return Result(reply, self.records, self.pushes, divisible, membership_of, self.answers)

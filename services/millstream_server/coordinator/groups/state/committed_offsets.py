@@ -1,0 +1,246 @@
+"""Rules for committed offsets: commits, resets and expiry (invariants 27 and 29).
+
+A committed offset stands for a set of processed offsets: [0, offset) and separate ranges after it.
+A commit adds to this set and never removes anything. Only a reset replaces the set, and increments
+its generation. If the log lost records, or never had those that the offset covers, the next commit
+replaces the set too.
+
+Kafka's protocol has one request for both, which overwrites the offset.
+"""
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+
+from millstream_server.coordinator.groups.state.records import CommittedOffset
+from millstream_server.coordinator.groups.state.refusal import Refusal
+
+Ranges = tuple[tuple[int, int], ...]
+_OFFSET_MAX = (1 << 63) - 1
+
+
+@dataclass(frozen=True, slots=True)
+class OffsetCommit:
+    """A request to commit an offset."""
+
+    topic_id: bytes
+    partition: int
+    offset: int
+    leader_epoch: int | None = None
+    metadata: str = ""
+    # (begin, end) after ``offset``, without overlaps, ascending.
+    ranges: Ranges = ()
+    # The generation that the client began with. None: it does not say.
+    generation: int | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class LogBounds:
+    """First offset of a log, and the offset after its last readable record."""
+
+    start_offset: int
+    end_offset: int
+    # Epoch of the leader that said so.
+    leader_epoch: int = field(default=0, compare=False)
+
+
+@dataclass(frozen=True, slots=True)
+class OffsetLimits:
+    """See ``CoordinatorConfig``."""
+
+    metadata_characters_max: int
+    ranges_max: int
+
+
+def after_commit(
+    known: CommittedOffset | None,
+    commit: OffsetCommit,
+    bounds: LogBounds | None,
+    limits: OffsetLimits,
+    wall_ms: int,
+) -> CommittedOffset:
+    """The committed offset after a commit. ``bounds`` is None if the log's are not known.
+
+    Raises Refusal INVALID_COMMIT_OFFSET or INVALID_REQUEST.
+    """
+    _check(commit, bounds, limits)
+    if known is None:
+        known = CommittedOffset(0)
+    elif commit.generation is not None and commit.generation < known.generation:
+        raise Refusal(
+            "INVALID_COMMIT_OFFSET",
+            f"the group was reset to offset {known.offset} after this client had begun to read; "
+            "begin again there",
+        )
+    elif _was_cut(known, commit, bounds):
+        known = CommittedOffset(0, generation=known.generation)
+    elif commit.offset < known.offset and not commit.ranges:
+        raise Refusal(
+            "INVALID_COMMIT_OFFSET",
+            f"offset {commit.offset} is before the committed offset {known.offset}; "
+            "only a reset moves it back",
+        )
+    offset, ranges = union(
+        known.offset, known.ranges, commit.offset, commit.ranges, _clip(commit, known, bounds)
+    )
+    if len(ranges) > limits.ranges_max:
+        raise Refusal(
+            "INVALID_REQUEST",
+            f"ranges: {len(ranges)} ranges would follow the committed offset, "
+            f"at most {limits.ranges_max} are kept; commit a higher offset",
+        )
+    moved = commit.offset >= known.offset
+    return CommittedOffset(
+        offset,
+        commit.leader_epoch if moved else known.leader_epoch,
+        commit.metadata,
+        wall_ms,
+        known.generation,
+        ranges,
+    )
+
+
+def _was_cut(known: CommittedOffset, commit: OffsetCommit, bounds: LogBounds | None) -> bool:
+    """True if an unclean election has cut the log below what was committed: a newer leader has
+    fewer records. The epoch in ``commit`` proves nothing: for an offset that was looked up by time,
+    clients send the epoch of the broker that answered."""
+    return (
+        known.leader_epoch is not None
+        and bounds is not None
+        and bounds.leader_epoch > known.leader_epoch
+        and commit.offset <= bounds.end_offset < known.offset
+    )
+
+
+def after_commit_beyond_end(
+    known: CommittedOffset | None,
+    commit: OffsetCommit,
+    bounds: LogBounds | None,
+    limits: OffsetLimits,
+    wall_ms: int,
+) -> CommittedOffset:
+    """Like ``after_commit``, if ``known`` was found to be beyond the end of its log. It says
+    nothing about the records of this log, so the commit replaces it."""
+    assert known is not None
+    outdated = commit.generation is not None and commit.generation < known.generation
+    start = known if outdated else CommittedOffset(0, generation=known.generation)
+    return after_commit(start, commit, bounds, limits, wall_ms)
+
+
+def after_cut(known: CommittedOffset, bounds: LogBounds, wall_ms: int) -> CommittedOffset:
+    """The committed offset once the log's newest leader has told where it ends; ``known`` itself if
+    the log still has what was committed."""
+    newer = known.leader_epoch is None or bounds.leader_epoch > known.leader_epoch
+    if not newer or bounds.end_offset >= known.offset:
+        return known
+    return CommittedOffset(
+        bounds.end_offset, bounds.leader_epoch, known.metadata, wall_ms, known.generation
+    )
+
+
+def after_reset(
+    known: CommittedOffset | None,
+    commit: OffsetCommit,
+    bounds: LogBounds | None,
+    limits: OffsetLimits,
+    wall_ms: int,
+) -> CommittedOffset:
+    """The committed offset after a reset, which may go forward or back.
+
+    Raises Refusal INVALID_COMMIT_OFFSET or INVALID_REQUEST.
+    """
+    _check(commit, bounds, limits)
+    offset, ranges = union(0, (), commit.offset, commit.ranges, 0)
+    if len(ranges) > limits.ranges_max:
+        raise Refusal("INVALID_REQUEST", f"ranges: at most {limits.ranges_max} are kept")
+    generation = 1 if known is None else known.generation + 1
+    return CommittedOffset(
+        offset, commit.leader_epoch, commit.metadata, wall_ms, generation, ranges
+    )
+
+
+def after_overwrite(
+    known: CommittedOffset | None,
+    commit: OffsetCommit,
+    bounds: LogBounds | None,
+    limits: OffsetLimits,
+    wall_ms: int,
+) -> CommittedOffset | None:
+    """The committed offset after a commit by Kafka's rules. One that takes anything back counts as
+    a reset. Negative offsets are stored too, because clients read them back. Only -1 without
+    metadata deletes the offset, since that is what clients read if there is none.
+
+    Raises Refusal INVALID_REQUEST for too much metadata.
+    """
+    _check(commit, bounds, limits)
+    if commit.offset == -1 and not commit.metadata:
+        return None
+    known = known or CommittedOffset(0)
+    goes_back = commit.offset < (known.ranges[-1][1] if known.ranges else known.offset)
+    return CommittedOffset(
+        commit.offset, commit.leader_epoch, commit.metadata, wall_ms, known.generation + goes_back
+    )
+
+
+def union(
+    offset: int, ranges: Ranges, other_offset: int, other_ranges: Ranges, clip_offset: int
+) -> tuple[int, Ranges]:
+    """Offset and ranges of both sets together. Everything before ``clip_offset`` counts as
+    processed."""
+    whole = [(0, max(offset, other_offset, clip_offset)), *ranges, *other_ranges]
+    merged = merge(whole)
+    return merged[0][1], tuple(merged[1:])
+
+
+def merge(ranges: Iterable[tuple[int, int]]) -> list[tuple[int, int]]:
+    """Merge ranges that overlap or touch; the result is ascending."""
+    merged: list[tuple[int, int]] = []
+    for begin, end in sorted(ranges):
+        if merged and begin <= merged[-1][1]:
+            merged[-1] = (merged[-1][0], max(end, merged[-1][1]))
+        else:
+            merged.append((begin, end))
+    return merged
+
+
+def is_expired(
+    committed: CommittedOffset, unused_since_ms: int, retention_ms: int, wall_ms: int
+) -> bool:
+    """True if a committed offset that no member uses should be deleted. The times are wall-clock
+    milliseconds, because they must stay valid when another coordinator takes over (invariant
+    36)."""
+    return max(committed.commit_timestamp_ms, unused_since_ms) + retention_ms <= wall_ms
+
+
+def _clip(commit: OffsetCommit, known: CommittedOffset, bounds: LogBounds | None) -> int:
+    # Offsets before the start of the log can no longer be processed, so ranges there would never be
+    # completed. A plain offset before the start is not changed: its consumer must notice the gap.
+    return bounds.start_offset if bounds is not None and (commit.ranges or known.ranges) else 0
+
+
+def _check(commit: OffsetCommit, bounds: LogBounds | None, limits: OffsetLimits) -> None:
+    size = len(commit.metadata)
+    if size > limits.metadata_characters_max:
+        raise Refusal(
+            "INVALID_REQUEST",
+            f"metadata: {size} characters, at most {limits.metadata_characters_max} are kept",
+        )
+    if commit.offset > _OFFSET_MAX:
+        raise Refusal("INVALID_COMMIT_OFFSET", f"offset {commit.offset} is out of range")
+    _check_ranges(commit.offset, commit.ranges)
+    last = commit.ranges[-1][1] if commit.ranges else commit.offset
+    if bounds is not None and last > bounds.end_offset:
+        raise Refusal(
+            "INVALID_COMMIT_OFFSET",
+            f"offset {last} is beyond the end of the log, {bounds.end_offset}",
+        )
+
+
+def _check_ranges(offset: int, ranges: Sequence[tuple[int, int]]) -> None:
+    before = offset
+    for begin, end in ranges:
+        if not before <= begin < end <= _OFFSET_MAX:
+            raise Refusal(
+                "INVALID_REQUEST",
+                f"ranges: [{begin}, {end}) is empty, or overlaps or precedes the one before",
+            )
+        before = end

@@ -1,0 +1,126 @@
+"""Sessions and timers of group members: everything known about them that is not stored.
+
+When a shard gets a new owner, every member gets a full session timeout there (invariant 25), and
+reports the rest itself.
+"""
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from millstream_server.coordinator.groups.state.records import (
+    NO_PARTITIONS,
+    CurrentAssignment,
+    MemberMetadata,
+    Partitions,
+)
+from millstream_server.coordinator.groups.state.timers import Timers
+
+# (kind, group id, member id).
+TimerKey = tuple[str, str, str]
+SESSION, RELEASE, REBALANCE, EXPIRY = "session", "release", "rebalance", "expiry"
+CLASSIC_SESSION, CLASSIC_PHASE = "classic session", "classic phase"
+# The grace period of provisional offsets, see ``added_partitions``.
+GRACE = "grace"
+
+
+@dataclass(slots=True)
+class MemberSession:
+    """The session of one member."""
+
+    # Number of the member's stream; None if it is broken.
+    stream: int | None
+    # Partitions that the member last reported.
+    owned: Partitions
+    # Newest epoch that the member is known to have received on this stream.
+    confirmed_epoch: int
+    # Newest epoch sent on this stream; the member may not have received it yet.
+    sent_epoch: int
+    # End of the session if no heartbeat arrives, monotonic milliseconds.
+    expires_ms: int
+    # Partitions of the last push, while it is not known whether the member received it. Until then
+    # a report without these partitions proves nothing, so the member's assignment is not changed.
+    unconfirmed: Partitions = NO_PARTITIONS
+    # A report with this epoch confirms the push. None: only a report that contains one of the
+    # unconfirmed partitions does.
+    confirming_epoch: int | None = None
+    # True if the member took too long to release partitions. Its session can no longer be renewed.
+    rebalance_timed_out: bool = False
+    # Of a polling member: all that it was told to take since it last reported what it owns.
+    offered: Partitions = NO_PARTITIONS
+
+    @property
+    def may_advance(self) -> bool:
+        """True if the member is connected and has received its assignment."""
+        return self.stream is not None and not self.unconfirmed
+
+    def report(self, epoch: int, owned: Partitions) -> None:
+        """Store the epoch and partitions that a member reported."""
+        if self.unconfirmed:
+            received = not self.unconfirmed.isdisjoint(owned)
+            if received or (self.confirming_epoch is not None and epoch >= self.confirming_epoch):
+                self.unconfirmed = NO_PARTITIONS
+                self.confirming_epoch = None
+        self.owned = owned
+        self.confirmed_epoch = max(self.confirmed_epoch, epoch)
+
+    def sent(self, current: CurrentAssignment) -> None:
+        """``current`` was sent to the member."""
+        self.unconfirmed = current.assigned - self.owned
+        newer = current.member_epoch > self.sent_epoch
+        self.sent_epoch = current.member_epoch
+        self.confirming_epoch = current.member_epoch if newer and self.unconfirmed else None
+
+
+class Sessions:
+    """The sessions and timers of one shard."""
+
+    def __init__(self) -> None:
+        self.timers: Timers[TimerKey] = Timers()
+        self._sessions: dict[tuple[str, str], MemberSession] = {}
+
+    def __iter__(self) -> Iterator[MemberSession]:
+        return iter(self._sessions.values())
+
+    def get(self, group_id: str, member_id: str) -> MemberSession | None:
+        """The session of a member, or None."""
+        return self._sessions.get((group_id, member_id))
+
+    def open(self, group_id: str, member_id: str, session: MemberSession) -> None:
+        """Start a session, or replace the one of an earlier stream."""
+        self._sessions[group_id, member_id] = session
+        self.timers.set((SESSION, group_id, member_id), session.expires_ms)
+        self.timers.cancel((RELEASE, group_id, member_id))
+
+    def renew(self, group_id: str, member_id: str, expires_ms: int) -> None:
+        """Extend a session. Its timer is only moved when it fires, because there are many
+        heartbeats but few timeouts."""
+        self._sessions[group_id, member_id].expires_ms = expires_ms
+
+    def rearm(self, group_id: str, member_id: str) -> None:
+        """Set the timer again after it fired for a session that was renewed."""
+        expires_ms = self._sessions[group_id, member_id].expires_ms
+        self.timers.set((SESSION, group_id, member_id), expires_ms)
+
+    def close(self, group_id: str, member_id: str) -> MemberSession | None:
+        """Remove a member's session and timers; returns the session."""
+        self.timers.cancel((SESSION, group_id, member_id))
+        self.timers.cancel((RELEASE, group_id, member_id))
+        return self._sessions.pop((group_id, member_id), None)
+
+    def watch_release(
+        self,
+        group_id: str,
+        member_id: str,
+        member: MemberMetadata,
+        current: CurrentAssignment,
+        now_ms: int,
+    ) -> None:
+        """Limit how long a member may take to release partitions and to confirm new ones. The timer
+        runs from the first one that is outstanding."""
+        key = (RELEASE, group_id, member_id)
+        session = self._sessions.get((group_id, member_id))
+        owes = bool(current.revoking) or (session is not None and bool(session.unconfirmed))
+        if not owes:
+            self.timers.cancel(key)
+        elif self.timers.due_ms(key) is None:
+            self.timers.set(key, now_ms + member.rebalance_timeout_ms)

@@ -1,0 +1,1 @@
+"""The I/O around consumer groups: calls, streams and requests to partition leaders."""

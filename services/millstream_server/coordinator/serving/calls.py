@@ -1,0 +1,202 @@
+"""Answers the calls of `GroupCoordinatorService` for the groups of this node."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import Any
+
+import grpc
+from google.protobuf.message import Message
+
+from millstream.v1 import group_coordinator_service_pb2 as pb
+from millstream_server.cluster.group_front import group_page
+from millstream_server.coordinator.groups.handlers.admission import Admission
+from millstream_server.coordinator.groups.state.committed_offsets import OffsetCommit
+from millstream_server.coordinator.groups.state.config import CoordinatorConfig
+from millstream_server.coordinator.groups.state.records import Partition
+from millstream_server.coordinator.groups.state.refusal import Refusal
+from millstream_server.coordinator.serving import messages
+from millstream_server.coordinator.serving.end_offsets import EndOffsets
+from millstream_server.coordinator.serving.member_session_stream import MemberSessionStream
+from millstream_server.coordinator.serving.sdk_offsets import fetch_offsets, prepare_commits
+from millstream_server.coordinator.shards.owned_shards import Shards
+from millstream_server.runtime.rpc.errors import ServiceError
+
+_Context = grpc.aio.ServicerContext[Any, Any]
+
+
+class CoordinatorCalls:
+    """Implements ``LocalCoordinator``."""
+
+    def __init__(
+        self,
+        shards: Shards,
+        admission: Admission,
+        end_offsets: EndOffsets,
+        config: CoordinatorConfig,
+    ) -> None:
+        self._shards = shards
+        self._admission = admission
+        self._end_offsets = end_offsets
+        self._config = config
+        self._unary: Mapping[str, Callable[[Any], Awaitable[Message]]] = {
+            "FetchOffsets": self._fetch_offsets,
+            "CommitOffsets": self._commit_offsets,
+            "ResetOffsets": self._reset_offsets,
+            "DeleteOffsets": self._delete_offsets,
+            "ListGroups": self._list_groups,
+            "DescribeGroup": self._describe_group,
+            "DeleteGroup": self._delete_group,
+        }
+        self._streams = 0
+        self._stream_number = 0
+
+    def serves(self, group_id: str) -> bool:
+        """See ``LocalCoordinator``."""
+        return self._shards.serves(group_id)
+
+    async def answer(self, method: str, request: Any) -> Message:
+        """See ``LocalCoordinator``."""
+        try:
+            return await self._unary[method](request)
+        except Refusal as refusal:
+            raise ServiceError(refusal.reason, refusal.message) from None
+
+    async def session(self, first: pb.SessionRequest, client: str, context: _Context) -> None:
+        """See ``LocalCoordinator``."""
+        if self._streams >= self._config.streams_max:
+            raise ServiceError("THROTTLED", "too many members are connected")
+        self._stream_number += 1
+        self._streams += 1
+        stream = MemberSessionStream(
+            self._stream_number,
+            client,
+            self._shards,
+            self._admission,
+            self._end_offsets,
+            self._config,
+        )
+        try:
+            await stream.run(first, context)
+        finally:
+            self._streams -= 1
+
+    async def _fetch_offsets(self, request: pb.FetchOffsetsRequest) -> pb.FetchOffsetsResponse:
+        self._admission.check_group_id(request.group_id)
+        shard = self._shards.of_group(request.group_id)
+        await self._shards.catch_up(messages.named_in_partitions(request.partitions))
+        topics = self._shards.topics
+        wanted = sorted(messages.partitions_of(request.partitions, topics))
+        found = await fetch_offsets(
+            shard, self._end_offsets, request.group_id, wanted if request.partitions else None
+        )
+        return pb.FetchOffsetsResponse(
+            offsets=[messages.committed_offset(*entry, topics) for entry in found]
+        )
+
+    async def _commit_offsets(self, request: pb.CommitOffsetsRequest) -> pb.CommitOffsetsResponse:
+        return pb.CommitOffsetsResponse(
+            results=await self._change_offsets(request.group_id, request.offsets, reset=False)
+        )
+
+    async def _reset_offsets(self, request: pb.ResetOffsetsRequest) -> pb.ResetOffsetsResponse:
+        if not request.HasField("to"):
+            if request.topics:
+                raise ServiceError("INVALID_REQUEST", "topics: `to` must be set as well")
+            return pb.ResetOffsetsResponse(
+                results=await self._change_offsets(request.group_id, request.offsets, reset=True)
+            )
+        if request.offsets:
+            raise ServiceError("INVALID_REQUEST", "offsets: cannot be combined with `to`")
+        self._admission.check_group_id(request.group_id)
+        partitions = await self._partitions_to_reset(request)
+        self._admission.check_offset_count(len(partitions))
+        found = await self._end_offsets.at(partitions, request.to)
+        entries = [
+            pb.OffsetCommit(
+                topic=self._shards.topics.by_id[topic_id].name,
+                topic_id=topic_id,
+                partition=number,
+                offset=found[topic_id, number],
+            )
+            for topic_id, number in partitions
+        ]
+        results = await self._change_offsets(request.group_id, entries, reset=True)
+        for entry, result in zip(entries, results, strict=True):
+            if not result.error:
+                result.offset = entry.offset
+        return pb.ResetOffsetsResponse(results=results)
+
+    async def _partitions_to_reset(self, request: pb.ResetOffsetsRequest) -> list[Partition]:
+        """All partitions of the named topics. Without names: those with committed offsets of the
+        group."""
+        await self._shards.catch_up((name, ()) for name in request.topics)
+        topics = self._shards.topics
+        unknown = [name for name in request.topics if name not in topics.by_name]
+        if unknown:
+            raise ServiceError("UNKNOWN_TOPIC", f"there is no topic {unknown[0]!r}")
+        if request.topics:
+            return [
+                (topics.by_name[name].topic_id, number)
+                for name in dict.fromkeys(request.topics)
+                for number in range(topics.by_name[name].partition_count)
+            ]
+        committed = await self._shards.of_group(request.group_id).call(
+            lambda core, _: core.offsets.fetch(request.group_id, None)
+        )
+        found = [partition for partition, _ in committed if partition[0] in topics.by_id]
+        if not found:
+            raise ServiceError(
+                "NO_COMMITTED_OFFSET",
+                f"group {request.group_id!r} has no committed offset: name the topics to reset",
+            )
+        return found
+
+    async def _change_offsets(
+        self, group_id: str, entries: Sequence[pb.OffsetCommit], *, reset: bool
+    ) -> list[pb.OffsetCommitResult]:
+        self._admission.check_group_id(group_id)
+        self._admission.check_offset_count(len(entries))
+        shard = self._shards.of_group(group_id)
+        await self._shards.catch_up(messages.named_in_commits(entries))
+        commits = [messages.offset_commit(entry, self._shards.topics) for entry in entries]
+        valid = [commit for commit in commits if isinstance(commit, OffsetCommit)]
+        if reset:
+            bounds = await self._end_offsets.bounds_for(valid)
+        else:
+            bounds = await prepare_commits(shard, self._end_offsets, group_id, valid)
+        outcomes = await shard.call(
+            lambda core, now: (
+                core.offsets.reset(group_id, valid, bounds, now)
+                if reset
+                else core.offsets.commit(group_id, valid, bounds, now)
+            )
+        )
+        return messages.commit_results(entries, commits, outcomes)
+
+    async def _delete_offsets(self, request: pb.DeleteOffsetsRequest) -> pb.DeleteOffsetsResponse:
+        self._admission.check_group_id(request.group_id)
+        shard = self._shards.of_group(request.group_id)
+        await self._shards.catch_up(messages.named_in_partitions(request.partitions))
+        partitions = messages.partitions_of(request.partitions, self._shards.topics)
+        await shard.call(lambda core, _: core.offsets.delete(request.group_id, partitions))
+        return pb.DeleteOffsetsResponse()
+
+    async def _list_groups(self, request: pb.ListGroupsRequest) -> pb.ListGroupsResponse:
+        groups = await self._shards.list_groups(messages.group_states(request.states))
+        return group_page(list(map(messages.group_summary, groups)), request)
+
+    async def _describe_group(self, request: pb.DescribeGroupRequest) -> pb.DescribeGroupResponse:
+        self._admission.check_group_id(request.group_id)
+        self._shards.check_used(request.group_id)
+        shard = self._shards.of_group(request.group_id)
+        group = await shard.call(lambda core, _: core.groups.describe(request.group_id))
+        return messages.described_group(group, shard.lease.shard, self._shards.topics)
+
+    async def _delete_group(self, request: pb.DeleteGroupRequest) -> pb.DeleteGroupResponse:
+        self._admission.check_group_id(request.group_id)
+        self._shards.check_used(request.group_id)
+        await self._shards.of_group(request.group_id).call(
+            lambda core, _: core.groups.delete(request.group_id)
+        )
+        return pb.DeleteGroupResponse()

@@ -1,0 +1,253 @@
+"""End offsets of the logs that groups read, to check commits and to measure lag.
+
+They are requested from the partitions' leaders with `ListOffsets`. Each leader gets one call at a
+time, for everything requested since the call before. A commit is only checked if the end offset is
+known.
+"""
+
+import asyncio
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+
+import grpc
+
+from millstream.v1 import broker_service_pb2 as pb
+from millstream.v1 import broker_service_pb2_grpc as pb_grpc
+from millstream_metadata.image import Image
+from millstream_server.coordinator.groups.state.committed_offsets import LogBounds, OffsetCommit
+from millstream_server.coordinator.groups.state.config import CoordinatorConfig
+from millstream_server.coordinator.groups.state.records import Partition
+from millstream_server.coordinator.serving.end_offset_history import EndOffsetHistory
+from millstream_server.coordinator.shards.log_client import BrokerChannels
+from millstream_server.coordinator.shards.log_interfaces import LogUnavailable
+from millstream_server.runtime.rpc.errors import ServiceError, error_of, reason_name
+from millstream_server.runtime.system.interfaces import Clock
+
+_QUERIES_PER_CALL = 1_000
+_PARTITIONS_MAX = 200_000
+
+
+@dataclass(slots=True)
+class _Known:
+    """The known bounds of one log."""
+
+    bounds: LogBounds
+    # True if the log may have grown since: a look-up was not answered.
+    unsure: bool = False
+    history: EndOffsetHistory = field(default_factory=EndOffsetHistory)
+
+
+class EndOffsets:
+    """Fetches and caches end offsets."""
+
+    def __init__(
+        self,
+        image: Callable[[], Image],
+        channels: BrokerChannels,
+        config: CoordinatorConfig,
+        clock: Clock,
+    ) -> None:
+        self._image = image
+        self._channels = channels
+        self._config = config
+        self._clock = clock
+        self._known: dict[Partition, _Known] = {}
+        self._wanted: dict[int, dict[Partition, list[asyncio.Future[None]]]] = {}
+        self._asking: dict[int, asyncio.Task[None]] = {}
+
+    async def bounds_for(self, commits: Iterable[OffsetCommit]) -> Mapping[Partition, LogBounds]:
+        """Bounds to check commits against. Only fetches them for offsets after the last known end,
+        because an end offset never goes back (invariant 18), and once for each new leader, because
+        an unclean election breaks that rule."""
+        last = {
+            (commit.topic_id, commit.partition): commit.ranges[-1][1]
+            if commit.ranges
+            else commit.offset
+            for commit in commits
+        }
+        doubtful = [
+            partition
+            for partition, offset in last.items()
+            if (known := self._known.get(partition)) is None
+            or known.bounds.end_offset < offset
+            or known.bounds.leader_epoch < self._leader_epoch(partition)
+            or known.unsure
+        ]
+        before = {one: self._known[one].bounds for one in doubtful if one in self._known}
+        confirmed = await self.refresh(doubtful) if doubtful else set()
+        for partition in before.keys() - confirmed:
+            known = self._known.get(partition)
+            if known is not None and known.bounds is before[partition]:
+                known.unsure = True
+        return {
+            partition: known.bounds
+            for partition in last
+            if (known := self._known.get(partition)) is not None
+            and not known.unsure
+            and (partition in confirmed or known.bounds.end_offset >= last[partition])
+        }
+
+    async def ending_before(self, offsets: Mapping[Partition, int]) -> dict[Partition, LogBounds]:
+        """The bounds of the logs whose current leader confirms that they end before the offset."""
+        doubtful = [
+            partition
+            for partition, offset in offsets.items()
+            if (self.end_offset(partition) or 0) < offset
+        ]
+        return {
+            partition: known.bounds
+            for partition in sorted(await self.refresh(doubtful))
+            if (known := self._known.get(partition)) is not None
+            and known.bounds.end_offset < offsets[partition]
+            and known.bounds.leader_epoch >= self._leader_epoch(partition)
+        }
+
+    def _leader_epoch(self, partition: Partition) -> int:
+        state = self._image().partition(*partition)
+        return 0 if state is None else state.leader_epoch
+
+    async def refresh(self, partitions: Collection[Partition]) -> set[Partition]:
+        """Fetch the end offsets of some partitions; returns those that were answered in time."""
+        waiting = {partition: self._ask(partition) for partition in partitions}
+        futures = [future for future in waiting.values() if future is not None]
+        if futures:
+            await asyncio.wait(futures, timeout=self._config.end_offset_timeout_ms / 1000)
+        return {
+            partition
+            for partition, future in waiting.items()
+            if future is not None and future.done() and not future.cancelled()
+        }
+
+    async def at(
+        self, partitions: Sequence[Partition], position: pb.Position
+    ) -> Mapping[Partition, int]:
+        """The offset of ``position`` in each partition. If no record is as new as a requested time,
+        this is the end offset. Raises ServiceError unless all partitions are answered."""
+        queries = [
+            pb.OffsetQuery(topic_id=topic_id, partition=number, position=wanted)
+            for topic_id, number in partitions
+            for wanted in (position, pb.Position(latest=True))
+        ]
+        answers: list[pb.OffsetAnswer] = []
+        try:
+            # Every broker also answers for partitions that others lead.
+            _, channel = self._channels.leader(self._image(), *partitions[0])
+            stub = pb_grpc.BrokerServiceStub(channel)
+            for first in range(0, len(queries), _QUERIES_PER_CALL):
+                request = pb.ListOffsetsRequest(queries=queries[first : first + _QUERIES_PER_CALL])
+                timeout_s = self._config.write_timeout_ms / 1000
+                answers += (await stub.ListOffsets(request, timeout=timeout_s)).answers
+        except LogUnavailable as error:
+            raise ServiceError("LEADER_NOT_AVAILABLE", str(error)) from None
+        except grpc.RpcError as error:
+            raise error_of(error) from None
+        for answer in answers:
+            if answer.error:
+                raise ServiceError(
+                    reason_name(answer.error),
+                    f"partition {answer.partition} of {answer.topic or answer.topic_id.hex()}: "
+                    f"{answer.message}",
+                )
+        found = iter(answers)
+        return {
+            partition: at.offset if at.HasField("offset") else end.offset
+            for partition, at, end in zip(partitions, found, found, strict=True)
+        }
+
+    def end_offset(self, partition: Partition) -> int | None:
+        """Last known end offset of a partition; None if it is not known."""
+        known = self._known.get(partition)
+        return None if known is None else known.bounds.end_offset
+
+    def bounds(self, partition: Partition) -> LogBounds:
+        """What a leader answered last for a partition. Raises KeyError if none did."""
+        return self._known[partition].bounds
+
+    def lag_ms(self, partition: Partition, offset: int) -> int:
+        """How long ago the log was first seen to have records at this offset; 0 if it has none."""
+        known = self._known.get(partition)
+        return 0 if known is None else known.history.age_ms(offset, self._clock.monotonic_ms())
+
+    def forget_others(self, partitions: Collection[Partition]) -> None:
+        """Forget all other partitions."""
+        for partition in self._known.keys() - partitions:
+            del self._known[partition]
+
+    async def close(self) -> None:
+        """Cancel all calls."""
+        tasks = list(self._asking.values())
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+    def _ask(self, partition: Partition) -> asyncio.Future[None] | None:
+        try:
+            leader, channel = self._channels.leader(self._image(), *partition)
+        except LogUnavailable:
+            return None
+        if partition not in self._known and len(self._known) >= _PARTITIONS_MAX:
+            return None
+        future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._wanted.setdefault(leader, {}).setdefault(partition, []).append(future)
+        if leader not in self._asking:
+            self._asking[leader] = asyncio.ensure_future(self._ask_leader(leader, channel))
+        return future
+
+    async def _ask_leader(self, leader: int, channel: grpc.aio.Channel) -> None:
+        stub = pb_grpc.BrokerServiceStub(channel)
+        try:
+            while wanted := self._wanted.pop(leader, None):
+                await self._ask_for(stub, wanted)
+        finally:
+            del self._asking[leader]
+
+    async def _ask_for(
+        self,
+        stub: "pb_grpc.BrokerServiceAsyncStub",
+        wanted: Mapping[Partition, list[asyncio.Future[None]]],
+    ) -> None:
+        partitions = list(wanted)
+        try:
+            for first in range(0, len(partitions), _QUERIES_PER_CALL):
+                some = partitions[first : first + _QUERIES_PER_CALL]
+                for partition in await self._list_offsets(stub, some):
+                    for future in wanted[partition]:
+                        if not future.done():
+                            future.set_result(None)
+        except grpc.RpcError:
+            pass  # the leader cannot be reached, so nothing is known
+        finally:
+            for futures in wanted.values():
+                for future in futures:
+                    future.cancel()
+
+    async def _list_offsets(
+        self, stub: "pb_grpc.BrokerServiceAsyncStub", partitions: list[Partition]
+    ) -> list[Partition]:
+        request = pb.ListOffsetsRequest()
+        for topic_id, number in partitions:
+            for position in (pb.Position(latest=True), pb.Position(earliest=True)):
+                request.queries.add(topic_id=topic_id, partition=number, position=position)
+        response = await stub.ListOffsets(
+            request, timeout=self._config.end_offset_timeout_ms / 1000
+        )
+        answered = []
+        answers = iter(response.answers)
+        for partition, end, start in zip(partitions, answers, answers, strict=False):
+            if end.error or start.error or not end.HasField("offset"):
+                continue
+            if self._learn(partition, LogBounds(start.offset, end.offset, end.leader_epoch)):
+                answered.append(partition)
+        return answered
+
+    def _learn(self, partition: Partition, bounds: LogBounds) -> bool:
+        """Store an answer. Returns False if it came from a former leader, whose end offset may be
+        too low."""
+        known = self._known.get(partition)
+        if known is None:
+            known = self._known[partition] = _Known(bounds)
+        if bounds.leader_epoch < known.bounds.leader_epoch:
+            return False
+        known.bounds, known.unsure = bounds, False
+        known.history.add(bounds.end_offset, self._clock.monotonic_ms())
+        return True

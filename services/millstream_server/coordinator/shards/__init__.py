@@ -1,0 +1,1 @@
+"""Shards: state machines that are stored in replicated logs."""

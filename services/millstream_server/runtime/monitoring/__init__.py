@@ -1,0 +1,1 @@
+"""The node's own log output, its probes and its metrics port."""

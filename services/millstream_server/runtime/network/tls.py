@@ -1,0 +1,172 @@
+"""TLS of a node: loads and checks its certificate, and creates gRPC credentials from it.
+
+TLS is mutual on the whole port: every caller has a certificate of the cluster's authority. Those of
+nodes say which node, see ``node_name``.
+"""
+
+import ssl
+from dataclasses import dataclass
+from typing import Any
+
+import grpc
+
+from millstream.transport import Channel
+from millstream_server.runtime.network.addresses import is_host
+from millstream_server.runtime.network.channels import ChannelOptions
+from millstream_server.runtime.network.node_name import NodeName, is_dns_label, named_node
+
+_HANDSHAKE_STEPS_MAX = 20
+#: Certificate chain, key and authorities.
+TlsContents = tuple[bytes, bytes, bytes]
+
+
+class TlsError(Exception):
+    """The TLS files cannot be used for this node. The message says why and what to do."""
+
+
+@dataclass(frozen=True, slots=True)
+class TlsFiles:
+    """Paths of PEM files."""
+
+    # The node's certificate, followed by intermediate certificates, if any.
+    certificate: str
+    key: str
+    # Certificates of the authorities trusted for nodes and clients.
+    ca: str
+
+
+class NodeTls:
+    """The TLS identity of a node. Created by ``load``; never reveals its key."""
+
+    def __init__(
+        self,
+        name: NodeName,
+        contents: TlsContents,
+        presented: dict[str, Any],
+        server: ssl.SSLContext,
+        client: ssl.SSLContext,
+    ) -> None:
+        self._certificate, self._key, self._ca = contents
+        self.name = name
+        self._hosts = frozenset(
+            value for kind, value in presented["subjectAltName"] if kind in ("DNS", "IP Address")
+        )
+        #: When the certificate expires, Unix time in seconds.
+        self.expires_at_s = ssl.cert_time_to_seconds(presented["notAfter"])
+        #: For the node's port: callers without a trusted certificate are refused.
+        self.server_context = server
+        self._client_context = client
+
+    @classmethod
+    def load(cls, files: TlsFiles, cluster_id: str, node_id: int) -> "NodeTls":
+        """Read the files and check that other nodes will accept them. Raises TlsError."""
+        if not is_dns_label(cluster_id):
+            raise TlsError(
+                f"cluster.id {cluster_id!r} cannot be used in certificates: with tls.* it must "
+                "have at most 63 characters, only a-z, 0-9 and -"
+            )
+        contents = read_files(files)
+        server = _context(ssl.PROTOCOL_TLS_SERVER, files)
+        client = _context(ssl.PROTOCOL_TLS_CLIENT, files)
+        presented = _presented(server, client, files)
+        if read_files(files) != contents:
+            raise TlsError("the files of tls.* changed while the node read them: try again")
+        names = [name for kind, name in presented.get("subjectAltName", ()) if kind == "DNS"]
+        wanted = NodeName(cluster_id, node_id)
+        if named_node(names) != wanted:
+            raise TlsError(
+                f"tls.certificate.file {files.certificate} is not the certificate of this node: "
+                f"exactly one of its DNS names must name a node, and that must be {wanted}; it has "
+                f"{', '.join(names) or 'none'}"
+            )
+        return cls(wanted, contents, presented, server, client)
+
+    def is_made_of(self, contents: TlsContents) -> bool:
+        """True if it was loaded from files with this content."""
+        return contents == (self._certificate, self._key, self._ca)
+
+    def names_host(self, host: str) -> bool:
+        """True if clients that connect to this host accept the certificate."""
+        _, _, parent = host.partition(".")
+        return f"*.{parent}" in self._hosts or any(is_host(host, name) for name in self._hosts)
+
+    def dial(self, node_id: int, address: str, options: ChannelOptions) -> grpc.aio.Channel:
+        """A channel to a node of this cluster. Fails unless the certificate at the address is that
+        of the node. See ``channels.Dial``."""
+        expected = str(NodeName(self.name.cluster_id, node_id))
+        return Channel(address, options, tls=self._client_context, server_name=expected)
+
+
+def read_files(files: TlsFiles) -> TlsContents:
+    """The current content of the files. Raises TlsError."""
+    return (
+        _read("tls.certificate.file", files.certificate),
+        _read("tls.key.file", files.key),
+        _read("tls.ca.file", files.ca),
+    )
+
+
+def _read(key: str, path: str) -> bytes:
+    try:
+        with open(path, "rb") as file:
+            return file.read()
+    except OSError as error:
+        raise TlsError(f"cannot read {key} {path}: {error.strerror}") from None
+
+
+def _presented(server: ssl.SSLContext, client: ssl.SSLContext, files: TlsFiles) -> dict[str, Any]:
+    """The certificate as a peer sees it, after a handshake of the node with itself in memory.
+
+    Everything that would make peers refuse the certificate (wrong authority, dates, purpose or key)
+    is reported here when the node starts, and not only by failing connections. Raises TlsError.
+    """
+    client.check_hostname = False  # the names are judged by the caller
+    to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
+    sides = [
+        client.wrap_bio(to_client, to_server),
+        server.wrap_bio(to_server, to_client, server_side=True),
+    ]
+    try:
+        for _ in range(_HANDSHAKE_STEPS_MAX):
+            waiting = []
+            for side in sides:
+                try:
+                    side.do_handshake()
+                except ssl.SSLWantReadError:
+                    waiting.append(side)
+            if not waiting:
+                client.check_hostname = True
+                return dict(sides[1].getpeercert() or {})
+    except ssl.SSLCertVerificationError as error:
+        raise TlsError(
+            f"other nodes would refuse tls.certificate.file {files.certificate} with tls.ca.file "
+            f"{files.ca}: {error.verify_message}"
+        ) from None
+    except ssl.SSLError as error:
+        raise TlsError(f"TLS does not work with these files: {error.reason}") from None
+    raise TlsError("TLS does not work with these files: the handshake does not finish")
+
+
+def _context(protocol: int, files: TlsFiles) -> ssl.SSLContext:
+    context = ssl.SSLContext(protocol)
+    context.verify_mode = ssl.CERT_REQUIRED
+    context.minimum_version = ssl.TLSVersion.TLSv1_2
+    context.set_alpn_protocols(
+        ["h2", "http/1.1"] if protocol == ssl.PROTOCOL_TLS_SERVER else ["h2"]
+    )
+    try:
+        # Without an empty password, OpenSSL would ask for one at the terminal.
+        context.load_cert_chain(files.certificate, files.key, password=lambda: b"")
+    except (OSError, ValueError) as error:  # from ssl, or the file was removed in the meantime
+        mismatch = getattr(error, "reason", "") == "KEY_VALUES_MISMATCH"
+        raise TlsError(
+            f"tls.key.file {files.key} is not the key of tls.certificate.file {files.certificate}"
+            if mismatch
+            else f"tls.certificate.file {files.certificate} and tls.key.file {files.key} must be "
+            "a certificate and its key as PEM, the key without a password"
+        ) from None
+    try:
+        context.load_verify_locations(files.ca)
+    except OSError:
+        raise TlsError(f"tls.ca.file {files.ca} contains no certificate in PEM format") from None
+    return context

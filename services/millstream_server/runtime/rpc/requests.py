@@ -1,0 +1,100 @@
+"""Parses requests, and refuses those that cannot be parsed or have unknown fields.
+
+An older server must not execute only a part of what a newer client requests. A field that it does
+not know may be a condition, such as "only if the log ends at this offset". Protobuf would drop the
+field, and the server would do what the condition was meant to prevent. So calls that change
+something refuse unknown fields. Fields that can be ignored have numbers from ``HINTS_FROM``
+upwards. Calls marked NO_SIDE_EFFECTS in their proto ignore all unknown fields, so that clients of
+other versions can still read.
+"""
+
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from google.protobuf import message_factory
+from google.protobuf.descriptor import MethodDescriptor
+from google.protobuf.descriptor_pb2 import MethodOptions
+from google.protobuf.message import DecodeError, Message
+from google.protobuf.unknown_fields import UnknownFieldSet
+
+from millstream_server.runtime.network.channels import MESSAGE_BYTES_MAX
+from millstream_server.runtime.rpc.errors import ServiceError
+
+HINTS_FROM = 1_000
+# Only these services refuse unknown fields: between nodes, the older version ignores them.
+PUBLIC_PACKAGE = "millstream.v1"
+
+
+def refuses_unknown_fields(method: MethodDescriptor) -> bool:
+    """True for the public methods that change something."""
+    return (
+        method.containing_service.file.package == PUBLIC_PACKAGE
+        and method.GetOptions().idempotency_level != MethodOptions.NO_SIDE_EFFECTS
+    )
+
+
+def unknown_field_sentence(field: int | str, message_name: str) -> str:
+    """Why a request with this field, given by number or by name, is refused."""
+    return (
+        f"this version of the server does not know field {field!r} of {message_name}, which may "
+        "be a condition: nothing was done"
+    )
+
+
+def parser_of(method: MethodDescriptor) -> Callable[[bytes], Any]:
+    """A deserialiser for the method's requests. For a request to refuse it returns the ServiceError
+    instead of raising it, because gRPC would turn an exception into a status without a reason."""
+    message_type: Any = message_factory.GetMessageClass(method.input_type)
+    changes = refuses_unknown_fields(method)
+
+    def parse(data: bytes) -> Any:
+        if len(data) > MESSAGE_BYTES_MAX:
+            return ServiceError(
+                "REQUEST_TOO_LARGE",
+                f"the message has {len(data)} bytes, at most {MESSAGE_BYTES_MAX} are accepted",
+            )
+        try:
+            message = message_type.FromString(data)
+        except DecodeError:
+            name = message_type.DESCRIPTOR.name
+            return ServiceError("INVALID_REQUEST", f"the bytes are not a message of type {name}")
+        if changes and _discards(message):
+            message = message_type.FromString(data)
+            sentence = unknown_field(message)
+            if sentence:
+                return ServiceError("UNSUPPORTED", sentence)
+        return message
+
+    return parse
+
+
+def _discards(message: Message) -> bool:
+    """Drop unknown fields; true if there were any. Much faster than checking every record."""
+    size = message.ByteSize()
+    message.DiscardUnknownFields()
+    return message.ByteSize() != size
+
+
+def unknown_field(message: Any) -> str:
+    """An error message for the first unknown field, at any depth, that cannot be ignored; empty if
+    there is none."""
+    return next(_unknown_fields(message), "")
+
+
+def unknown_field_at_top(message: Any) -> str:
+    """As ``unknown_field``, but only for fields of the message itself."""
+    fields: Any = UnknownFieldSet(message)
+    for field in fields:
+        if field.field_number < HINTS_FROM:
+            return unknown_field_sentence(field.field_number, message.DESCRIPTOR.name)
+    return ""
+
+
+def _unknown_fields(message: Any) -> Iterator[str]:
+    if sentence := unknown_field_at_top(message):
+        yield sentence
+    for descriptor, value in message.ListFields():
+        if descriptor.message_type is None or descriptor.message_type.GetOptions().map_entry:
+            continue
+        for inner in (value,) if isinstance(value, Message) else value:
+            yield from _unknown_fields(inner)

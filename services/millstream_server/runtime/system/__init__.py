@@ -1,0 +1,1 @@
+"""Access to the operating system: clock, files, threads, memory and file descriptors."""

@@ -1,0 +1,28 @@
+"""Creates folders that survive a power cut.
+
+A new folder is an entry in its parent: if the parent is not synced, the folder and everything in it
+can be lost. An earlier process may have created the folder and ended before the sync, so the parent
+of an existing folder is synced too.
+"""
+
+import errno
+import posixpath
+
+from millstream_server.runtime.system.interfaces import Files
+
+# Errors of a sync if the parent of a mounted volume belongs to another user or is read-only.
+_NOT_OURS = frozenset({errno.EACCES, errno.EPERM, errno.EROFS, errno.EINVAL})
+
+
+def make_durable_folder(files: Files, path: str) -> None:
+    """Create a folder and its parents; on return all of them are durable. Raises OSError."""
+    parent = posixpath.dirname(path) or "."
+    if not files.exists(parent):
+        make_durable_folder(files, parent)
+    existed = files.exists(path)
+    files.make_directory(path)
+    try:
+        files.sync_directory(parent)
+    except OSError as error:
+        if not existed or error.errno not in _NOT_OURS:
+            raise

@@ -1,0 +1,1 @@
+"""Parses times, properties and text files as people write them."""

@@ -1,0 +1,1 @@
+"""Reads and converts the payloads of stored batches. Pure."""

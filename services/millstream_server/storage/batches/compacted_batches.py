@@ -1,0 +1,274 @@
+"""What compaction makes of a run of batches: few batches that hold the records which are left.
+
+Pure. The new batches cover every offset that the old ones covered, so the batches of a log still
+follow one another without a gap (invariant 20); removed records are just missing in them. The
+others keep their offset, leader epoch, times, key, value and headers. New batches are always
+columnar, also those that are made from Kafka's.
+"""
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from itertools import repeat
+from typing import NamedTuple
+
+from millstream.record import (
+    BatchHeader,
+    build_batch,
+    compress,
+    encode_records,
+    parse_header,
+)
+from millstream.record.batch import BROKER_BYTES, broker_head
+from millstream.record.columns import RecordHeaders
+from millstream_server.storage.batches.kafka_records import NAMES_KEPT
+from millstream_server.storage.batches.payloads import columns_of, uncompressed
+from millstream_server.storage.batches.timestamp_types import RETYPED, has_append_time, is_retyped
+from millstream_server.storage.model.config import BATCH_BYTES_MAX
+
+# The producer epoch of a joined batch, which has no producer: nobody else sets it without one.
+_JOINED = 1
+# Batches are joined up to this size: many small ones take much more room, and time to read.
+_JOINED_BYTES = 256 * 1024
+# The header of a batch, and what compression adds to a payload that it cannot shrink.
+_FRAMING_BYTES = 64 * 1024
+_ROW_BYTES = 16
+_HEADER_BYTES = 12
+_TIME_DELTA_MAX = (1 << 31) - 1
+_OFFSETS_MAX = 1 << 32
+
+# (key, value, offset) → whether the record is left.
+Keeps = Callable[[bytes | None, bytes | None, int], bool]
+
+
+class _Row(NamedTuple):
+    offset: int
+    timestamp_ms: int
+    key: bytes | None
+    value: bytes | None
+    headers: Sequence[tuple[str, bytes | None]]
+
+
+@dataclass(slots=True)
+class _Joined:
+    """A new batch that is being filled."""
+
+    # Gives the new batch all that is not said below.
+    like: BatchHeader
+    next_offset: int
+    rows: list[_Row] = field(default_factory=list)
+    size: int = 0
+
+
+class BatchCompactor:
+    """Takes batches in the order of the log and returns the new ones."""
+
+    def __init__(
+        self, keeps: Keeps, keeps_header: Callable[[int], bool], *, log_append_time: bool
+    ) -> None:
+        """``keeps_header``: whether the header of the batch at a base offset stays, because it
+        shows what a producer sent last (invariant 22). ``log_append_time``: the topic's original
+        timestamp type. Records whose timestamp is the append time of their batch are not joined
+        with those of other batches."""
+        self._keeps = keeps
+        self._keeps_header = keeps_header
+        self._log_append_time = log_append_time
+        self._joined: _Joined | None = None
+
+    def add(self, batch: bytes, header: BatchHeader) -> list[bytes]:
+        """Take the next batch; returns the new ones that are complete."""
+        has_records = header.record_count > 0 and not header.is_control
+        try:
+            rows = _rows(batch, header, self._keeps) if has_records else []
+        except ValueError:  # its producer made it so: nobody can read it, and it stays as it is
+            return [*self.finish(), batch]
+        whole = len(rows) == header.record_count or header.is_control
+        if self._keeps_header(header.base_offset):
+            kept = batch if whole else _thinned(header, rows)
+            if kept is not None:
+                return [*self.finish(), kept]
+            if header.is_kafka:
+                return self._split(header, rows)
+            # Its records go on without the producer's numbers. If the producer still repeats the
+            # batch, it gets an error.
+        elif has_records and whole and header.size >= _JOINED_BYTES:
+            return [*self.finish(), batch]
+        done = [] if self._fits(header, has_rows=bool(rows)) else self.finish()
+        return done + self._join(header, rows)
+
+    def skip(self, header: BatchHeader) -> list[bytes]:
+        """As ``add``, for a batch of which nothing is left."""
+        done = [] if self._fits(header, has_rows=False) else self.finish()
+        return done + self._join(header, ())
+
+    def finish(self) -> list[bytes]:
+        """The batch that was being filled, if there is one."""
+        joined, self._joined = self._joined, None
+        if joined is None:
+            return []
+        like = joined.like
+        if joined.rows:
+            like = like._replace(base_timestamp_ms=joined.rows[0].timestamp_ms)
+        payload = _payload(joined.rows, like, joined.next_offset)
+        return [_build(payload, joined.rows, like, joined.next_offset)]
+
+    def _split(self, header: BatchHeader, rows: Sequence[_Row]) -> list[bytes]:
+        """Several batches for one. Its last offset keeps the producer's numbers, so that a new
+        replica knows the next sequence: Kafka's producers give up if that is refused."""
+        before = [row for row in rows if row.offset < header.last_offset]
+        last = rows[len(before) :]
+        done = self.finish()
+        done += self._join(header._replace(last_offset_delta=header.last_offset_delta - 1), before)
+        like = header._replace(
+            base_offset=header.last_offset,
+            base_sequence=header.last_sequence | header.base_sequence & RETYPED,
+            base_timestamp_ms=rows[-1].timestamp_ms,
+        )
+        payload = _payload(last, like, header.next_offset)
+        return [*done, *self.finish(), _build(payload, last, like, header.next_offset)]
+
+    def _fits(self, header: BatchHeader, *, has_rows: bool) -> bool:
+        joined = self._joined
+        if joined is None:
+            return True
+        like = joined.like
+        if joined.rows and (
+            has_append_time(like, self._log_append_time)
+            or is_retyped(header) != is_retyped(like)
+            or (has_rows and header.codec != like.attributes)
+        ):
+            return False
+        span = header.next_offset - like.base_offset
+        return header.leader_epoch == like.leader_epoch and span <= _OFFSETS_MAX
+
+    def _join(self, header: BatchHeader, rows: Sequence[_Row]) -> list[bytes]:
+        done: list[bytes] = []
+        joined = self._joined or self._begin(header, header.base_offset)
+        if rows and not joined.rows:  # so far it only covers offsets
+            joined.like = joined.like._replace(
+                attributes=header.codec,
+                append_timestamp_ms=header.append_timestamp_ms,
+                base_sequence=header.base_sequence & RETYPED,
+            )
+        for row in rows:
+            if joined.rows and (
+                joined.size >= _JOINED_BYTES
+                or abs(row.timestamp_ms - joined.rows[0].timestamp_ms) > _TIME_DELTA_MAX
+            ):
+                joined.next_offset = row.offset
+                done += self.finish()
+                joined = self._begin(header, row.offset)
+            joined.rows.append(row)
+            joined.size += column_bytes(row.key, row.value, row.headers)
+        joined.next_offset = header.next_offset
+        if header.append_timestamp_ms > joined.like.append_timestamp_ms:
+            joined.like = joined.like._replace(append_timestamp_ms=header.append_timestamp_ms)
+        return done
+
+    def _begin(self, header: BatchHeader, base_offset: int) -> _Joined:
+        self._joined = _Joined(_without_producer(header, base_offset), header.next_offset)
+        return self._joined
+
+
+def column_bytes(key: bytes | None, value: bytes | None, headers: RecordHeaders) -> int:
+    """About how much a record takes in columns."""
+    size = _ROW_BYTES + len(key or b"") + len(value or b"")
+    for name, content in headers:
+        size += _HEADER_BYTES + len(name) + len(content or b"")
+    return size
+
+
+def _thinned(header: BatchHeader, rows: Sequence[_Row]) -> bytes | None:
+    """The batch with these records only; None if readers would refuse it. It can grow, because
+    offsets with gaps have to be written down, and times in a Kafka batch can lie far apart."""
+    try:
+        payload = _payload(rows, header, header.next_offset)
+    except OverflowError:
+        return None
+    if len(payload) > BATCH_BYTES_MAX - _FRAMING_BYTES:
+        return None
+    return _build(payload, rows, header, header.next_offset)
+
+
+def is_joined(header: BatchHeader) -> bool:
+    """True if compaction has made a batch from several: other logs may end where one of them
+    ended."""
+    return not header.producer_id and header.producer_epoch == _JOINED
+
+
+def from_offset(batch: bytes, header: BatchHeader, offset: int) -> bytes:
+    """The part of a joined batch from an offset on, as a batch. Raises ValueError if the batch
+    cannot be decoded."""
+    rows = _rows(batch, header, lambda _, __, at: at >= offset) if header.record_count else []
+    like = _without_producer(header, offset)
+    return _build(_payload(rows, like, header.next_offset), rows, like, header.next_offset)
+
+
+def _without_producer(header: BatchHeader, base_offset: int) -> BatchHeader:
+    return header._replace(
+        base_offset=base_offset,
+        attributes=header.codec,
+        producer_id=0,
+        producer_epoch=_JOINED,
+        base_sequence=header.base_sequence & RETYPED,
+    )
+
+
+def _rows(batch: bytes, header: BatchHeader, keeps: Keeps) -> list[_Row]:
+    columns = columns_of(uncompressed(batch, header), header, NAMES_KEPT)
+    base, base_ms = header.base_offset, header.base_timestamp_ms
+    return [
+        _Row(base + offset_delta, base_ms + time_delta_ms, key, value, headers)
+        for offset_delta, time_delta_ms, key, value, headers in zip(
+            columns.offset_deltas or range(header.record_count),
+            columns.timestamp_deltas_ms or repeat(0),
+            columns.keys or repeat(None),
+            columns.values or repeat(None),
+            columns.headers or repeat(()),
+            strict=False,  # the repeats have no end
+        )
+        if keeps(key, value, base + offset_delta)
+    ]
+
+
+def _payload(rows: Sequence[_Row], like: BatchHeader, next_offset: int) -> bytes:
+    if not rows:
+        return b""
+    dense = len(rows) == next_offset - like.base_offset
+    deltas_ms = [row.timestamp_ms - like.base_timestamp_ms for row in rows]
+    return encode_records(
+        [row.value for row in rows],
+        [row.key for row in rows],
+        deltas_ms if any(deltas_ms) else None,
+        [row.headers for row in rows] if any(row.headers for row in rows) else None,
+        None if dense else [row.offset - like.base_offset for row in rows],
+        name_errors=NAMES_KEPT,
+    )
+
+
+def _build(payload: bytes, rows: Sequence[_Row], like: BatchHeader, next_offset: int) -> bytes:
+    """A batch as it is stored, with the place of ``like``."""
+    codec = like.codec if rows else 0
+    data = build_batch(
+        compress(codec, payload),
+        record_count=len(rows),
+        last_offset_delta=next_offset - like.base_offset - 1,
+        attributes=codec,
+        base_timestamp_ms=like.base_timestamp_ms,
+        max_timestamp_ms=max((row.timestamp_ms for row in rows), default=like.base_timestamp_ms),
+        producer_id=like.producer_id,
+        producer_epoch=like.producer_epoch,
+        base_sequence=like.base_sequence,
+    )
+    return placed_like(data, like)
+
+
+def placed_like(data: bytes, like: BatchHeader) -> bytes:
+    """A new batch with the fields that brokers have set in another."""
+    head = broker_head(
+        parse_header(data).crc,
+        base_offset=like.base_offset,
+        leader_epoch=like.leader_epoch,
+        append_timestamp_ms=like.append_timestamp_ms,
+        synced_end_offset=like.synced_end_offset,
+    )
+    return head + data[BROKER_BYTES:]

@@ -1,0 +1,1 @@
+"""Compaction, which keeps the newest record of each key."""

@@ -1,0 +1,314 @@
+"""Compaction of one log: of the records with the same key, the newest is left.
+
+It goes over closed segments only, whose files never change. The first pass notes where the newest
+record of each key is, the second one writes what is left into new segments, which then take the
+place of the old ones, one after another. Appends and reads go on meanwhile.
+
+Records without a key stay. A record without a value is a tombstone: it deletes its key, and goes
+itself some time later (see ``compacted_mark.py``).
+"""
+
+from bisect import bisect_left
+from collections.abc import Callable, Iterator, Sequence, Set
+from contextlib import suppress
+from dataclasses import dataclass
+
+from millstream.record import BatchHeader
+from millstream.record.batch import HEADER_BYTES
+from millstream_server.runtime.system.checkpoint import TEMPORARY_SUFFIX
+from millstream_server.runtime.system.interfaces import File
+from millstream_server.storage.batches.compacted_batches import BatchCompactor
+from millstream_server.storage.batches.payloads import keys_of, uncompressed
+from millstream_server.storage.checkpoints.compacted_mark import CompactedMark
+from millstream_server.storage.compaction.newest_keys import NewestKeys
+from millstream_server.storage.model.config import LogConfig
+from millstream_server.storage.model.producers import ProducerTable
+from millstream_server.storage.segment.names import SegmentName
+from millstream_server.storage.segment.open_files import OpenFiles
+from millstream_server.storage.segment.scan import read_batches, walk_headers
+from millstream_server.storage.segment.segment import Segment
+from millstream_server.storage.segment.writer import SegmentWriter
+
+# Bytes of batches in a step: a millisecond or two of work.
+_STEP_BYTES = 32 * 1024
+
+
+@dataclass(frozen=True, slots=True)
+class Replacement:
+    """A new segment, complete and synced under a temporary name, and those that it replaces."""
+
+    replaced: tuple[Segment, ...]
+    segment: Segment
+    temporary_path: str
+    # See ``CompactionPlan``.
+    generation: int
+
+
+@dataclass(frozen=True, slots=True)
+class CompactionPlan:
+    """What there is to do for a log now."""
+
+    segments: Sequence[Segment]
+    mark: CompactedMark
+    # Tombstones below this offset go.
+    tombstones_end: int
+    # Part of the bytes that was not compacted yet.
+    dirty_ratio: float
+    # That of the log's files: a truncation changes it, and ends the compaction.
+    generation: int
+
+
+def plan_compaction(
+    segments: Sequence[Segment],
+    mark: CompactedMark,
+    config: LogConfig,
+    *,
+    now_ms: int,
+    all_in_sync: bool,
+    generation: int,
+    is_overdue: bool = False,
+) -> CompactionPlan | None:
+    """What is due for these segments; None if nothing is. ``now_ms`` is wall time. Unless
+    ``all_in_sync``, tombstones stay: a replica that lacks them may still have what they delete.
+    ``is_overdue``: an uncompacted record is older than max.compaction.lag.ms."""
+    bytes_all = sum(segment.size for segment in segments)
+    bytes_dirty = sum(
+        segment.size for segment in segments if segment.tail.next_offset > mark.end_offset
+    )
+    retention_ms = config.tombstone_retention_ms
+    tombstones_end = mark.tombstones_end(now_ms, retention_ms) if all_in_sync else 0
+    ratio = bytes_dirty / bytes_all if bytes_all else 0.0
+    # Not for each tombstone that comes of age: that would write the whole log again and again.
+    aged = mark.has_tombstones and tombstones_end and mark.rounds[-1][1] <= now_ms - retention_ms
+    # A compaction replaces the times of rounds that ran while the clock was ahead.
+    misdated = mark.has_tombstones and mark.rounds and mark.rounds[-1][1] > now_ms
+    is_dirty = bytes_dirty and (is_overdue or ratio >= config.dirty_ratio_min)
+    if not segments or not (aged or misdated or is_dirty):
+        return None
+    return CompactionPlan(tuple(segments), mark, tombstones_end, ratio, generation)
+
+
+class Compaction:
+    """One compaction, step by step, on any thread but the event loop's."""
+
+    def __init__(
+        self,
+        plan: CompactionPlan,
+        config: LogConfig,
+        files: OpenFiles,
+        folder: str,
+        *,
+        now_ms: int,
+        keys_max: int,
+        start_offset: Callable[[], int],
+    ) -> None:
+        """Does not touch the disk. ``keys_max``: so many keys are noted at a time; if there are
+        more, the log is compacted only as far as they suffice, and the rest the next time.
+        ``start_offset``: where the log begins now; what is below it is deleted meanwhile."""
+        self._start_offset = start_offset
+        self._plan = plan
+        self._config = config
+        self._files = files
+        self._folder = folder
+        self._now_ms = now_ms
+        self._newest = NewestKeys(keys_max)
+        # Where those newest records are, ascending.
+        self._newest_offsets: Sequence[int] = ()
+        # Segments with records that stay although no key is noted for them.
+        self._has_others: set[Segment] = set()
+        self._producers = ProducerTable()
+        self._producer_batches: Set[int] = frozenset()
+        # Everything below this offset is compacted in the end.
+        self._end_offset = plan.mark.end_offset
+        self._has_tombstones = False
+        self._removed_records = 0
+        self._written_bytes = 0
+        self._steps = self._work()
+        self.is_done = False
+        # The segment that is being read.
+        self.segment = plan.segments[0]
+        # Bytes of batches read so far, and since the last step began.
+        self.read_bytes = 0
+        self._step_bytes = 0
+
+    @property
+    def generation(self) -> int:
+        """See ``CompactionPlan``."""
+        return self._plan.generation
+
+    @property
+    def mark(self) -> CompactedMark:
+        """The log's mark when all is done."""
+        return self._plan.mark.after(
+            self._end_offset,
+            self._now_ms,
+            self._config.tombstone_retention_ms,
+            has_tombstones=self._has_tombstones,
+        )
+
+    def step(self) -> Replacement | None:
+        """Work for some milliseconds. A segment that is returned must be in place before the next
+        step. Raises DamageError, OSError."""
+        self._step_bytes = 0
+        try:
+            return next(self._steps)
+        except StopIteration:
+            self.is_done = True
+            return None
+
+    def _work(self) -> Iterator[Replacement | None]:
+        yield from self._survey()
+        self._producer_batches = self._last_batches()
+        self._newest_offsets = self._newest.offsets()
+        for group in self._groups():
+            yield from self._rewrite(group)
+
+    def _enough_after(self, size: int) -> bool:
+        """True if a step should end after this batch."""
+        self.read_bytes += size
+        self._step_bytes += size
+        return self._step_bytes >= _STEP_BYTES
+
+    # -- first pass ------------------------------------------------------------------------------
+    def _survey(self) -> Iterator[None]:
+        compacted_end = self._plan.mark.end_offset
+        for segment in self._plan.segments:
+            if segment.tail.next_offset <= self._start_offset():
+                continue
+            self.segment = segment
+            with segment.store.reading() as file:
+                if segment.tail.next_offset <= compacted_end:
+                    for placed in walk_headers(file, 0, segment.size):
+                        self._producers.apply(placed.header)
+                        if self._enough_after(HEADER_BYTES):
+                            yield None
+                    continue
+                for placed, batch in read_batches(file, 0, segment.size):
+                    self._producers.apply(placed.header)
+                    if placed.header.next_offset > compacted_end:
+                        self._note_keys(batch, placed.header)
+                        self._end_offset = placed.header.next_offset
+                        if self._newest.is_full:
+                            return
+                    if self._enough_after(len(batch)):
+                        yield None
+
+    def _note_keys(self, batch: bytes, header: BatchHeader) -> None:
+        if header.is_control or not header.record_count:
+            return
+        try:
+            keys, deltas = keys_of(uncompressed(batch, header), header)
+        except ValueError:  # no reader can decode it either
+            keys = deltas = None
+        if keys is None or None in keys:
+            self._has_others.add(self.segment)
+        base = header.base_offset
+        for delta, key in zip(deltas or range(header.record_count), keys or (), strict=False):
+            if key is not None:
+                self._newest.note(key, base + delta)
+
+    def _keeps_header(self, base_offset: int) -> bool:
+        return base_offset in self._producer_batches or base_offset >= self._end_offset
+
+    def _last_batches(self) -> Set[int]:
+        """Base offsets of the last batches of each producer that may still repeat them."""
+        self._producers.forget_below(self._end_offset, self._config.producer_expiry_ms)
+        return frozenset(
+            batch.base_offset for _, state in self._producers for batch in state.batches
+        )
+
+    # -- second pass -----------------------------------------------------------------------------
+    def _groups(self) -> Iterator[tuple[Segment, ...]]:
+        """Segments that become one: together no larger than a segment may be. Where old ones are
+        deleted too, each stays by itself, or none would ever be old."""
+        config = self._config
+        deleted = config.retention_ms is not None or config.retention_bytes is not None
+        group: list[Segment] = []
+        size = 0
+        for segment in self._plan.segments:
+            if segment.base_offset >= self._end_offset:
+                break
+            if segment.tail.next_offset <= self._start_offset():
+                continue
+            if group and (deleted or size + segment.size > config.segment_bytes):
+                yield tuple(group)
+                group, size = [], 0
+            group.append(segment)
+            size += segment.size
+        if group:
+            yield tuple(group)
+
+    def _rewrite(self, group: tuple[Segment, ...]) -> Iterator[Replacement | None]:
+        name = SegmentName(
+            group[0].base_offset,
+            group[-1].tail.next_offset,
+            1 + max(segment.name.round for segment in group),
+        )
+        segment = Segment(self._files, self._folder, name)
+        temporary_path = segment.store.path + TEMPORARY_SUFFIX
+        removed_before = self._removed_records
+        file = self._files.open(temporary_path, create=True)
+        try:
+            file.truncate(0)
+            writer = SegmentWriter(file, segment, self._config.index_interval_bytes)
+            batches_before = 0
+            compactor = BatchCompactor(
+                self._keeps, self._keeps_header, log_append_time=self._config.log_append_time
+            )
+            for old in group:
+                self.segment = old
+                with old.store.reading() as source:
+                    for placed, batch in read_batches(source, 0, old.size):
+                        batches_before += 1
+                        header = placed.header
+                        if self._is_outdated(header):
+                            self._removed_records += header.record_count
+                            writer.write(compactor.skip(header))
+                        else:
+                            writer.write(compactor.add(batch, header))
+                        if self._enough_after(len(batch)):
+                            yield None
+            writer.write(compactor.finish())
+            writer.flush()
+            changed = self._removed_records > removed_before or writer.batches < batches_before
+            if changed:
+                file.sync()
+        except BaseException:
+            self._discard(file, temporary_path)
+            raise
+        if not changed:
+            self._discard(file, temporary_path)
+            return
+        file.close()
+        segment.store.size = segment.store.synced_size = segment.size
+        yield Replacement(group, segment, temporary_path, self.generation)
+
+    def _discard(self, file: File, path: str) -> None:
+        file.close()
+        with suppress(OSError):  # the next start removes it
+            self._files.remove(path)
+
+    def _is_outdated(self, header: BatchHeader) -> bool:
+        """True if there is a newer record of every key in a batch. That is known without decoding
+        it where the first pass has seen every key; most batches of a busy log end here."""
+        if (
+            self.segment in self._has_others
+            or header.base_offset < self._plan.mark.end_offset
+            or header.next_offset > self._end_offset
+            or self._keeps_header(header.base_offset)
+        ):
+            return False
+        newest = self._newest_offsets
+        first = bisect_left(newest, header.base_offset)
+        return first == len(newest) or newest[first] >= header.next_offset
+
+    def _keeps(self, key: bytes | None, value: bytes | None, offset: int) -> bool:
+        if key is None:
+            return True
+        if self._newest.has_newer(key, offset) or (
+            value is None and offset < self._plan.tombstones_end
+        ):
+            self._removed_records += 1
+            return False
+        self._has_tombstones |= value is None
+        return True

@@ -1,0 +1,1 @@
+"""The log of one replica: its segments, appends, reads, truncation and recovery."""

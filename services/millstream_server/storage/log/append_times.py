@@ -1,0 +1,75 @@
+"""The append times by which retention and compaction judge the segments of one log.
+
+A leader's clock may have been ahead, so a stored append time can be in the future. Waiting for that
+time would also keep every later segment. Instead, such a record counts as appended when it was
+first seen here, or when a later segment was, whichever is earlier (invariant 36).
+"""
+
+from collections.abc import Callable, Sequence
+
+import structlog
+
+from millstream_server.storage.model.config import LogConfig
+from millstream_server.storage.model.retention import last_append_ms
+from millstream_server.storage.segment.segment import Segment
+
+_log = structlog.get_logger()
+# Later segments whose times are loaded to date one segment.
+_LOOK_AHEAD = 64
+
+
+class AppendTimes:
+    """Used by the directory's thread and the compaction thread. Methods return wall times that are
+    never after ``now_ms``, and raise DamageError and OSError."""
+
+    def __init__(self, path: str, log_offsets: Callable[[], range]) -> None:
+        """``log_offsets`` returns the offsets that are in the log at the moment."""
+        self._path = path
+        self._log_offsets = log_offsets
+        # (log end offset, when it was seen), ascending. In memory only: a restart makes them later.
+        self._seen: tuple[tuple[int, int], ...] = ()
+        self._warned = False
+
+    def forget(self) -> None:
+        """The log was truncated, so other records may get the offsets that were seen."""
+        self._seen = ()
+
+    def first_ms(self, segment: Segment, config: LogConfig, now_ms: int) -> int:
+        """The time of the first append to a segment that is not empty."""
+        stored_ms = segment.load_first_append_ms()
+        if stored_ms <= now_ms:
+            return stored_ms
+        return self._seen_ms(segment.base_offset, stored_ms, config, now_ms)
+
+    def last_ms(
+        self, closed: Sequence[Segment], number: int, config: LogConfig, now_ms: int
+    ) -> int:
+        """The time of the last append to one of the closed segments. Loads that segment's times."""
+        segment = closed[number]
+        segment.load_times(segment.tail.next_offset)
+        stored_ms = segment.append_timestamp_ms
+        if stored_ms <= now_ms:
+            return stored_ms
+        seen_ms = self._seen_ms(segment.tail.next_offset - 1, stored_ms, config, now_ms)
+        for later in closed[number + 1 : number + 1 + _LOOK_AHEAD]:
+            later.load_times(later.tail.next_offset)
+            if later.size and later.append_timestamp_ms <= now_ms:
+                times = (later.append_timestamp_ms, later.max_timestamp_ms)
+                return min(seen_ms, last_append_ms(*times, config, now_ms))
+        return seen_ms
+
+    def _seen_ms(self, offset: int, stored_ms: int, config: LogConfig, now_ms: int) -> int:
+        if stored_ms > now_ms + config.timestamp_ahead_ms_max and not self._warned:
+            self._warned = True
+            _log.warning(
+                "a log has append times in the future: a broker's clock is or was wrong",
+                path=self._path,
+                append_timestamp_ms=stored_ms,
+            )
+        offsets = self._log_offsets()
+        seen = [(end, ms) for end, ms in self._seen if end > offsets.start and ms <= now_ms]
+        for end_offset, seen_ms in seen:
+            if offset < end_offset:
+                return seen_ms
+        self._seen = (*seen, (offsets.stop, now_ms))
+        return now_ms

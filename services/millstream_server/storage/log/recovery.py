@@ -1,0 +1,442 @@
+"""Recovery of a log after a stop, clean or not (invariant 34).
+
+After an unclean stop, the files that reach beyond the recovery point and their folder are synced,
+and their cached pages are dropped, so that the scan reads what is on the disk. Then every batch
+after the recovery point is verified. The first damage, at offset E, is one of two cases:
+
+- **rot**: E is below the recovery point, or a later header with a correct ``header_crc`` says that
+  this replica had synced beyond E. No file is changed, and the log is offline.
+- **torn tail**, otherwise: it has no synced bytes, so it is cut.
+
+Nothing below the recovery point is scanned: the cost is O(bytes above it).
+
+A log that is marked as damaged is offline from the start. A log that is marked as cut lost its tail
+in a recovery that the controller does not know of (see ``log_mark.py``).
+
+Rot is cut, with everything after it, only when an operator requests it. The whole log is verified
+then.
+"""
+
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+
+from millstream_server.runtime.system.checkpoint import CorruptCheckpointError, read_checkpoint
+from millstream_server.runtime.system.interfaces import File
+from millstream_server.storage.checkpoints.compacted_mark import (
+    COMPACTED_FILE,
+    NOT_COMPACTED,
+    forget_compacted,
+    read_compacted,
+)
+from millstream_server.storage.checkpoints.log_mark import MARK_FILE, read_mark, remove_mark
+from millstream_server.storage.checkpoints.producer_snapshot import ProducerSnapshots
+from millstream_server.storage.checkpoints.recovery_points import Points
+from millstream_server.storage.log.log_files import LogState
+from millstream_server.storage.log.segments import SegmentList
+from millstream_server.storage.model.config import LogConfig
+from millstream_server.storage.model.epochs import EpochHistory
+from millstream_server.storage.model.errors import LogDamagedError
+from millstream_server.storage.model.health import is_refusal
+from millstream_server.storage.model.producers import ProducerTable
+from millstream_server.storage.segment.names import SegmentName, in_use
+from millstream_server.storage.segment.open_files import OpenFiles
+from millstream_server.storage.segment.scan import (
+    DamageError,
+    PlacedBatch,
+    find_headers,
+    scan_batches,
+    walk_headers,
+)
+from millstream_server.storage.segment.segment import LOG_SUFFIX, Segment, Tail
+
+_REPORT_BYTES = 8 * 1024 * 1024
+# Where older versions kept the epochs of a log: in its folder.
+_OLD_EPOCHS_FILE = "leader-epochs"
+
+
+@dataclass(frozen=True, slots=True)
+class RecoveredLog:
+    """The result of a recovery."""
+
+    state: LogState
+    # Bytes of segments read and verified.
+    scanned_bytes: int = 0
+    # Bytes of a torn tail that were cut.
+    cut_bytes: int = 0
+    # True if a tail was cut, now or in an earlier recovery that the controller does not know of.
+    lost_tail: bool = False
+    # Path of a checkpoint of an older version, to be removed once its content is saved elsewhere.
+    old_epochs_path: str | None = None
+
+
+class LogRecovery:
+    """Recovers one log. For a single use; an OSError from ``run`` is fatal."""
+
+    def __init__(
+        self,
+        files: OpenFiles,
+        folder: str,
+        config: LogConfig,
+        points: Points | None,
+        epochs: EpochHistory | None,
+        *,
+        clean: bool,
+        cut_rot: bool = False,
+        report: Callable[[int], None] = lambda _: None,
+        before_cut: Callable[[], None] = lambda: None,
+    ) -> None:
+        """``points`` and ``epochs`` are None if unknown: the log is new, or they were lost.
+        ``report`` is called with the number of newly scanned bytes, ``before_cut`` before a torn
+        tail is cut. ``cut_rot``: an operator requested to truncate the log where damage begins."""
+        self._files = files
+        self._folder = folder
+        self._config = config
+        self._points = points
+        self._clean = clean and points is not None
+        self._cut_rot = cut_rot
+        self._report = report
+        self._before_cut = before_cut
+        self._snapshots = ProducerSnapshots(files, folder)
+        self._segments: list[Segment] = []
+        self._start_offset = points.start_offset if points else 0
+        self._recovery_point = points.recovery_point if points else 0
+        self._producers = ProducerTable()
+        self._known_epochs = epochs
+        self._old_epochs_path: str | None = None
+        self._epochs = EpochHistory()
+        self._end_offset = 0
+        self._scanned_bytes = self._unreported_bytes = self._cut_bytes = 0
+        self._lost_tail = False
+        self._compacted = NOT_COMPACTED
+
+    def run(self) -> RecoveredLog:
+        """Recover; the result is ready for appends unless it has damage."""
+        damage: LogDamagedError | None = None
+        try:
+            self._load()
+        except DamageError as error:
+            path = self._segments[0].store.path if self._segments else self._folder
+            damage = self._rot(path, str(error), self._end_offset)
+        except _RotFoundError as error:
+            damage = error.damage
+        self._report(self._unreported_bytes)
+        recovery_point = self._recovery_point
+        if damage is None:
+            self._finish()
+            if self._write_checkpoints():
+                recovery_point = self._end_offset
+            if self._cut_rot:
+                remove_mark(self._files, self._folder)
+        else:
+            for segment in self._segments:
+                segment.store.retire()
+            self._segments = self._segments or [Segment(self._files, self._folder, SegmentName(0))]
+        state = LogState(
+            SegmentList(self._files, self._folder, self._segments),
+            self._start_offset,
+            self._end_offset,
+            recovery_point,
+            self._epochs,
+            self._producers,
+            damage,
+            self._compacted,
+        )
+        return RecoveredLog(
+            state, self._scanned_bytes, self._cut_bytes, self._lost_tail, self._old_epochs_path
+        )
+
+    # -- what is there ---------------------------------------------------------------------------
+    def _load(self) -> None:
+        names = self._files.list_directory(self._folder)
+        stems = [name.removesuffix(LOG_SUFFIX) for name in names if name.endswith(LOG_SUFFIX)]
+        found = [name for stem in stems if (name := SegmentName.parse(stem)) is not None]
+        segments = self._without_replaced(found)
+        self._end_offset = self._recovery_point
+        if _OLD_EPOCHS_FILE in names:
+            self._old_epochs_path = f"{self._folder}/{_OLD_EPOCHS_FILE}"
+        if COMPACTED_FILE in names:
+            self._compacted = read_compacted(self._files, self._folder)
+        mark = read_mark(self._files, self._folder) if MARK_FILE in names else None
+        self._lost_tail = mark is not None
+        if mark is not None and mark.rot is not None and not self._cut_rot:
+            self._end_offset = max(mark.rot.offset, self._start_offset)
+            raise _RotFoundError(mark.rot)
+        if not segments:
+            if self._recovery_point > self._start_offset and not self._cut_rot:
+                raise self._rot_error(self._folder, "all segment files are missing")
+            self._load_epochs(0)
+            self._begin_new(self._start_offset)
+            return
+        segments = self._remove_deleted(segments)
+        bases = [name.base_offset for name in segments]
+        self._segments = [Segment(self._files, self._folder, name) for name in segments]
+        if self._points is None or self._cut_rot:
+            self._start_offset = max(self._start_offset, bases[0])
+            self._recovery_point = self._end_offset = bases[0]
+        if bases[0] > self._start_offset:
+            path = self._segments[0].store.path
+            raise self._rot_error(path, f"segments below offset {bases[0]} are missing")
+        self._recovery_point = max(self._recovery_point, bases[0])
+        first = max(i for i, base in enumerate(bases) if base <= self._recovery_point)
+        for number, segment in enumerate(self._segments[:first]):
+            segment.store.measure()
+            segment.tail = Tail(bases[number + 1], segment.store.size)
+        if not (self._clean and self._resume_clean(first)):
+            self._clean = False
+            self._sync_and_drop_cache(first)
+            self._resume(first)
+            self._scan(first)
+            if self._end_offset < self._start_offset:
+                self._restart_empty()
+
+    def _without_replaced(self, names: list[SegmentName]) -> list[SegmentName]:
+        """Remove segments that a compacted one has replaced, and return the others. A crash came
+        before they were renamed, or lost the new names."""
+        current, replaced = in_use(names)
+        if replaced:
+            self._files.sync_directory(self._folder)  # what replaces them must outlast them
+        for name in replaced:
+            Segment(self._files, self._folder, name).remove()
+        return current
+
+    def _remove_deleted(self, names: list[SegmentName]) -> list[SegmentName]:
+        """Remove segments below the start offset. They were deleted by renaming, but a crash lost
+        the new names."""
+        while len(names) > 1 and names[1].base_offset <= self._start_offset:
+            Segment(self._files, self._folder, names[0]).remove()
+            names = names[1:]
+        return names
+
+    def _begin_new(self, offset: int) -> None:
+        # The known producer states may come from records that were deleted from this log.
+        self._snapshots.drop_above(-1)
+        self._producers = ProducerTable()
+        segment = Segment(self._files, self._folder, SegmentName(offset))
+        segment.create()
+        self._files.sync_directory(self._folder)
+        self._segments = [segment]
+        self._end_offset = offset
+        self._epochs.truncate_start(offset)
+
+    def _restart_empty(self) -> None:
+        """Remove all records and begin an empty log at its start offset. The records that are left
+        all end below it: the start was durable earlier than the records around it. Deleted records
+        must not come back (KAFKA-9491)."""
+        if not self._cut_rot:
+            self._before_cut()
+            self._lost_tail = True
+        self._cut_bytes += sum(segment.store.size for segment in self._segments)
+        SegmentList(self._files, self._folder, self._segments).remove_all()
+        self._begin_new(self._start_offset)
+
+    def _sync_and_drop_cache(self, first: int) -> None:
+        for segment in self._segments[first:]:
+            segment.store.open_for_writing()
+            with segment.store.writable() as file:
+                file.sync()
+                file.drop_cache()
+        self._files.sync_directory(self._folder)
+
+    # -- below the recovery point: trusted, not scanned --------------------------------------------
+    def _resume_clean(self, first: int) -> bool:
+        """Open a log that was closed cleanly; False if its files do not match that."""
+        if first != len(self._segments) - 1:
+            return False
+        active = self._segments[first]
+        active.store.open_for_writing()
+        try:
+            self._resume(first)
+        except (DamageError, _RotFoundError):
+            return False
+        return active.tail == Tail(self._recovery_point, active.store.size)
+
+    def _resume(self, first: int) -> None:
+        """Open the segment that holds the recovery point, and load the producers and epochs as of
+        the recovery point. Damage below it is rot."""
+        segment = self._segments[first]
+        size, point = segment.store.size, self._recovery_point
+        try:
+            with segment.store.writable() as file:
+                segment.resume_indexes(file, point, size, self._config.index_interval_bytes)
+        except DamageError as error:
+            raise self._rot_error(segment.store.path, str(error)) from None
+        if segment.tail.next_offset != point:
+            text = f"the log ends at {segment.tail.next_offset}, but was synced up to {point}"
+            raise self._rot_error(segment.store.path, text, segment.tail.next_offset)
+        self._end_offset = point
+        self._load_producers(first)
+        self._load_epochs(first)
+
+    def _load_producers(self, first: int) -> None:
+        found = self._snapshots.newest(self._recovery_point)
+        # Deleted records that are still in the files count too (invariant 21).
+        first_base = self._segments[0].base_offset
+        start, self._producers = found if found else (first_base, ProducerTable())
+        for placed in self._headers(first, start):
+            self._producers.apply(placed.header)
+
+    def _load_epochs(self, first: int) -> None:
+        known, old = self._known_epochs, self._read_old_epochs()
+        if old is not None and (known is None or (old.latest or 0) > (known.latest or 0)):
+            known = old  # an older version of the software ran last
+        if known is not None:
+            self._epochs = known
+            return
+        # Rebuilt from the headers (invariant 15).
+        self._epochs = EpochHistory()
+        for placed in self._headers(first, self._start_offset):
+            self._note_epoch(placed)
+
+    def _read_old_epochs(self) -> EpochHistory | None:
+        if self._old_epochs_path is None:
+            return None
+        try:
+            payload = read_checkpoint(self._files, self._old_epochs_path)
+            return None if payload is None else EpochHistory.load(payload)
+        except (CorruptCheckpointError, ValueError):
+            return None
+
+    def _headers(self, first: int, start: int) -> Iterator[PlacedBatch]:
+        """Headers of all batches from ``start`` up to the recovery point."""
+        if start >= self._recovery_point:
+            return
+        for segment in self._segments[: first + 1]:
+            if segment.tail.next_offset <= start or not segment.size:
+                continue
+            try:
+                position = segment.position_of(max(start, segment.base_offset))
+                with segment.store.reading() as file:
+                    for placed in walk_headers(file, position, segment.size):
+                        if placed.header.base_offset >= start:
+                            yield placed
+            except DamageError as error:
+                raise self._rot_error(segment.store.path, str(error)) from None
+
+    def _note_epoch(self, placed: PlacedBatch) -> None:
+        latest = self._epochs.latest
+        if latest is None or placed.header.leader_epoch > latest:
+            self._epochs.assign(placed.header.leader_epoch, placed.header.base_offset)
+
+    # -- above the recovery point: every byte is verified ------------------------------------------
+    def _scan(self, first: int) -> None:
+        for number in range(first, len(self._segments)):
+            segment = self._segments[number]
+            if number > first and segment.base_offset != self._end_offset:
+                previous = self._segments[number - 1]
+                self._handle_damage(
+                    number - 1, previous.tail.position, "the next segment is missing"
+                )
+                return
+            try:
+                with segment.store.writable() as file:
+                    if number > first:
+                        interval = self._config.index_interval_bytes
+                        segment.resume_indexes(file, self._end_offset, 0, interval)
+                    self._scan_segment(segment, file, segment.store.size)
+            except DamageError as error:
+                self._handle_damage(number, segment.tail.position, str(error))
+                return
+
+    def _scan_segment(self, segment: Segment, file: File, size: int) -> None:
+        for placed in scan_batches(file, segment.tail.position, size):
+            header = placed.header
+            if header.base_offset != self._end_offset:
+                text = f"offset {header.base_offset} instead of {self._end_offset}"
+                raise DamageError(placed.position, text)
+            segment.note_placed(placed, self._config.index_interval_bytes)
+            self._producers.apply(header)
+            self._note_epoch(placed)
+            self._end_offset = header.next_offset
+            self._count(placed.end - placed.position)
+
+    def _count(self, size: int) -> None:
+        self._scanned_bytes += size
+        self._unreported_bytes += size
+        if self._unreported_bytes >= _REPORT_BYTES:
+            self._report(self._unreported_bytes)
+            self._unreported_bytes = 0
+
+    def _handle_damage(self, number: int, position: int, text: str) -> None:
+        """Decide whether damage, found where offset ``_end_offset`` should begin, is rot or a torn
+        tail. Cuts a torn tail, raises for rot."""
+        if self._cut_rot:
+            self._cut(number, position)
+            return
+        damaged, begin = self._segments[number], position
+        for segment in self._segments[number:]:
+            with segment.store.writable() as file:
+                for found in find_headers(file, begin, segment.store.size):
+                    if found.synced_end_offset > self._end_offset:
+                        text += f"; a batch at byte {found.position} of {segment.store.path} "
+                        text += f"was written when {found.synced_end_offset} was synced"
+                        raise self._rot_error(damaged.store.path, text, self._end_offset)
+            self._count(max(0, segment.store.size - begin))
+            begin = 0
+        self._before_cut()
+        self._lost_tail = True
+        self._cut(number, position)
+
+    def _cut(self, number: int, position: int) -> None:
+        for segment in reversed(self._segments[number + 1 :]):
+            self._cut_bytes += segment.store.size
+            segment.remove()
+        del self._segments[number + 1 :]
+        self._files.sync_directory(self._folder)
+        store = self._segments[number].store
+        self._cut_bytes += store.size - position
+        store.truncate(position)
+
+    # -- ready for appends -------------------------------------------------------------------------
+    def _finish(self) -> None:
+        for segment in self._segments[:-1]:
+            if segment.store.is_open:
+                segment.finish()
+                segment.store.retire()
+        if self._compacted.end_offset > self._end_offset:
+            forget_compacted(self._files, self._folder)
+            self._compacted = NOT_COMPACTED
+        active = self._segments[-1]
+        active.take_plain_name()
+        active.store.open_for_writing()
+        with suppress(OSError):  # the log works without both
+            active.store.release_reserve()
+            active.flush_indexes()
+        for segment in self._segments:
+            segment.store.synced_size = segment.store.size
+        # An epoch may have begun beyond the new end.
+        known = (one for one in self._epochs.entries if one.start_offset <= self._end_offset)
+        self._epochs = EpochHistory(known)
+
+    def _write_checkpoints(self) -> bool:
+        """Save the producers at the end of the log, so that the next start need not scan for them.
+        False on a full disk: the log can still be read, and the recovery point stays as it was."""
+        try:
+            self._snapshots.drop_above(self._end_offset)
+            newest = self._snapshots.newest(self._end_offset)
+            if newest is None and self._end_offset == self._segments[0].base_offset:
+                return True  # the log is empty, so it has no producers
+            if newest is None or newest[0] != self._end_offset:
+                self._snapshots.write(self._end_offset, self._producers)
+        except OSError as error:
+            if not is_refusal(error):
+                raise
+            return False
+        return True
+
+    def _rot_error(self, path: str, text: str, offset: int | None = None) -> "_RotFoundError":
+        return _RotFoundError(self._rot(path, text, self._end_offset if offset is None else offset))
+
+    def _rot(self, path: str, text: str, offset: int) -> LogDamagedError:
+        self._end_offset = offset
+        return LogDamagedError(
+            f"{path} is damaged: {text}; the log is offline and nothing was changed",
+            offset=offset,
+            path=path,
+        )
+
+
+class _RotFoundError(Exception):
+    def __init__(self, damage: LogDamagedError) -> None:
+        super().__init__(str(damage))
+        self.damage = damage

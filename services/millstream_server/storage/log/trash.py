@@ -1,0 +1,98 @@
+"""Deleted files and folders whose disk space is not free yet.
+
+The file system frees the blocks of a removed file in one transaction, and every sync of appends
+waits for it: 0.1 to 0.2 s for a file of 256 MB on ext4. So large files are truncated step by step,
+and the caller of ``free_some`` pauses between the steps.
+"""
+
+from collections import deque
+from collections.abc import Iterable
+from threading import Lock
+
+from millstream_server.runtime.system.interfaces import Clock, Files
+from millstream_server.storage.log.segments import DELETED_SUFFIX
+from millstream_server.storage.model.health import DirectoryHealth
+from millstream_server.storage.model.log_key import LOG_FOLDER
+
+# Most files and bytes that one step removes: it takes about 20 ms.
+_STEP_FILES = 64
+_STEP_BYTES = 32 * 1024 * 1024
+
+
+class Trash:
+    """The paths to be removed. Any thread."""
+
+    def __init__(self, files: Files, clock: Clock, health: DirectoryHealth) -> None:
+        self._files = files
+        self._clock = clock
+        self._health = health
+        self._due: deque[str] = deque()
+        # (monotonic time after which the path may be removed, path), in the order of ``take``.
+        self._kept: deque[tuple[int, str]] = deque()
+        self._lock = Lock()
+
+    def take(self, paths: Iterable[str], keep_ms: int = 0) -> None:
+        """Add paths, to be removed after ``keep_ms``."""
+        with self._lock:
+            if keep_ms:
+                until_ms = self._clock.monotonic_ms() + keep_ms
+                self._kept.extend((until_ms, path) for path in paths)
+            else:
+                self._due.extend(paths)
+
+    @property
+    def has_due(self) -> bool:
+        """True if disk space is about to be freed."""
+        return bool(self._due)
+
+    def free_some(self) -> bool:
+        """Remove a limited part of what is due. Returns True if more is left. Only one thread at a
+        time may call this, and never the event loop. Raises StorageError; the rest stays due."""
+        bytes_left = _STEP_BYTES
+        for _ in range(_STEP_FILES):
+            path = self._next()
+            if path is None or bytes_left <= 0:
+                break
+            try:
+                bytes_left -= self._shorten_or_remove(path, bytes_left)
+            except FileNotFoundError:
+                self._done()
+            except OSError as error:
+                self._done()
+                self.take([path])  # at the end of the queue: the others may be removable
+                raise self._health.refusal("removing a deleted file", error) from error
+        return self._next() is not None
+
+    def _next(self) -> str | None:
+        with self._lock:
+            while self._kept and self._kept[0][0] <= self._clock.monotonic_ms():
+                self._due.append(self._kept.popleft()[1])
+            return self._due[0] if self._due else None
+
+    def _done(self) -> None:
+        with self._lock:
+            self._due.popleft()
+
+    def _shorten_or_remove(self, path: str, bytes_left: int) -> int:
+        """Free up to ``bytes_left`` bytes of the next path. Returns how many bytes were freed."""
+        if LOG_FOLDER.match(path.rsplit("/", 1)[-1]) is not None:
+            inside = self._files.list_directory(path)
+            if inside:
+                with self._lock:
+                    self._due.extendleft(f"{path}/{name}" for name in inside)
+                return 0
+            self._files.remove_tree(path)
+            self._done()
+            return 0
+        file = self._files.open(path)
+        try:
+            size = file.size()
+            # Without the suffix, recovery could take a shortened file for one with a torn tail.
+            if size > bytes_left and DELETED_SUFFIX in path:
+                file.truncate(size - bytes_left)
+                return bytes_left
+        finally:
+            file.close()
+        self._files.remove(path)
+        self._done()
+        return size

@@ -1,0 +1,135 @@
+"""The file system as a log directory uses it, with a limit on open file descriptors.
+
+A log keeps the file open that it appends to. With thousands of logs most of them are idle, so files
+that were not used recently are closed, and opened again on demand. A file with unsynced bytes stays
+open, because the kernel reports writeback errors only to descriptors that are open at that time.
+
+Connections may use up all remaining descriptors. So some are reserved for syncs of folders: a sync
+that cannot open its folder would take the directory offline (invariant 32).
+"""
+
+import errno
+from collections.abc import Callable
+from contextlib import suppress
+from threading import Lock
+from typing import ParamSpec, Protocol, TypeVar
+
+from millstream_server.runtime.system.interfaces import File, Files
+
+P = ParamSpec("P")
+T = TypeVar("T")
+_EXHAUSTED = frozenset({errno.EMFILE, errno.ENFILE})
+
+
+class KeptFile(Protocol):
+    """Something that keeps a file open until descriptors are needed elsewhere."""
+
+    # Set to True by every use. ``OpenFiles`` resets it, to find files not used recently.
+    used: bool
+
+    def close_if_quiet(self) -> bool:
+        """Close the file unless it is in use or has unsynced bytes. Returns True if it is
+        closed."""
+
+
+class OpenFiles:
+    """``Files`` with a limit on how many stay open. Any thread; callers must not hold a lock that
+    ``close_if_quiet`` takes."""
+
+    def __init__(self, files: Files, kept_max: int) -> None:
+        self._kept_max = kept_max
+        self._files = files
+        self._reserve_path = ""
+        self._reserve_size = 0
+        self._reserve: list[File] = []
+        self._kept: dict[KeptFile, None] = {}
+        self._lock = Lock()
+        # If no descriptor is free, these close another file and try again.
+        self.open = self._with_room(files.open)
+        self.sync_directory = self._with_room(files.sync_directory, from_reserve=True)
+        self.list_directory = self._with_room(files.list_directory)
+        self.remove_tree = self._with_room(files.remove_tree)
+        self.lock_directory = files.lock_directory
+        self.exists = files.exists
+        self.make_directory = files.make_directory
+        self.rename = files.rename
+        self.remove = files.remove
+        self.disk_usage = files.disk_usage
+
+    def _with_room(
+        self, operation: Callable[P, T], *, from_reserve: bool = False
+    ) -> Callable[P, T]:
+        def run(*args: P.args, **kwargs: P.kwargs) -> T:
+            given_up = False
+            try:
+                while True:
+                    try:
+                        return operation(*args, **kwargs)
+                    except OSError as error:
+                        if error.errno not in _EXHAUSTED:
+                            raise
+                        # Loop, because another thread may take the descriptor that becomes free.
+                        if from_reserve and self._give_up_one():
+                            given_up = True
+                        elif not self._close_some(0):
+                            raise
+            finally:
+                if given_up:
+                    self._fill_reserve()
+
+        return run
+
+    def keep_reserve(self, path: str, size: int) -> None:
+        """Reserve ``size`` descriptors for when no other is free, by opening an existing path."""
+        self._reserve_path, self._reserve_size = path, size
+        self._fill_reserve()
+
+    def _fill_reserve(self) -> None:
+        with self._lock, suppress(OSError):
+            while len(self._reserve) < self._reserve_size:
+                self._reserve.append(self._files.open(self._reserve_path, read_only=True))
+
+    def _give_up_one(self) -> bool:
+        with self._lock:
+            if self._reserve:
+                self._reserve.pop().close()
+                return True
+            return False
+
+    def close(self) -> None:
+        """Close the reserved descriptors."""
+        self._reserve_size = 0
+        while self._give_up_one():
+            pass
+
+    @property
+    def kept(self) -> int:
+        """Number of files that are kept open."""
+        return len(self._kept)
+
+    def keeps_open(self, file: KeptFile) -> None:
+        """Register a file that stays open. May close others to stay within the limit."""
+        with self._lock:
+            self._kept[file] = None
+        if len(self._kept) > self._kept_max:
+            self._close_some(self._kept_max * 3 // 4)
+
+    def closed(self, file: KeptFile) -> None:
+        """Unregister a file that was closed."""
+        with self._lock:
+            self._kept.pop(file, None)
+
+    def _close_some(self, left: int) -> bool:
+        """Close idle files until at most ``left`` are open, starting with those not used since the
+        last call. Returns True if any was closed."""
+        with self._lock:
+            before = len(self._kept)
+            for unused_only in (True, False):
+                for file in tuple(self._kept):
+                    if len(self._kept) <= left:
+                        break
+                    if unused_only and file.used:
+                        file.used = False
+                    elif file.close_if_quiet():
+                        del self._kept[file]
+            return len(self._kept) < before

@@ -1,0 +1,184 @@
+"""Reads a segment file from front to back.
+
+``walk_headers`` reads only the batch headers, ``scan_batches`` verifies both checksums of every
+batch, and ``find_headers`` searches for headers with a correct ``header_crc`` after damage
+(invariant 34). None of them changes the file.
+"""
+
+import re
+import struct
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from millstream.record import BatchHeader, CorruptBatchError, parse_header, verify_batch
+from millstream.record.batch import BROKER_BYTES, HEADER_BYTES, read_frame, verify_header_crc
+from millstream_server.runtime.system.interfaces import File
+
+# Frame tag, varint, header, payload tag, varint: the most bytes needed to parse a header.
+_HEAD_BYTES = 1 + 5 + HEADER_BYTES + 1 + 5
+_NEAR_WINDOW_BYTES = 64 * 1024
+_SMALL_FRAME_BYTES = 4096
+CHUNK_BYTES = 4 * 1024 * 1024
+
+# The tags of a header are at fixed positions in it, so a header can be found anywhere in a file.
+_HEADER_PATTERN = re.compile(
+    rb"(?=\x0d.{4}\x11.{8}\x19.{8}\x25.{4}\x29.{8}\x35.{4}\x3d.{4}\x45.{4}\x4d)", re.DOTALL
+)
+
+
+class DamageError(Exception):
+    """The bytes at a position are not a complete batch in canonical form with correct checksums."""
+
+    def __init__(self, position: int, text: str) -> None:
+        super().__init__(f"at byte {position}: {text}")
+        self.position = position
+
+
+class PlacedBatch(NamedTuple):
+    """A batch header, and the position of its frame in the segment file."""
+
+    header: BatchHeader
+    # First byte of the frame.
+    position: int
+    # Byte after the frame.
+    end: int
+
+
+def walk_headers(file: File, start: int, end: int) -> Iterator[PlacedBatch]:
+    """Yield the batches whose frames fill [start, end) of the file. Verifies ``header_crc`` and
+    that no offsets are missing between batches, but does not read payloads. Raises DamageError."""
+    position = start
+    next_offset = None
+    buffer, buffer_start = b"", start
+    window = _NEAR_WINDOW_BYTES
+    while position < end:
+        inside = position - buffer_start
+        needed = min(_HEAD_BYTES, end - position)
+        if inside + needed > len(buffer):
+            buffer, buffer_start = file.read(position, min(window, end - position)), position
+            inside = 0
+            if len(buffer) < needed:
+                raise DamageError(position, "the file ends early")
+        try:
+            frame = read_frame(buffer, inside, end - buffer_start)
+            header = parse_header(buffer, frame.batch_start, frame.end)
+            verify_header_crc(buffer[frame.batch_start : frame.batch_start + BROKER_BYTES], header)
+        except CorruptBatchError as error:
+            raise DamageError(position, str(error)) from None
+        _check_follows(position, header, next_offset)
+        next_offset = header.next_offset
+        placed = PlacedBatch(header, position, buffer_start + frame.end)
+        yield placed
+        position = placed.end
+        # After a large batch read only a header: the rest of a large window would not be used.
+        small = frame.end - inside <= _SMALL_FRAME_BYTES
+        window = _NEAR_WINDOW_BYTES if small else _HEAD_BYTES
+
+
+def _check_follows(position: int, header: BatchHeader, next_offset: int | None) -> None:
+    """Offsets must be contiguous. Checksums do not detect a missing or misplaced batch (invariant
+    20)."""
+    if next_offset is not None and header.base_offset != next_offset:
+        raise DamageError(position, f"offset {header.base_offset} instead of {next_offset}")
+
+
+def scan_batches(file: File, start: int, end: int) -> Iterator[PlacedBatch]:
+    """Yield the batches whose frames fill [start, end) of the file, and verify every byte. Raises
+    DamageError."""
+    return (placed for placed, _ in read_batches(file, start, end))
+
+
+def read_batches(file: File, start: int, end: int) -> Iterator[tuple[PlacedBatch, bytes]]:
+    """As ``scan_batches``, with the bytes of each batch."""
+    position = start
+    wanted = CHUNK_BYTES
+    while position < end:
+        chunk = file.read(position, min(wanted, end - position))
+        if len(chunk) < min(wanted, end - position):
+            raise DamageError(position, "the file ends early")
+        used = 0
+        for placed in scan_buffer(chunk, position):
+            used = placed.end - position
+            yield placed, chunk[used - placed.header.size : used]
+        if used == 0:
+            # Either a batch larger than a chunk, or damage: the length of the frame shows which.
+            wanted = _frame_bytes(chunk, position, end)
+            if len(chunk) >= wanted:
+                raise DamageError(position, "batch is damaged")
+            continue
+        position += used
+        wanted = CHUNK_BYTES
+
+
+def _frame_bytes(chunk: bytes, position: int, end: int) -> int:
+    try:
+        found = read_frame(chunk, 0, end - position)
+        parse_header(chunk, found.batch_start, found.end)  # fails if the length is wrong
+    except (CorruptBatchError, IndexError, struct.error) as error:
+        raise DamageError(position, str(error)) from None
+    return found.end
+
+
+def scan_buffer(
+    data: bytes, position: int, verify_below: int | None = None
+) -> Iterator[PlacedBatch]:
+    """Yield the complete batches in a buffer that was read at ``position``. Stops before a frame
+    that is cut off by the end of the buffer. Verifies all batches, or only those that begin below
+    the offset ``verify_below``. Raises DamageError."""
+    start = 0
+    next_offset = None
+    while start < len(data):
+        try:
+            frame = read_frame(data, start, len(data))
+        except CorruptBatchError:
+            return  # cut off or damaged: the caller finds out which
+        try:
+            header = parse_header(data, frame.batch_start, frame.end)
+            if verify_below is None or header.base_offset < verify_below:
+                verify_batch(memoryview(data)[frame.batch_start : frame.end], header)
+        except CorruptBatchError as error:
+            raise DamageError(position + start, str(error)) from None
+        _check_follows(position + start, header, next_offset)
+        next_offset = header.next_offset
+        yield PlacedBatch(header, position + start, position + frame.end)
+        start = frame.end
+
+
+class FoundHeader(NamedTuple):
+    """A header found after damage, with the synced end of this replica when it was written."""
+
+    position: int
+    base_offset: int
+    synced_end_offset: int
+
+
+def find_headers(file: File, start: int, end: int) -> Iterator[FoundHeader]:
+    """Yield every header in [start, end) with a correct ``header_crc``, at any position."""
+    position = start
+    while position < end:
+        chunk = file.read(position, min(CHUNK_BYTES, end - position))
+        if not chunk:
+            return
+        for match in _HEADER_PATTERN.finditer(chunk):
+            found = _header_at(chunk, match.start())
+            if found is not None:
+                yield FoundHeader(position + match.start(), *found)
+        if position + len(chunk) >= end:
+            return
+        # Chunks overlap by one byte less than a header, so each header is found exactly once.
+        position += max(1, len(chunk) - HEADER_BYTES + 1)
+
+
+def _header_at(chunk: bytes, start: int) -> tuple[int, int] | None:
+    """(base offset, synced end) of the header at ``start``; None if its checksum is wrong."""
+    if len(chunk) - start < HEADER_BYTES:
+        return None
+    head = chunk[start : start + HEADER_BYTES] + b"\x7a\x00"
+    try:
+        header = parse_header(head)
+        verify_header_crc(head, header)
+    except CorruptBatchError:
+        return None
+    if header.synced_end_offset > header.base_offset:
+        return None  # no replica wrote this
+    return header.base_offset, header.synced_end_offset

@@ -1,0 +1,402 @@
+"""A segment of a log: one store with its two indexes.
+
+The open segment also keeps the positions of its latest batches in memory, so that a read at the
+tail is one ``pread`` without a search. One thread at a time appends; reads may run on any thread at
+the same time. That is safe because ``tail`` is one tuple, replaced only after everything below it
+is in place.
+"""
+
+from bisect import bisect_right
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from threading import Lock
+from typing import NamedTuple
+
+from millstream_server.runtime.system.interfaces import File
+from millstream_server.storage.model.appends import StagedBatch
+from millstream_server.storage.segment.index_file import IndexDamagedError
+from millstream_server.storage.segment.names import SegmentName
+from millstream_server.storage.segment.offset_index import OffsetEntry, OffsetIndex
+from millstream_server.storage.segment.open_files import OpenFiles
+from millstream_server.storage.segment.scan import (
+    DamageError,
+    PlacedBatch,
+    scan_buffer,
+    walk_headers,
+)
+from millstream_server.storage.segment.store import Store
+from millstream_server.storage.segment.time_index import NO_TIMESTAMP_MS, TimeEntry, TimeIndex
+
+LOG_SUFFIX = ".log"
+INDEX_SUFFIX = ".index"
+TIME_INDEX_SUFFIX = ".timeindex"
+_RECENT_BATCHES_MAX = 4096
+# If a search reads more headers than this, the index is of no use and is rebuilt.
+_HOPS_MAX = 512
+_REBUILT_INTERVAL_BYTES = 4096
+
+
+class Tail(NamedTuple):
+    """The end of the bytes that readers may see."""
+
+    next_offset: int
+    position: int
+
+
+class Segment:
+    """One segment of a log. Positions and sizes are bytes of the segment file."""
+
+    def __init__(self, files: OpenFiles, folder: str, name: SegmentName) -> None:
+        stem = f"{folder}/{name.stem}"
+        self.name = name
+        self.base_offset = base_offset = name.base_offset
+        self._files = files
+        self._folder = folder
+        self._rebuild_lock = Lock()
+        self.store = Store(files, stem + LOG_SUFFIX)
+        self.offset_index = OffsetIndex(files, stem + INDEX_SUFFIX, base_offset)
+        self.time_index = TimeIndex(files, stem + TIME_INDEX_SUFFIX, base_offset)
+        self.tail = Tail(base_offset, 0)
+        # Largest timestamps so far; an empty segment has a value below every timestamp.
+        self.max_timestamp_ms = NO_TIMESTAMP_MS
+        self.append_timestamp_ms = NO_TIMESTAMP_MS
+        # Append time of the first batch; None in an empty segment.
+        self.first_append_ms: int | None = None
+        # (positions, base offsets) of the latest batches, both ascending.
+        self._recent: tuple[list[int], list[int]] = ([], [])
+        self._indexed_position = 0
+
+    @property
+    def paths(self) -> tuple[str, str, str]:
+        """The segment's files, the store first."""
+        return self.store.path, self.offset_index.path, self.time_index.path
+
+    @property
+    def size(self) -> int:
+        """Size of the complete frames that readers may see, in bytes."""
+        return self.tail.position
+
+    def create(self) -> None:
+        """Create the segment's file, empty and not synced. Raises OSError."""
+        self.offset_index.clear()
+        self.time_index.clear()
+        self.store.create()
+
+    def remove(self) -> None:
+        """Remove the segment's files, without a sync. Raises OSError."""
+        self.store.retire()
+        for path in self.paths:
+            if self._files.exists(path):
+                self._files.remove(path)
+
+    def take_plain_name(self) -> None:
+        """Give a compacted segment the name of an appended one, durably, because appends may follow
+        in it now: under its own name it would replace segments that begin before its old end.
+        Raises OSError."""
+        if not self.name.is_compacted:
+            return
+        self.name = SegmentName(self.base_offset)
+        stem = f"{self._folder}/{self.name.stem}"
+        for index, suffix in (
+            (self.offset_index, INDEX_SUFFIX),
+            (self.time_index, TIME_INDEX_SUFFIX),
+        ):
+            index.clear()  # it is rebuilt when it is needed
+            index.path = stem + suffix
+        self._files.rename(self.store.path, stem + LOG_SUFFIX)
+        self.store.path = stem + LOG_SUFFIX
+        self._files.sync_directory(self._folder)
+
+    # -- writing -----------------------------------------------------------------------------
+    def append(self, batches: Sequence[StagedBatch], index_interval: int) -> None:
+        """Write batches at the end. After an OSError none of them is readable; call
+        ``store.cut_torn_tail``."""
+        buffers = [buffer for batch in batches for buffer in batch.buffers]
+        self.store.append(buffers, sum(batch.frame_bytes for batch in batches))
+        tail = self.tail
+        positions, bases = self._recent
+        for batch in batches:
+            self.note(
+                OffsetEntry(batch.base_offset, tail.position),
+                batch.max_timestamp_ms,
+                batch.append_timestamp_ms,
+                index_interval,
+            )
+            positions.append(tail.position)
+            bases.append(batch.base_offset)
+            tail = Tail(batch.next_offset, tail.position + batch.frame_bytes)
+        self.tail = tail
+        if len(bases) > _RECENT_BATCHES_MAX:
+            half = _RECENT_BATCHES_MAX // 2
+            self._recent = (positions[-half:], bases[-half:])
+
+    def note(
+        self, entry: OffsetEntry, max_timestamp_ms: int, append_timestamp_ms: int, interval: int
+    ) -> None:
+        """Update the indexes and timestamps for a batch that is at ``entry``."""
+        if entry.position and entry.position - self._indexed_position >= interval:
+            self.offset_index.add(entry)
+            self.time_index.add(
+                TimeEntry(entry.offset, self.max_timestamp_ms, self.append_timestamp_ms)
+            )
+            self._indexed_position = entry.position
+        if max_timestamp_ms > self.max_timestamp_ms:
+            self.max_timestamp_ms = max_timestamp_ms
+        if append_timestamp_ms > self.append_timestamp_ms:
+            self.append_timestamp_ms = append_timestamp_ms
+        if self.first_append_ms is None:
+            self.first_append_ms = append_timestamp_ms
+
+    def note_placed(self, placed: PlacedBatch, interval: int) -> None:
+        """Update indexes, timestamps, latest positions and tail for a batch found in the file."""
+        header = placed.header
+        entry = OffsetEntry(header.base_offset, placed.position)
+        self.note(entry, header.max_timestamp_ms, header.append_timestamp_ms, interval)
+        positions, bases = self._recent
+        positions.append(placed.position)
+        bases.append(header.base_offset)
+        if len(bases) > _RECENT_BATCHES_MAX:
+            half = _RECENT_BATCHES_MAX // 2
+            self._recent = (positions[-half:], bases[-half:])
+        self.tail = Tail(header.next_offset, placed.end)
+
+    def finish(self) -> None:
+        """Write the indexes of a segment that gets no more appends."""
+        self.time_index.add(
+            TimeEntry(self.tail.next_offset, self.max_timestamp_ms, self.append_timestamp_ms)
+        )
+        with suppress(OSError):  # indexes are hints: missing entries are rebuilt from the headers
+            self.flush_indexes()
+        self._recent = ([], [])
+
+    def flush_indexes(self) -> None:
+        """Write the index entries that are only in memory. Raises OSError."""
+        self.offset_index.flush()
+        self.time_index.flush()
+
+    # -- finding -----------------------------------------------------------------------------
+    def knows_position(self, offset: int) -> bool:
+        """True if the batch that holds the offset is among the latest ones."""
+        bases = self._recent[1]
+        return bool(bases) and bases[0] <= offset
+
+    def position_of(self, offset: int) -> int:
+        """Position of the frame that holds an offset below the tail. Raises DamageError."""
+        positions, bases = self._recent
+        if bases and bases[0] <= offset:
+            return positions[bisect_right(bases, offset) - 1]
+        walked = 0
+        with self.store.reading() as file:
+            for placed in self._walk_to(file, offset):
+                if offset < placed.header.base_offset:
+                    break
+                if offset < placed.header.next_offset:
+                    if walked > _HOPS_MAX:
+                        self._rebuild_indexes(file)
+                    return placed.position
+                walked += 1
+        raise DamageError(self.size, f"offset {offset} is not at its expected position")
+
+    def _walk_to(self, file: File, offset: int) -> Iterator[PlacedBatch]:
+        """Batches from the last index entry at or below the offset onwards. Raises DamageError."""
+        position = 0
+        try:
+            position = self._indexed_position_of(file, offset)
+        except IndexDamagedError:
+            self._rebuild_indexes(file)
+            with suppress(IndexDamagedError):  # damaged again: the walk only takes longer
+                position = self._indexed_position_of(file, offset)
+        return walk_headers(file, position, self.size)
+
+    def _indexed_position_of(self, file: File, offset: int) -> int:
+        entry = self.offset_index.last_at_or_below(offset)
+        if entry is None:
+            return 0
+        if entry.offset > offset:
+            raise IndexDamagedError("the entries are not in order")
+        self._check_entry(file, entry, self.size)
+        return entry.position
+
+    def _rebuild_indexes(self, file: File) -> None:
+        """Rebuild both indexes of a closed segment from its batch headers (invariant 35). Does
+        nothing for the open segment, whose entries are in memory. Raises DamageError."""
+        if self.store.is_open:
+            return
+        with self._rebuild_lock:
+            copy = Segment(self._files, self._folder, self.name)
+            for placed in walk_headers(file, 0, self.size):
+                copy.note_placed(placed, _REBUILT_INTERVAL_BYTES)
+            copy.time_index.add(
+                TimeEntry(copy.tail.next_offset, copy.max_timestamp_ms, copy.append_timestamp_ms)
+            )
+            with suppress(OSError):  # then the entries stay in memory
+                self.offset_index.replace(copy.offset_index.pending())
+                self.time_index.replace(copy.time_index.pending())
+                if not self._files.exists(self.store.path):  # the segment was removed meanwhile
+                    self.offset_index.clear()
+                    self.time_index.clear()
+
+    def _check_entry(self, file: File, entry: OffsetEntry, end: int) -> None:
+        try:
+            first = next(walk_headers(file, entry.position, end), None)
+        except DamageError:
+            first = None
+        if first is None or first.header.base_offset != entry.offset:
+            raise IndexDamagedError(f"no batch {entry.offset} at {entry.position}")
+
+    def read(self, offset: int, bytes_max: int, end_offset: int, verified_end: int) -> bytes:
+        """Complete frames, starting with the batch that holds ``offset``; see ``Log.read``. Both
+        checksums are verified for batches below ``verified_end``. Raises DamageError,
+        FileNotFoundError."""
+        tail = self.tail
+        positions, bases = self._recent
+        if bases and bases[0] <= offset:
+            first = bisect_right(bases, offset) - 1
+            start = positions[first]
+            last = len(bases) if end_offset >= tail.next_offset else None
+            end = tail.position
+            if last is None:
+                # Leave out the batch that begins at or below end_offset but ends beyond it.
+                end = positions[bisect_right(bases, end_offset) - 1]
+            if end - start > bytes_max:
+                fitting = bisect_right(positions, start + bytes_max) - 1
+                if fitting <= first:
+                    fitting = first + 1
+                if fitting < len(bases) and positions[fitting] < end:
+                    end = positions[fitting]
+            if end <= start:
+                return b""
+            if offset >= verified_end:
+                with self.store.reading() as file:
+                    return file.read(start, end - start)
+            bytes_max = end - start  # so nothing is read in vain, and nothing has to be cut off
+        return self._read_cold(offset, bytes_max, end_offset, verified_end)
+
+    def _read_cold(self, offset: int, bytes_max: int, end_offset: int, verified_end: int) -> bytes:
+        start = self.position_of(offset)
+        with self.store.reading() as file:
+            wanted = bytes_max
+            while True:
+                length = min(wanted, self.size - start)
+                data = file.read(start, length)
+                if len(data) < length:  # something else truncated the file
+                    raise DamageError(start + len(data), "the file ends early")
+                used, cut_off = self._usable(data, offset, start, end_offset, verified_end)
+                if used or not cut_off:
+                    return data if used == len(data) else data[:used]
+                # The first batch is larger than the requested size.
+                first = next(walk_headers(file, start, self.size))
+                if first.end - start <= len(data):
+                    raise DamageError(start, "batch is damaged")
+                wanted = first.end - start
+
+    def _usable(
+        self, data: bytes, offset: int, start: int, end_offset: int, verified_end: int
+    ) -> tuple[int, bool]:
+        """(size of the complete frames that end at or below end_offset, true if the data ends
+        within a frame). Raises DamageError unless the first frame holds ``offset``."""
+        used = 0
+        for placed in scan_buffer(data, start, verify_below=verified_end):
+            if used == 0 and not placed.header.base_offset <= offset < placed.header.next_offset:
+                raise DamageError(start, f"offset {offset} is not at its expected position")
+            if placed.header.next_offset > end_offset:
+                return used, False
+            used = placed.end - start
+        return used, used < len(data)
+
+    # -- loading and rebuilding ----------------------------------------------------------------
+    def resume_indexes(self, file: File, end_offset: int, end: int, interval: int) -> None:
+        """Load a segment whose frames below ``end_offset`` can be trusted: keep the index entries
+        that are correct, and read the headers after the last of them. Afterwards ``tail`` is at
+        ``end_offset``, or at the last batch boundary before it. Raises DamageError, OSError."""
+        self._forget()
+        self.offset_index.open()
+        self.time_index.open()
+        start = 0
+        try:
+            self.offset_index.truncate(end_offset)
+            last = self.offset_index.last
+            self.time_index.truncate(last.offset + 1 if last else self.base_offset)
+            if last is not None:
+                self._check_entry(file, last, end)
+                times = self.time_index.last
+                if times is None or times.offset != last.offset:
+                    raise IndexDamagedError("the indexes do not end together")
+                start = last.position
+                self.max_timestamp_ms = times.max_timestamp_ms
+                self.append_timestamp_ms = times.append_timestamp_ms
+                self.tail = Tail(last.offset, start)
+                self._indexed_position = start
+                first = next(walk_headers(file, 0, end))
+                self.first_append_ms = first.header.append_timestamp_ms
+        except IndexDamagedError:
+            self._forget(clear_files=True)
+            start = 0
+        if self.tail.next_offset >= end_offset:
+            return
+        for placed in walk_headers(file, start, end):
+            if placed.header.next_offset > end_offset:
+                return
+            self.note_placed(placed, interval)
+            if placed.header.next_offset == end_offset:
+                return  # do not even read what follows: it cannot be trusted
+
+    def _forget(self, *, clear_files: bool = False) -> None:
+        self.tail = Tail(self.base_offset, 0)
+        self.max_timestamp_ms = self.append_timestamp_ms = NO_TIMESTAMP_MS
+        self.first_append_ms = None
+        self._recent = ([], [])
+        self._indexed_position = 0
+        if clear_files:
+            self.offset_index.clear()
+            self.time_index.clear()
+
+    def load_times(self, end_offset: int) -> None:
+        """Load the largest timestamps of a closed segment that ends at ``end_offset`` from its time
+        index, or from its batch headers. Raises DamageError, FileNotFoundError."""
+        if self.append_timestamp_ms != NO_TIMESTAMP_MS:
+            return
+        last = self._closing_entry()
+        if last is None or last.offset != end_offset:
+            with self.store.reading() as file:
+                self._rebuild_indexes(file)
+            last = self._closing_entry()
+        if last is not None:
+            self.max_timestamp_ms = last.max_timestamp_ms
+            self.append_timestamp_ms = last.append_timestamp_ms
+
+    def load_first_append_ms(self) -> int:
+        """The append time of the first batch of a segment that is not empty. Raises DamageError,
+        OSError."""
+        if self.first_append_ms is None:
+            with self.store.reading() as file:
+                first = next(walk_headers(file, 0, self.size))
+            self.first_append_ms = first.header.append_timestamp_ms
+        return self.first_append_ms
+
+    def _closing_entry(self) -> TimeEntry | None:
+        try:
+            return self.time_index.last
+        except IndexDamagedError:
+            return None
+
+    def truncate(self, offset: int, interval: int) -> None:
+        """Cut everything from ``offset`` onwards and sync. The segment must be open for writing.
+        Raises DamageError, OSError."""
+        with self.store.writable() as file:
+            self.resume_indexes(file, offset, self.store.size, interval)
+        self.store.truncate(self.tail.position)
+
+    def position_before_time(self, timestamp_ms: int, *, by_append_time: bool) -> int:
+        """A position before all batches that have this timestamp or a later one. Raises
+        DamageError."""
+        with suppress(IndexDamagedError):
+            entry = self.time_index.last_below_time(timestamp_ms, by_append_time=by_append_time)
+            if entry is not None:
+                is_end = entry.offset >= self.tail.next_offset
+                return 0 if is_end else self.position_of(entry.offset)
+        return 0
+
+    def newest_ms(self, *, by_append_time: bool) -> int:
+        """The largest append time, or the largest timestamp from a producer."""
+        return self.append_timestamp_ms if by_append_time else self.max_timestamp_ms

@@ -1,0 +1,205 @@
+"""The bytes of a segment: a file of frames, written at the end and read anywhere.
+
+The open segment keeps one descriptor for writing and reading. It may be closed when the segment is
+idle and others need a descriptor (``open_files.py``). A closed segment opens its file for each
+read, so that thousands of segments need no descriptors, and a file can be removed while it is being
+read. Opening takes about 10 µs; a read that is not cached takes milliseconds.
+"""
+
+import errno
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from threading import Lock
+
+from millstream_server.runtime.system.interfaces import File
+from millstream_server.storage.segment.open_files import OpenFiles
+
+# Smaller files get no reserved blocks: most partitions stay small.
+_RESERVE_FROM_BYTES = 64 * 1024
+
+
+class Store:
+    """One segment file. One thread at a time writes; any thread may read."""
+
+    def __init__(self, files: OpenFiles, path: str) -> None:
+        self._files = files
+        self.path = path
+        # Size of the complete frames in the file. Readers use the segment's ``tail`` instead.
+        self.size = 0
+        # How much of that is known to be on the disk.
+        self.synced_size = 0
+        # True from ``create`` or ``open_for_writing`` until ``retire``.
+        self.is_open = False
+        # See ``KeptFile``.
+        self.used = True
+        self._file: File | None = None
+        self._allocated = 0
+        # True while the file may end with part of a failed write.
+        self._torn = False
+        # Number of current users of the descriptor. After ``retire`` the last one closes it.
+        self._users = 0
+        self._lock = Lock()
+
+    def create(self) -> None:
+        """Create an empty file and open it. Its directory entry is not synced yet."""
+        self._file = self._files.open(self.path, create=True)
+        self._file.truncate(0)
+        self.size = self.synced_size = 0
+        self.is_open = True
+        self._files.keeps_open(self)
+
+    def open_for_writing(self) -> None:
+        """Open an existing file, and take over its size."""
+        self.is_open = True
+        with self.writable() as file:
+            self.size = file.size()
+            self._allocated = self.size + file.reserved()  # from an earlier process
+
+    def measure(self) -> None:
+        """Read the size of a file without keeping it open."""
+        with self.reading() as file:
+            self.size = self.synced_size = file.size()
+
+    @contextmanager
+    def writable(self) -> Iterator[File]:
+        """The file, opened if necessary, which stays open during this context. Raises OSError, with
+        EBADF for a closed segment."""
+        with self._lock:
+            kept = self._file
+        opened = self._files.open(self.path) if kept is None and self.is_open else None
+        with self._lock:
+            if not self.is_open or (self._file is None and opened is None):
+                if opened is not None:
+                    opened.close()
+                raise OSError(errno.EBADF, f"{self.path} is closed")
+            if self._file is None:
+                self._file = opened
+            elif opened is not None:  # another thread has just opened it
+                opened.close()
+                opened = None
+            file = self._file
+            assert file is not None
+            self._users += 1
+            self.used = True
+        try:
+            if opened is not None:
+                self._files.keeps_open(self)
+            yield file
+        finally:
+            self._leave(file)
+
+    def append(self, buffers: Sequence[bytes | memoryview], size: int) -> None:
+        """Write ``size`` bytes at the end. After an OSError call ``cut_torn_tail``."""
+        with self.writable() as file:
+            self._torn = True
+            file.write(self.size, buffers)
+            self.size += size
+            self._torn = False
+
+    @property
+    def reserved_bytes(self) -> int:
+        """Disk space that is reserved after the end of the file for future appends."""
+        return max(0, self._allocated - self.size)
+
+    def reserve(self, ahead_max: int) -> None:
+        """Reserve as many bytes after the end as the file has, up to ``ahead_max``. Does nothing
+        while at least half of that is reserved."""
+        ahead = min(ahead_max, self.size)
+        if ahead >= _RESERVE_FROM_BYTES and self.reserved_bytes < ahead // 2:
+            begin, end = self.size + self.reserved_bytes, self.size + ahead
+            with self.writable() as file:
+                file.allocate(begin, end - begin)
+            self._allocated = end
+
+    def cut_torn_tail(self) -> None:
+        """Cut what a failed write left after the last complete append (invariant 33). Raises
+        OSError; then the file is unusable."""
+        if not self._torn:  # nothing was written
+            return
+        with self.writable() as file:
+            if file.size() != self.size:
+                file.truncate(self.size)
+                self._allocated = 0
+            self._torn = False
+
+    def truncate(self, size: int) -> None:
+        """Cut the file to ``size`` bytes and sync it."""
+        with self.writable() as file:
+            file.truncate(size)
+            self.size = size
+            self._allocated = 0
+            file.sync()
+            self.synced_size = size
+
+    def sync(self) -> None:
+        """Sync everything written so far, with fdatasync. Raises OSError: fatal (invariant 32)."""
+        target = self.size
+        if self.synced_size < target:
+            with self.writable() as file:
+                file.sync()
+            self.synced_size = target
+
+    def release_reserve(self) -> None:
+        """Free the blocks reserved after the end."""
+        if self.reserved_bytes:
+            with self.writable() as file:
+                file.truncate(self.size)
+            self._allocated = 0
+
+    @contextmanager
+    def reading(self) -> Iterator[File]:
+        """The file for reading. It stays readable if it is retired or removed in this context.
+        Raises FileNotFoundError if it was removed before."""
+        with self._lock:
+            file = self._file if self.is_open else None
+            if file is not None:
+                self._users += 1
+                self.used = True
+        if file is None:
+            opened = self._files.open(self.path, read_only=True)
+            try:
+                yield opened
+            finally:
+                opened.close()
+            return
+        try:
+            yield file
+        finally:
+            self._leave(file)
+
+    def _leave(self, file: File) -> None:
+        with self._lock:
+            self._users -= 1
+            closes = not self.is_open and self._users == 0
+            if closes:
+                self._close(file)
+        if closes:
+            self._files.closed(self)
+
+    def close_if_quiet(self) -> bool:
+        """See ``KeptFile``."""
+        with self._lock:
+            if self._file is None:
+                return True
+            if self._users or self._torn or self.synced_size < self.size:
+                return False
+            if self.reserved_bytes:
+                with suppress(OSError):  # harmless: it only uses disk space
+                    self._file.truncate(self.size)
+                    self._allocated = 0
+            self._close(self._file)
+            return True
+
+    def retire(self) -> None:
+        """Close the descriptor as soon as it is not in use."""
+        with self._lock:
+            self.is_open = False
+            closes = self._file is not None and self._users == 0
+            if closes and self._file is not None:
+                self._close(self._file)
+        if closes:
+            self._files.closed(self)
+
+    def _close(self, file: File) -> None:
+        file.close()
+        self._file = None

@@ -1,0 +1,1 @@
+"""Programs for developers: benchmarks, campaigns, the demo, code generators and checks."""

@@ -1,0 +1,135 @@
+"""``make bench-peers``: Millstream and other systems, with the same records and promises.
+
+Variables: RECORDS (of 100 B; a fifth of it for 1 KiB), REPEAT (medians are printed, with the lowest
+and the highest run), SECONDS (of each latency run), READS (how often a turn reads its records; the
+median counts), ONLY (a choice of systems, such as ``millstream,kafka``), PROGRAMS (a folder that
+keeps the programs of the others for the next time).
+``ONLY=millstream-kafka,kafka`` runs the same clients with the same settings on both.
+
+The systems take turns, each alone on the machine and with fresh servers. Everything is installed
+into a temporary folder, which is removed in the end. A system that cannot be had is left out.
+"""
+
+import os
+import signal
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+from tools.benchmarks.peers.install import NotInstalledError, python_packages
+from tools.benchmarks.peers.servers.peer import StartError
+from tools.benchmarks.peers.systems import KAFKA_LIBRARIES, SYSTEMS
+from tools.benchmarks.peers.table import Figures, advantages, table
+from tools.benchmarks.peers.turn import Turn
+from tools.figures import integer, print_result, progress
+
+
+class Comparison:
+    """The systems that can be had, and their figures so far."""
+
+    def __init__(self, programs: Path, records: int, seconds: int, reads: int) -> None:
+        self._programs = programs
+        self._records = records
+        self._seconds = seconds
+        self._reads = reads
+        self.versions: dict[str, str] = {}
+        # Runs of each measure, by column of the table.
+        self.figures: dict[str, dict[str, list[float]]] = {}
+        self.notes: list[str] = []
+
+    def install(self, key: str) -> None:
+        """Get a system, or note why not."""
+        system = SYSTEMS[key]
+        progress(f"installing {system.name}")
+        folder = self._programs / key
+        folder.mkdir(parents=True, exist_ok=True)
+        try:
+            server = system.servers.install(folder)
+            packages = python_packages(system.servers.packages, self._packages(key))
+        except NotInstalledError as error:
+            self.notes.append(f"{system.name} is left out: {error}.")
+            progress(self.notes[-1])
+            return
+        self.versions[key] = ", ".join([server, *packages])
+        for library in system.libraries:
+            self.figures[f"{system.name}, {library.name}"] = {}
+
+    def take_turn(self, key: str) -> None:
+        """Measure a system once."""
+        system = SYSTEMS[key]
+        with tempfile.TemporaryDirectory(prefix=f"millstream-bench-{key}-") as folder:
+            servers = system.servers(self._programs / key, Path(folder))
+            turn = Turn(
+                system, servers, self._packages(key), self._records, self._seconds, self._reads
+            )
+            progress(f"starting {system.name}")
+            try:
+                servers.start()
+                turn.measure()
+            except StartError as error:
+                turn.failures.append(f"{system.name} does not start: {error}")
+            finally:
+                servers.stop()
+        self.notes += turn.failures
+        for library, figures in turn.results.items():
+            for measure, value in figures.items():
+                runs = self.figures[f"{system.name}, {library}"].setdefault(measure, [])
+                runs.append(value)
+
+    def against_kafka(self) -> dict[str, Figures]:
+        """Millstream's advantages, for each library that was measured on both."""
+        return {
+            library.name: advantages(ours, theirs)
+            for library in KAFKA_LIBRARIES
+            if (ours := self.figures.get(f"Millstream, {library.name}"))
+            and (theirs := self.figures.get(f"Kafka, {library.name}"))
+        }
+
+    def _packages(self, key: str) -> Path:
+        return self._programs / f"{key}-python"
+
+
+def main() -> int:
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # so that all servers are ended
+    records = integer("RECORDS", 200_000)
+    repeat = integer("REPEAT", 3)
+    seconds = integer("SECONDS", 5)
+    reads = integer("READS", 1)
+    chosen = (os.environ.get("ONLY") or ",".join(SYSTEMS)).split(",")
+    if unknown := set(chosen) - set(SYSTEMS):
+        print(f"ONLY: unknown {', '.join(unknown)}; known: {', '.join(SYSTEMS)}", file=sys.stderr)
+        return 2
+    begin = time.monotonic()
+    with tempfile.TemporaryDirectory(prefix="millstream-bench-programs-") as folder:
+        programs = Path(os.environ.get("PROGRAMS") or folder).absolute()
+        comparison = Comparison(programs, records, seconds, reads)
+        for key in chosen:
+            comparison.install(key)
+        for _ in range(repeat):
+            for key in comparison.versions:
+                comparison.take_turn(key)
+    print(table(comparison.figures))
+    if against_kafka := comparison.against_kafka():
+        print("\nThe same clients on both; above 1, Millstream is better than Kafka:\n")
+        print(table(against_kafka))
+    print("\n" + "; ".join(comparison.versions.values()))
+    for note in comparison.notes:
+        print(note)
+    print_result(
+        {
+            "records": records,
+            "repeat": repeat,
+            "reads": reads,
+            "versions": comparison.versions,
+            "notes": comparison.notes,
+            "figures": comparison.figures,
+            "against_kafka": against_kafka,
+            "seconds": round(time.monotonic() - begin, 1),
+        }
+    )
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

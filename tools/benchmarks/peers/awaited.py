@@ -1,0 +1,48 @@
+"""What aiokafka and our asyncio client do in the same way."""
+
+import time
+from typing import Any
+
+from tools.benchmarks.peers.client import Rate
+from tools.benchmarks.peers.log_lines import PARTITIONS, Load
+from tools.benchmarks.peers.paced import PacedRecords
+
+
+async def produce(producer: Any, topic: str, load: Load) -> Rate:
+    """Send all records, a call for each, until they are acknowledged."""
+    await send_first(producer, topic)
+    receipts = []
+    begin = time.perf_counter()
+    for chunk in load.chunks():
+        for partition, key, value in chunk:
+            receipts.append(await producer.send(topic, value, key=key, partition=partition))
+    await producer.flush()
+    seconds = time.perf_counter() - begin
+    for receipt in receipts:
+        receipt.result()
+    return len(receipts), seconds
+
+
+async def send_first(producer: Any, topic: str) -> None:
+    """The first records wait for connections and the producer's id, up to a second."""
+    for partition in range(PARTITIONS):
+        await producer.send_and_wait(topic, b"", partition=partition)
+
+
+async def consume(consumer: Any, partitions: list[Any], records: int) -> Rate:
+    """Read partitions from the start, an object for each record."""
+    count = 0
+    begin = time.perf_counter()
+    consumer.assign(partitions)
+    while count < records:
+        batches = await consumer.getmany(timeout_ms=1000, max_records=10_000)
+        count += sum(map(len, batches.values()))
+    return count, time.perf_counter() - begin
+
+
+async def read_paced(consumer: Any, records: PacedRecords) -> None:
+    """Read records until cancelled."""
+    while True:
+        for batch in (await consumer.getmany(timeout_ms=1000)).values():
+            for record in batch:
+                records.received(record.value or b"")

@@ -1,0 +1,47 @@
+"""Producers that call a function for each delivery: confluent-kafka's, and ours, which has the same
+methods."""
+
+import time
+from typing import Any
+
+from tools.benchmarks.peers.client import Rate
+from tools.benchmarks.peers.log_lines import Load
+from tools.benchmarks.peers.paced import PacedRecords, send_paced_blocking
+
+
+def produce(producer: Any, topic: str, load: Load) -> Rate:
+    """Send all records, a call for each, until they are acknowledged."""
+    delivered = 0
+
+    def on_delivery(error: object, _: object) -> None:
+        nonlocal delivered
+        delivered += error is None
+
+    begin = time.perf_counter()
+    for chunk in load.chunks():
+        for partition, key, value in chunk:
+            while True:
+                try:
+                    producer.produce(topic, value, key, partition, on_delivery)
+                    break
+                except BufferError:
+                    producer.poll(0.01)
+        producer.poll(0)
+    producer.flush()
+    return delivered, time.perf_counter() - begin
+
+
+def produce_paced(producer: Any, topic: str, records: PacedRecords) -> None:
+    """Send each record when it is due, and again if it fails."""
+
+    def send(number: int) -> None:
+        def on_delivery(error: object, _: object) -> None:
+            if error is None:
+                records.acknowledged(number)
+            else:
+                send(number)
+
+        partition, key, value = records.lines[number]
+        producer.produce(topic, value, key, partition, on_delivery)
+
+    send_paced_blocking(records, send, producer.poll)

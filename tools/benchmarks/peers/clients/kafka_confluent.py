@@ -1,0 +1,113 @@
+"""Kafka's client confluent-kafka."""
+
+import threading
+import time
+from contextlib import nullcontext
+from typing import Any
+
+from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
+
+from tools.benchmarks.peers.background import in_background
+from tools.benchmarks.peers.callbacks import produce, produce_paced
+from tools.benchmarks.peers.client import LINGER_MS, Rate
+from tools.benchmarks.peers.clients.kafka_topics import KafkaClient
+from tools.benchmarks.peers.log_lines import PARTITIONS, Load
+from tools.benchmarks.peers.paced import PacedRecords
+
+_TIMEOUT_S = 10
+
+
+class Client(KafkaClient):
+    """``Producer`` with a callback for each record, and ``Consumer``."""
+
+    def _producer(self, topic: str, linger_ms: int) -> Producer:
+        producer = Producer(
+            {
+                "bootstrap.servers": self.connection["bootstrap"],
+                "acks": "all",
+                "enable.idempotence": True,
+                "linger.ms": linger_ms,
+            }
+        )
+        producer.list_topics(topic, timeout=_TIMEOUT_S)
+        return producer
+
+    def _used_producer(self, topic: str) -> Producer:
+        """Its first records wait for connections and its id, up to a second."""
+        producer = self._producer(topic, LINGER_MS)
+        for partition in range(PARTITIONS):
+            producer.produce(topic, b"", partition=partition)
+        producer.flush()
+        return producer
+
+    def _consumer(self, topic: str) -> Consumer:
+        consumer = Consumer(
+            {
+                "bootstrap.servers": self.connection["bootstrap"],
+                "group.id": "bench",
+                "enable.auto.commit": False,
+                # Its default of 1 s for a full queue would be most of the time of a run.
+                "fetch.queue.backoff.ms": 10,
+            }
+        )
+        # Without knowing the leaders, it first waits for half a second.
+        consumer.list_topics(topic, timeout=_TIMEOUT_S)
+        return consumer
+
+    def produce(self, topic: str, load: Load) -> Rate:
+        return produce(self._used_producer(topic), topic, load)
+
+    def produce_bulk(self, topic: str, load: Load) -> Rate:
+        count = 0
+        producer = self._used_producer(topic)
+        begin = time.perf_counter()
+        for chunk in load.chunks():
+            messages: list[dict[str, Any]] = [
+                {"value": value, "key": key, "partition": partition}
+                for partition, key, value in chunk
+            ]
+            while messages:
+                try:
+                    count += producer.produce_batch(topic, messages)
+                    messages = [message for message in messages if "_error" in message]
+                except BufferError:
+                    pass
+                if messages:
+                    for message in messages:
+                        message.pop("_error", None)
+                    producer.poll(0.01)
+        producer.flush()
+        return count, time.perf_counter() - begin
+
+    def consume(self, topic: str, records: int) -> Rate:
+        consumer = self._consumer(topic)
+        count = 0
+        begin = time.perf_counter()
+        consumer.assign(_partitions(topic, OFFSET_BEGINNING))
+        while count < records:
+            for message in consumer.consume(10_000, 0.1):
+                count += message.error() is None
+        seconds = time.perf_counter() - begin
+        consumer.close()
+        return count, seconds
+
+    def send_paced(self, topic: str, records: PacedRecords) -> None:
+        def read(ready: threading.Event, over: threading.Event) -> None:
+            consumer = self._consumer(topic)
+            # The topic is empty: its start is its end.
+            consumer.assign(_partitions(topic, OFFSET_BEGINNING))
+            consumer.poll(1)
+            ready.set()
+            while not over.is_set():
+                message = consumer.poll(0.1)
+                if message is not None and message.error() is None:
+                    records.received(message.value())
+            consumer.close()
+
+        producer = self._producer(topic, 0)
+        with in_background(read) if records.are_received else nullcontext():
+            produce_paced(producer, topic, records)
+
+
+def _partitions(topic: str, offset: int) -> list[TopicPartition]:
+    return [TopicPartition(topic, number, offset) for number in range(PARTITIONS)]

@@ -1,0 +1,82 @@
+"""Millstream's blocking client, with a callback for each record as with confluent-kafka."""
+
+import threading
+import time
+from contextlib import nullcontext
+
+from millstream import Consumer, Producer
+from tools.benchmarks.peers.background import in_background
+from tools.benchmarks.peers.callbacks import produce, produce_paced
+from tools.benchmarks.peers.client import LINGER_MS, Rate
+from tools.benchmarks.peers.clients.millstream_topics import MillstreamClient, partitions_of
+from tools.benchmarks.peers.log_lines import PARTITIONS, Load
+from tools.benchmarks.peers.paced import PacedRecords
+
+
+class Client(MillstreamClient):
+    """``Producer`` and ``Consumer``."""
+
+    def _producer(self, linger_ms: int) -> Producer:
+        return Producer(bootstrap_servers=self.connection["bootstrap"], linger_ms=linger_ms)
+
+    def _consumer(self, offset_reset: str) -> Consumer:
+        bootstrap = self.connection["bootstrap"]
+        return Consumer(bootstrap_servers=bootstrap, auto_offset_reset=offset_reset)
+
+    def produce(self, topic: str, load: Load) -> Rate:
+        with self._producer(LINGER_MS) as producer:
+            _send_first(producer, topic)
+            return produce(producer, topic, load)
+
+    def produce_bulk(self, topic: str, load: Load) -> Rate:
+        count = 0
+        with self._producer(LINGER_MS) as producer:
+            _send_first(producer, topic)
+            begin = time.perf_counter()
+            for chunk in load.chunks():
+                producer.send_many(topic, chunk.values, keys=chunk.keys)
+                count += len(chunk)
+            producer.flush()
+            return count, time.perf_counter() - begin
+
+    def consume(self, topic: str, records: int) -> Rate:
+        with self._consumer("earliest") as consumer:
+            count = 0
+            begin = time.perf_counter()
+            consumer.assign(partitions_of(topic))
+            while count < records:
+                count += len(consumer.consume(10_000, 1))
+            return count, time.perf_counter() - begin
+
+    def consume_columns(self, topic: str, records: int) -> Rate:
+        with self._consumer("earliest") as consumer:
+            count = 0
+            begin = time.perf_counter()
+            consumer.assign(partitions_of(topic))
+            while count < records:
+                count += len(consumer.consume_batch(1) or ())
+            return count, time.perf_counter() - begin
+
+    def send_paced(self, topic: str, records: PacedRecords) -> None:
+        def read(ready: threading.Event, over: threading.Event) -> None:
+            with self._consumer("latest") as consumer:
+                consumer.assign(partitions_of(topic))
+                for partition in partitions_of(topic):
+                    consumer.position(partition)
+                ready.set()
+                while not over.is_set():
+                    record = consumer.poll(0.1)
+                    if record is not None:
+                        records.received(record.value or b"")
+
+        with (
+            self._producer(0) as producer,
+            in_background(read) if records.are_received else nullcontext(),
+        ):
+            produce_paced(producer, topic, records)
+
+
+def _send_first(producer: Producer, topic: str) -> None:
+    """As for Kafka, connections are there when the time begins."""
+    for partition in range(PARTITIONS):
+        producer.send_and_wait(topic, b"", partition=partition)

@@ -1,0 +1,187 @@
+"""RabbitMQ's client rstream: a stream for each partition."""
+
+import asyncio
+import time
+from collections.abc import Callable
+from typing import Any
+
+from rstream import Consumer, ConsumerOffsetSpecification, OffsetType, Producer, ServerError
+from rstream.exceptions import ClientError
+from rstream.recovery import BackOffRecoveryStrategy
+
+from tools.benchmarks.peers import client
+from tools.benchmarks.peers.client import Rate
+from tools.benchmarks.peers.log_lines import PARTITIONS, Chunk, Load
+from tools.benchmarks.peers.paced import PacedRecords, send_paced
+from tools.benchmarks.peers.servers.peer import NODES
+
+_TIMEOUT_S = 5
+_RETRY_S = 0.1
+_BATCH_RECORDS = 200
+# Records on their way at most.
+_WINDOW_RECORDS = 10_000
+# Frames with records that the servers may send ahead.
+_CREDIT = 50
+_RETRIABLE = (ServerError, ClientError, OSError, TimeoutError)
+
+
+class Client(client.Client):
+    """``send``, ``send_batch`` and ``subscribe``."""
+
+    async def _connect(self, kind: Callable[..., Any]) -> Any:
+        """A producer or consumer that is connected to any living node."""
+        error: Exception = OSError("no node answers")
+        for port in self.connection["ports"]:
+            # Its own recovery waits for 2 to 9 s.
+            made = kind(
+                "127.0.0.1",
+                port,
+                username="guest",
+                password="guest",
+                max_retries=1,
+                recovery_strategy=BackOffRecoveryStrategy(False),
+            )
+            try:
+                await asyncio.wait_for(made.start(), _TIMEOUT_S)
+                return made
+            except _RETRIABLE as refused:
+                error = refused
+        raise error
+
+    async def create_topic(self, topic: str) -> None:
+        producer = await self._connect(Producer)
+        for stream in _streams(topic):
+            arguments = {"initial-cluster-size": NODES, "queue-leader-locator": "least-leaders"}
+            await producer.create_stream(stream, arguments=arguments)
+            replicas: list[Any] = []
+            while len(replicas) < NODES - 1:
+                _, replicas = await self._replicas(producer, stream)
+        await producer.close()
+
+    async def leader(self, topic: str) -> str:
+        producer = await self._connect(Producer)
+        leader, _ = await self._replicas(producer, _streams(topic)[0])
+        await producer.close()
+        return str(leader.port)
+
+    async def _replicas(self, producer: Any, stream: str) -> tuple[Any, list[Any]]:
+        """The leader and the other replicas. Waits until there is a leader."""
+        while True:
+            try:
+                found = await (await producer.default_client).query_leader_and_replicas(stream)
+                return found[0], found[1]
+            except _RETRIABLE:
+                await asyncio.sleep(_RETRY_S)
+
+    async def produce(self, topic: str, load: Load) -> Rate:
+        """``send`` collects records and sends them every half second."""
+        streams = _streams(topic)
+        window = _Window()
+        producer = await self._connect(Producer)
+        begin = time.perf_counter()
+        for chunk in load.chunks():
+            for partition, _, value in chunk:
+                await producer.send(streams[partition], value, on_publish_confirm=window.confirmed)
+            window.sent += len(chunk)
+        await window.wait_for_room(0)
+        seconds = time.perf_counter() - begin
+        await producer.close()
+        return window.sent, seconds
+
+    async def produce_bulk(self, topic: str, load: Load) -> Rate:
+        window = _Window()
+        producer = await self._connect(Producer)
+        begin = time.perf_counter()
+        for chunk in load.chunks():
+            for stream, values in zip(_streams(topic), _by_partition(chunk), strict=True):
+                for at in range(0, len(values), _BATCH_RECORDS):
+                    batch = values[at : at + _BATCH_RECORDS]
+                    await window.wait_for_room(_WINDOW_RECORDS)
+                    window.sent += len(batch)
+                    await producer.send_batch(stream, batch, on_publish_confirm=window.confirmed)
+        await window.wait_for_room(0)
+        seconds = time.perf_counter() - begin
+        await producer.close()
+        return window.sent, seconds
+
+    async def consume(self, topic: str, records: int) -> Rate:
+        count = 0
+        over = asyncio.Event()
+
+        def receive(_: bytes, __: object) -> None:
+            nonlocal count
+            count += 1
+            if count == records:
+                over.set()
+
+        consumer = await self._connect(Consumer)
+        begin = time.perf_counter()
+        await _subscribe(consumer, topic, receive)
+        await over.wait()
+        seconds = time.perf_counter() - begin
+        await consumer.close()
+        return count, seconds
+
+    async def send_paced(self, topic: str, records: PacedRecords) -> None:
+        streams = _streams(topic)
+        # One for each partition, so that the loss of a leader concerns the others little.
+        producers: list[Any] = [None] * PARTITIONS
+        locks = [asyncio.Lock() for _ in producers]
+
+        async def send(partition: int, _: bytes, value: bytes) -> None:
+            async with locks[partition]:
+                if producers[partition] is None:
+                    producers[partition] = await self._connect(Producer)
+                producer = producers[partition]
+            try:
+                await producer.send_wait(streams[partition], value, timeout=_TIMEOUT_S)
+            except _RETRIABLE:
+                if producers[partition] is producer:
+                    producers[partition] = None
+                raise
+
+        if records.are_received:
+            consumer = await self._connect(Consumer)
+            await _subscribe(consumer, topic, lambda value, _: records.received(value))
+        await send_paced(records, send, _RETRIABLE)
+
+
+class _Window:
+    """How many records are sent and not confirmed."""
+
+    def __init__(self) -> None:
+        self.sent = 0
+        self._confirmed = 0
+        self._progress = asyncio.Event()
+
+    def confirmed(self, status: Any) -> None:
+        """Raises RuntimeError if the record was refused."""
+        if not status.is_confirmed:
+            raise RuntimeError(f"refused with code {status.response_code}")
+        self._confirmed += 1
+        self._progress.set()
+
+    async def wait_for_room(self, records_max: int) -> None:
+        """Wait until at most ``records_max`` records are unconfirmed."""
+        while self.sent - self._confirmed > records_max:
+            self._progress.clear()
+            await self._progress.wait()
+
+
+def _by_partition(chunk: Chunk) -> list[list[bytes]]:
+    values: list[list[bytes]] = [[] for _ in range(PARTITIONS)]
+    for partition, _, value in chunk:
+        values[partition].append(value)
+    return values
+
+
+def _streams(topic: str) -> list[str]:
+    return [f"{topic}-{number}" for number in range(PARTITIONS)]
+
+
+async def _subscribe(consumer: Any, topic: str, receive: Callable[[bytes, object], None]) -> None:
+    first = ConsumerOffsetSpecification(OffsetType.FIRST, None)
+    for stream in _streams(topic):
+        await consumer.subscribe(
+            stream, receive, initial_credit=_CREDIT, offset_specification=first
+        )

@@ -1,0 +1,51 @@
+"""Millstream: three metadata nodes, three brokers, one coordinator, from this working tree."""
+
+from pathlib import Path
+
+from millstream_server.local_cluster.supervisor import LocalCluster
+from tools.benchmarks.peers.servers.kafka import KafkaServers
+from tools.benchmarks.peers.servers.peer import Servers
+from tools.figures import commit
+
+
+class MillstreamServers(Servers):
+    """Clients name a broker by its id."""
+
+    def __init__(self, programs: Path, folder: Path) -> None:
+        super().__init__(programs, folder)
+        self._cluster = LocalCluster.create(folder / "cluster", coordinators=1)
+
+    @classmethod
+    def install(cls, programs: Path) -> str:
+        return commit()
+
+    def start(self) -> None:
+        self._cluster.start()
+        self.connection["bootstrap"] = self._cluster.bootstrap_servers
+
+    def sessions(self) -> dict[str, int]:
+        nodes = self._cluster.plan.nodes
+        return {str(node.node_id): self._cluster.pid(node.name) or 0 for node in nodes}
+
+    def restart_ended(self) -> None:
+        for name in self._cluster.ended():
+            self._cluster.restart(name)
+        self._cluster.wait_ready()
+
+    def stop(self) -> None:
+        self._cluster.kill_all()
+        super().stop()
+
+
+class MillstreamKafkaServers(MillstreamServers):
+    """The same, for clients that speak Kafka's protocol."""
+
+    packages = KafkaServers.packages
+
+    def start(self) -> None:
+        super().start()
+        self.connection["bootstrap"] = self._cluster.kafka_bootstrap
+        self.connection["topic_configs"] = {"flush.mode": "page_cache"}
+
+    def sync_writes(self) -> None:
+        self.connection["topic_configs"] = {"flush.mode": "fsync"}

@@ -1,0 +1,53 @@
+"""What is compared."""
+
+from dataclasses import dataclass
+
+from tools.benchmarks.peers.servers.kafka import KafkaServers
+from tools.benchmarks.peers.servers.millstream import MillstreamKafkaServers, MillstreamServers
+from tools.benchmarks.peers.servers.nats import NatsServers
+from tools.benchmarks.peers.servers.peer import Servers
+from tools.benchmarks.peers.servers.rabbitmq import RabbitmqServers
+from tools.benchmarks.peers.servers.redis import RedisServers
+
+
+@dataclass(frozen=True)
+class Library:
+    """A client library; ``module`` is one of ``clients``."""
+
+    name: str
+    module: str
+    # What it offers beyond a call and an object for each record.
+    bulk: bool = False
+    columns: bool = False
+
+
+@dataclass(frozen=True)
+class System:
+    """Servers and the libraries that talk to them."""
+
+    name: str
+    servers: type[Servers]
+    libraries: tuple[Library, ...]
+
+
+KAFKA_LIBRARIES = (
+    Library("confluent-kafka", "kafka_confluent", bulk=True),
+    Library("aiokafka", "kafka_aiokafka"),
+)
+SYSTEMS = {
+    "millstream": System(
+        "Millstream",
+        MillstreamServers,
+        (
+            Library("asyncio", "millstream_asyncio", bulk=True, columns=True),
+            Library("blocking", "millstream_blocking", bulk=True, columns=True),
+        ),
+    ),
+    "millstream-kafka": System("Millstream", MillstreamKafkaServers, KAFKA_LIBRARIES),
+    "kafka": System("Kafka", KafkaServers, KAFKA_LIBRARIES),
+    "rabbitmq": System(
+        "RabbitMQ", RabbitmqServers, (Library("rstream", "rabbitmq_rstream", bulk=True),)
+    ),
+    "nats": System("NATS", NatsServers, (Library("nats-py", "nats_py"),)),
+    "redis": System("Redis", RedisServers, (Library("redis-py", "redis_py"),)),
+}

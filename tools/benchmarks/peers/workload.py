@@ -1,0 +1,132 @@
+"""One measurement of one client library, in a process of its own.
+
+``python -m tools.benchmarks.peers.workload NAME PARAMETERS`` with the parameters as JSON; prints
+one JSON row.
+"""
+
+import asyncio
+import faulthandler
+import importlib
+import json
+import logging
+import os
+import sys
+from collections.abc import Awaitable
+from typing import Any
+
+from tools.benchmarks.client import percentiles
+from tools.benchmarks.peers.client import Client, Outcome, Rate, Value
+from tools.benchmarks.peers.log_lines import Load
+from tools.benchmarks.peers.paced import PacedRecords
+from tools.benchmarks.peers.sessions import cpu_seconds_of, kill_session, processes_of
+
+Parameters = dict[str, Any]
+Row = dict[str, float]
+# A client that hangs ends with the stack of every thread on stderr.
+_TIMEOUT_S = 180
+_WARM_S = 2
+_GAP_RATE = 500
+_GAP_SECONDS_MAX = 60
+
+
+def _done(outcome: Outcome[Value]) -> Value:
+    """What a method of a client returns, whether it is a coroutine or not."""
+    if not isinstance(outcome, Awaitable):
+        return outcome
+
+    async def wait() -> Value:
+        return await outcome
+
+    return asyncio.run(wait())
+
+
+def _row(rate: Rate) -> Row:
+    records, seconds = rate
+    return {"records": records, "per_second": records / seconds}
+
+
+def _load(parameters: Parameters) -> Load:
+    return Load(parameters["records"], parameters["size"], parameters["seconds_max"])
+
+
+def produce(client: Client, topic: str, parameters: Parameters) -> Row:
+    """A call for each record."""
+    _done(client.create_topic(topic))
+    return _row(_done(client.produce(topic, _load(parameters))))
+
+
+def produce_bulk(client: Client, topic: str, parameters: Parameters) -> Row:
+    """Many records in a call."""
+    _done(client.create_topic(topic))
+    return _row(_done(client.produce_bulk(topic, _load(parameters))))
+
+
+def consume(client: Client, topic: str, parameters: Parameters) -> Row:
+    """An object for each record."""
+    return _row(_done(client.consume(topic, parameters["records"])))
+
+
+def consume_columns(client: Client, topic: str, parameters: Parameters) -> Row:
+    """No object for each record."""
+    return _row(_done(client.consume_columns(topic, parameters["records"])))
+
+
+def latency(client: Client, topic: str, parameters: Parameters) -> Row:
+    """End to end at a fixed rate, and what the servers' processors did for it."""
+    rate = parameters["rate"]
+    warm = rate * _WARM_S
+    total = warm + rate * parameters["seconds"]
+    servers = processes_of(parameters["sessions"].values())
+    used_s = []
+    records = PacedRecords(
+        rate, total, warm, lambda: used_s.append(cpu_seconds_of(servers)), received=True
+    )
+    _done(client.create_topic(topic))
+    _done(client.send_paced(topic, records))
+    cpu_s = cpu_seconds_of(servers) - used_s[0]
+    return {**percentiles(records.latencies_s()), "cpu_us": cpu_s / (total - warm) * 1e6}
+
+
+def gap(client: Client, topic: str, parameters: Parameters) -> Row:
+    """``kill -9`` of a leader, and the longest time that a partition takes no records then."""
+    _done(client.create_topic(topic))
+    leader = parameters["sessions"][_done(client.leader(topic))]
+    records = PacedRecords(
+        _GAP_RATE,
+        _GAP_RATE * _GAP_SECONDS_MAX,
+        _GAP_RATE * _WARM_S,
+        lambda: kill_session(leader),
+        received=False,
+        until_recovered=True,
+    )
+    _done(client.send_paced(topic, records))
+    return {"gap_s": records.longest_gap_s()}
+
+
+WORKLOADS = {
+    "produce": produce,
+    "produce-bulk": produce_bulk,
+    "consume": consume,
+    "consume-columns": consume_columns,
+    "latency": latency,
+    "gap": gap,
+}
+
+
+def main() -> None:
+    name, parameters = sys.argv[1], json.loads(sys.argv[2])
+    faulthandler.dump_traceback_later(_TIMEOUT_S, exit=True)
+    # What libraries say about lost connections is expected.
+    logging.disable(logging.CRITICAL)
+    # Behind the packages of the project, whose versions must not change.
+    sys.path.append(parameters["packages"])
+    module = importlib.import_module(f"tools.benchmarks.peers.clients.{parameters['client']}")
+    client: Client = module.Client(parameters["connection"])
+    row = WORKLOADS[name](client, parameters["topic"], parameters)
+    print(json.dumps(row), flush=True)
+    # Threads of a client may wait for a server that was killed.
+    os._exit(0)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,1 @@
+"""Fuzzes the gRPC transport, Kafka's requests and the batch codecs."""

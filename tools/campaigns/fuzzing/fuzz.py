@@ -1,0 +1,98 @@
+"""``make fuzz``: whatever a peer sends, the gRPC transport, the readers of Kafka's protocol and the
+batch codecs refuse it or make sense of it.
+
+A fuzzer that knows which lines an input reached changes what good peers send, for each check of
+``fuzzed`` in turn. Variables: MINUTES for all of them together, INPUT (a file that failed: run it
+again, without the fuzzer).
+
+An input that fails ends its check, and is kept in a file. The exit code tells whether one did.
+"""
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+from tools.campaigns.fuzzing.fuzz_seeds import SEEDS
+from tools.campaigns.fuzzing.fuzzed import CHECKS
+from tools.figures import ROOT, integer, print_result, progress
+
+_INPUT_BYTES_MAX = 8 * 1024
+# An input that takes longer, or more memory, has failed.
+_INPUT_S = 60
+_MEGABYTES = 1_000
+_INPUTS = re.compile(r"number_of_executed_units: (\d+)")
+_FAILED = re.compile(r"Test unit written to (.+)")
+_SHOWN = 2_000
+
+
+def fuzz(name: str, folder: Path, seconds: int) -> tuple[int, str | None]:
+    """How many inputs a check was given, and the file with the one that failed."""
+    inputs = folder / name
+    inputs.mkdir()
+    (inputs / "seed").write_bytes(SEEDS[name])
+    done = subprocess.run(
+        [
+            *(sys.executable, "-m", "tools.campaigns.fuzzing.fuzzer", name, str(inputs)),
+            f"-max_total_time={seconds}",
+            f"-max_len={_INPUT_BYTES_MAX}",
+            f"-timeout={_INPUT_S}",
+            f"-rss_limit_mb={_MEGABYTES}",
+            f"-artifact_prefix={inputs}-",
+            "-print_final_stats=1",
+        ],
+        cwd=ROOT,
+        capture_output=True,
+        text=True,
+        errors="replace",
+    )
+    count, failed = _INPUTS.search(done.stderr), _FAILED.search(done.stderr)
+    if failed is not None:
+        # What was raised is there; an input that took too long has only the fuzzer's last words.
+        progress(done.stdout.strip() or done.stderr[-_SHOWN:])
+    elif done.returncode or count is None:
+        raise SystemExit(f"the fuzzer failed:\n{done.stderr[-_SHOWN:]}")
+    return int(count[1]) if count else 0, failed[1] if failed else None
+
+
+def run_again(path: Path) -> int:
+    """Run one input; its file is named after its check. Raises what the check raises."""
+    CHECKS[path.name.partition("-")[0]](path.read_bytes())
+    progress("this input does not fail")
+    return 0
+
+
+def main() -> int:
+    if os.environ.get("INPUT"):
+        return run_again(Path(os.environ["INPUT"]))
+    begin = time.monotonic()
+    folder = Path(tempfile.mkdtemp(prefix="fuzz-"))
+    seconds = integer("MINUTES", 6) * 60 // len(CHECKS)
+    inputs: dict[str, int] = {}
+    failures: list[str] = []
+    for name in CHECKS:
+        progress(f"{name}: {seconds} s")
+        inputs[name], failed = fuzz(name, folder, seconds)
+        progress(f"{name}: {inputs[name]} inputs")
+        if failed is not None:
+            failures.append(failed)
+            progress(f"to run the input that failed again: make fuzz INPUT={failed}")
+    if not failures:
+        shutil.rmtree(folder)
+    print_result(
+        {
+            "inputs": sum(inputs.values()),
+            "by_check": inputs,
+            "failures": failures,
+            "seconds": round(time.monotonic() - begin, 1),
+        }
+    )
+    return 1 if failures else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,249 @@
+"""What ``make fuzz`` feeds with bytes, and what must hold whatever they are.
+
+A check raises when an exception that is not documented leaves a parser, when more waits in memory
+than was sent, or when a call outlives its connection. Connections run in virtual time.
+"""
+
+import asyncio
+import itertools
+import zlib
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any
+
+import grpc
+
+from millstream.record import (
+    CorruptBatchError,
+    CorruptRecordsError,
+    DecompressionError,
+    UnsupportedCodecError,
+    decode_records,
+    decompress,
+    iterate_frames,
+    parse_header,
+)
+from millstream.transport.client_call import ClientCall
+from millstream.transport.client_connection import ClientConnection
+from millstream.transport.connection import Connection, Limits
+from millstream.transport.frames import FIRST_WINDOW, ConnectionFault
+from millstream.transport.header_fields import (
+    FieldDecoder,
+    encode_fields,
+    metadata_of,
+    read_status,
+    read_timeout,
+)
+from millstream.transport.server_call import Priority
+from millstream.transport.server_connection import ServerConnection
+from millstream.transport.time_budget import TimeBudget
+from millstream.transport.windows import HeldBytes
+from tests.simulation.world.loop import SimLoop
+from tools.campaigns.fuzzing import fuzzed_kafka
+
+# Small, so that inputs of some kilobytes reach them.
+_LIMITS = Limits(message_bytes_max=6_000, stream_window=2_000, connection_bytes=8_000)
+_HELD_BYTES_MAX = 10_000
+# The last one waits for a wider window.
+_REQUESTS = (b"1", b"2", bytes(2 * FIRST_WINDOW))
+_STREAMS_MAX = 5
+_PIECE_BYTES_MIN, _PIECE_BYTES_MAX = 50, 2_000
+_PAUSE_S = 0.01
+# All time-outs of the transport are shorter.
+_LONG_S = 1_000.0
+
+
+# Connections
+
+
+class _Wire(asyncio.Transport):
+    """Hands bytes to a connection as asyncio does, and forgets what the connection writes."""
+
+    def __init__(self, connection: Connection) -> None:
+        super().__init__({"peername": ("127.0.0.1", 1)})
+        self._connection = connection
+        self._closing = False
+
+    def write(self, data: Any) -> None:
+        """See ``asyncio.WriteTransport``."""
+
+    def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
+        """See ``asyncio.WriteTransport``."""
+
+    def pause_reading(self) -> None:
+        """Bytes keep arriving, as they may from the buffers of TLS."""
+
+    def resume_reading(self) -> None:
+        """See ``asyncio.ReadTransport``."""
+
+    def can_write_eof(self) -> bool:
+        """See ``asyncio.WriteTransport``."""
+        return True
+
+    def write_eof(self) -> None:
+        """See ``asyncio.WriteTransport``."""
+
+    def is_closing(self) -> bool:
+        """See ``asyncio.BaseTransport``."""
+        return self._closing
+
+    def close(self) -> None:
+        """See ``asyncio.BaseTransport``."""
+        if not self._closing:
+            self._closing = True
+            self._connection.loop.call_soon(self._connection.connection_lost, None)
+
+    abort = close
+
+    def deliver(self, data: bytes) -> None:
+        """As if read from a socket."""
+        while data and not self._closing:
+            buffer = self._connection.get_buffer(-1)
+            size = min(len(buffer), len(data))
+            assert size, "no room to read: asyncio gives the connection up"
+            buffer[:size] = data[:size]
+            self._connection.buffer_updated(size)
+            data = data[size:]
+
+
+async def _talk(connection: Connection, held: HeldBytes, data: bytes) -> None:
+    wire = _Wire(connection)
+    connection.connection_made(wire)
+    # Any size, but always the same one for the same bytes.
+    size = _PIECE_BYTES_MIN + zlib.crc32(data) % _PIECE_BYTES_MAX
+    for begin in range(0, len(data), size):
+        wire.deliver(data[begin : begin + size])
+        assert held.bytes <= begin + size, "more waits in memory than was sent"
+        await asyncio.sleep(_PAUSE_S)
+    await asyncio.sleep(_LONG_S)
+    wire.close()
+    await asyncio.sleep(_LONG_S)
+    assert not connection.streams
+    assert not held.bytes
+    assert not held.growing
+
+
+def check_server(data: bytes) -> None:
+    """``ServerConnection``, and the calls that it serves."""
+
+    async def mirror(requests: object, context: Any) -> None:
+        while (request := await context.read()) is not grpc.aio.EOF:
+            await context.write(request)
+
+    async def find(method: str, metadata: object) -> Any:
+        if method.endswith("Late"):  # messages wait for their handler
+            await asyncio.sleep(1)
+        return grpc.stream_stream_rpc_method_handler(mirror)
+
+    async def serve() -> None:
+        held = HeldBytes(_HELD_BYTES_MAX)
+        # Time passes whenever it is read, so the server often falls behind.
+        budget = TimeBudget(itertools.count(step=0.001).__next__, lambda: 0.0)
+        connection = ServerConnection(
+            _LIMITS,
+            held,
+            budget,
+            lambda call: Priority.ORDINARY,
+            _STREAMS_MAX,
+            find,
+            lambda _: None,
+            lambda peer, reason: None,
+        )
+        await _talk(connection, held, data)
+        assert not connection.calls
+
+    _run(serve())
+
+
+def check_client(data: bytes) -> None:
+    """``ClientConnection``, and the calls that it makes."""
+
+    async def call() -> None:
+        held = HeldBytes(_HELD_BYTES_MAX)
+        readers: list[asyncio.Task[None]] = []
+
+        def begin() -> None:
+            calls = [_begin_call(connection, request) for request in _REQUESTS]
+            readers.extend(asyncio.create_task(_read(call)) for call in calls)
+
+        connection = ClientConnection(_LIMITS, held, begin, lambda: None, lambda reason: None)
+        await _talk(connection, held, data)
+        assert all(reader.done() for reader in readers)
+        await asyncio.gather(*readers)
+
+    _run(call())
+
+
+class _Channel:
+    """See ``CallChannel``."""
+
+    def __init__(self, connection: ClientConnection) -> None:
+        self._connection = connection
+
+    def begin(self, call: ClientCall) -> None:
+        """See ``CallChannel``."""
+        call.connected(self._connection)
+
+    def ended(self, call: ClientCall) -> None:
+        """See ``CallChannel``."""
+
+
+def _begin_call(connection: ClientConnection, request: bytes) -> ClientCall:
+    return ClientCall(
+        _Channel(connection),
+        encode_fields([(b":path", b"/test.Service/Any")]),
+        request,
+        None,
+        None,
+        streams_requests=False,
+        timeout_s=None,
+        wait_for_ready=False,
+    )
+
+
+async def _read(call: ClientCall) -> None:
+    with suppress(grpc.aio.AioRpcError):
+        async for _ in call:
+            pass
+    await call.initial_metadata()
+    await call.trailing_metadata()
+
+
+def _run(talk: Any) -> None:
+    loop = SimLoop()
+    loop.run_until_complete(talk)
+    assert not loop.failures, loop.failures
+
+
+# Parsers
+
+
+def check_fields(data: bytes) -> None:
+    """``FieldDecoder``, and what reads its fields."""
+    with suppress(ConnectionFault):
+        fields = FieldDecoder().decode(data)
+        metadata_of(fields)
+        read_status(fields)
+        for _, value in fields:
+            read_timeout(value)
+
+
+def check_batches(data: bytes) -> None:
+    """The codec of record batches, as consumers use it, but for checksums: no fuzzer hits them."""
+    with suppress(
+        CorruptBatchError, CorruptRecordsError, DecompressionError, UnsupportedCodecError
+    ):
+        for found in iterate_frames(data):
+            header = parse_header(data, found.batch_start, found.end)
+            payload = data[found.batch_start + header.payload_start : found.end]
+            decode_records(decompress(header.codec, payload), header.record_count)
+
+
+CHECKS: dict[str, Callable[[bytes], None]] = {
+    "server": check_server,
+    "client": check_client,
+    "fields": check_fields,
+    "batches": check_batches,
+    "kafka_requests": fuzzed_kafka.check_requests,
+    "kafka_records": fuzzed_kafka.check_records,
+}

@@ -1,0 +1,51 @@
+"""The checks of ``make fuzz`` for what Kafka's clients send, and their first inputs."""
+
+from contextlib import suppress
+from random import Random
+
+from millstream_server.broker.replicas.refusal import Refusal
+from millstream_server.kafka.port.exchange import DirectRoute
+from millstream_server.kafka.port.frames import Frames
+from millstream_server.kafka.port.routes import Routes
+from millstream_server.kafka.protocol.encoding.wire import MalformedRequestError
+from millstream_server.storage.batches.converted_batches import to_columnar
+from tests.fakes.kafka_batches import Sent, changed, kafka_batch, read_by_sdk, taken_in
+from tests.fakes.kafka_client import encoded_request
+from tests.fakes.kafka_messages import MODULES, RandomMessages
+from tools.generators.kafka_messages.schemas import versions
+
+_ROUTES = Routes(DirectRoute(module.API, lambda: None) for module in MODULES.values())
+_BATCH_HEADER_BYTES = 61
+_SEPARATOR = b"|next|"
+
+
+def check_requests(data):
+    """The readers of all requests. Unlike a connection it goes on after a malformed one."""
+    frames = Frames(len(data))
+    frames.feed(data)
+    with suppress(MalformedRequestError):
+        while frames.has_request():
+            with suppress(MalformedRequestError):
+                _ROUTES.read(frames.take_request())
+
+
+def check_records(data):
+    """Batches, given the right checksum. The SDK can read every record of one that is stored."""
+    for batch in data.split(_SEPARATOR):
+        with suppress(Refusal):
+            for stored, header in taken_in(changed(batch.ljust(_BATCH_HEADER_BYTES))):
+                converted = b"".join(part.data for part in to_columnar(stored, header))
+                offsets = [offset for offset, _ in read_by_sdk(converted)]
+                assert offsets == list(range(header.record_count))
+
+
+def good_requests():
+    messages = RandomMessages(Random(1), words=("a", "logs"))
+    newest = [list(versions(name).values())[-1][0] for name in MODULES]
+    encoded = [encoded_request(messages.make(request)[0]) for request in newest]
+    return b"".join(len(one).to_bytes(4) + one for one in encoded)
+
+
+def good_records():
+    records = [Sent(bytes(70)), Sent(None, b"key", headers=(("name", b"value"),)), Sent()]
+    return _SEPARATOR.join(kafka_batch(records, codec) for codec in range(5))

@@ -1,0 +1,21 @@
+"""The process in which atheris runs one of the checks of ``fuzzed``, for ``make fuzz``.
+
+Usage: python -m tools.campaigns.fuzzing.fuzzer CHECK …, followed by libFuzzer's own options and
+folders.
+"""
+
+import logging
+import sys
+
+import atheris
+
+# What is imported here tells the fuzzer which ways an input went.
+with atheris.instrument_imports(
+    include=["millstream.transport", "millstream.record", "millstream_server", "hpack"]
+):
+    from tools.campaigns.fuzzing.fuzzed import CHECKS
+
+if __name__ == "__main__":
+    logging.disable(logging.CRITICAL)  # the transport has much to say about what it is sent here
+    atheris.Setup([sys.argv[0], *sys.argv[2:]], CHECKS[sys.argv[1]])
+    atheris.Fuzz()

@@ -1,0 +1,1 @@
+"""Campaigns with Kafka's clients."""

@@ -1,0 +1,140 @@
+"""``make overload``: nodes under ten times the load that they can take.
+
+For each workload (ONLY) and each size of cluster (NODES), new nodes are started. SENDERS senders
+first send as fast as the nodes respond, which gives the peak. Then ten times as many senders each
+offer the rate that a sender reached at the peak, for SECONDS. A light client sends ten requests a
+second of the same kind meanwhile, and two group members keep their sessions. The peak is measured
+again afterwards, and throughput is compared with the mean of both measurements.
+
+librdkafka would absorb any rate in large batches, so it has no peak. It runs as 100 producers with
+200 lines a second each.
+
+The exit code is 1 if a promise is broken. With JUDGE=safety, throughput, memory and latency are
+printed but not judged, since they need a machine that does nothing else.
+"""
+
+import math
+import multiprocessing
+import os
+import sys
+import tempfile
+import time
+from collections import Counter
+from concurrent.futures import Executor, ProcessPoolExecutor
+from pathlib import Path
+from typing import Any
+
+from tools.campaigns.overload.observed import Observed, observed
+from tools.campaigns.overload.sender import Tally
+from tools.campaigns.overload.workloads import WORKLOADS, Phase, run_phase
+from tools.figures import integer, print_result, progress
+
+_FACTOR = 10
+_LIGHT_RATE = 10
+_LIBRDKAFKA_PRODUCERS, _LIBRDKAFKA_RATE = 100, 200
+_NEVER = (
+    "fenced",
+    "leader_changes",
+    "isr_shrinks",
+    "rebalances",
+    "errors_logged",
+    "lost",
+    "duplicated",
+    "reordered",
+)
+
+
+def _run_together(
+    nodes: Observed, processes: Executor, *phases: Phase
+) -> tuple[list[tuple[Tally, float]], float]:
+    """Return the results of the phases, and the most memory that a node had meanwhile."""
+    running = [processes.submit(run_phase, phase) for phase in phases]
+    megabytes = nodes.megabytes()
+    while not all(one.done() for one in running):
+        time.sleep(0.2)
+        megabytes = max(megabytes, nodes.megabytes())
+    return [one.result() for one in running], megabytes
+
+
+def measure(nodes: Observed, processes: Executor, name: str, senders: int, seconds: int):
+    workload, targets = WORKLOADS[name], nodes.targets
+    acknowledged: Counter[str] = Counter()
+    before = nodes.events()
+
+    def at_full_speed(label: str, depth: int) -> tuple[float, float, int]:
+        phase = Phase(name, label, targets, senders, math.inf, depth, max(2, seconds / 10))
+        [(tally, rate)], megabytes = _run_together(nodes, processes, phase)
+        acknowledged.update(tally.acknowledged)
+        return rate, megabytes, depth
+
+    tried = [at_full_speed(f"peak{depth}", depth) for depth in workload.peak_depths]
+    peak, peak_megabytes, peak_depth = max(tried, default=(0.0, 0.0, 0))
+    count, rate = _FACTOR * senders, peak / senders
+    if not workload.peak_depths:
+        count, rate = _LIBRDKAFKA_PRODUCERS, _LIBRDKAFKA_RATE
+    [(heavy, reached), (light, _)], megabytes = _run_together(
+        nodes,
+        processes,
+        Phase(name, "heavy", targets, count, rate, workload.depth, seconds),
+        Phase(name, "light", targets[:1], 1, _LIGHT_RATE, 1, seconds, timed=True),
+    )
+    if peak:  # the speed of a shared machine drifts within a minute
+        peak = (peak + at_full_speed("after", peak_depth)[0]) / 2
+    events = nodes.events()
+    events.subtract(before)
+    latencies_s = sorted(light.latencies_s) or [seconds]
+    return {
+        "peak_per_s": round(peak),
+        "offered_per_s": round(count * rate),
+        "reached_per_s": round(reached),
+        "throughput_ratio": round(reached / peak, 2) if peak else None,
+        "megabytes": round(megabytes),
+        "memory_ratio": round(megabytes / peak_megabytes, 2) if peak else None,
+        "light_p99_ms": round(1000 * latencies_s[math.ceil(0.99 * len(latencies_s)) - 1]),
+        **{event: round(number) for event, number in events.items()},
+        **nodes.audit(acknowledged + heavy.acknowledged + light.acknowledged),
+        "disconnects": heavy.disconnects,
+        "errors": dict(heavy.errors + light.errors),
+    }
+
+
+def broken_promises(row: dict[str, Any], *, timing: bool) -> list[str]:
+    broken = [f"{name} is {row[name]}" for name in _NEVER if row[name]]
+    # An overloaded node may decline to begin a call, which is safe to retry.
+    broken += [f"a client got {error}" for error in row["errors"] if error != "UNAVAILABLE"]
+    if not row["reached_per_s"]:
+        broken.append("no request was served")
+    if timing and row["light_p99_ms"] >= 1000:
+        broken.append("the light client's p99 is not below one second")
+    if timing and row["peak_per_s"] and row["throughput_ratio"] < 0.8:
+        broken.append("throughput is below 80 % of the peak")
+    if timing and row["peak_per_s"] and row["memory_ratio"] > 1.5:
+        broken.append("memory is above 1.5 times that at the peak")
+    return broken
+
+
+def main() -> int:
+    names = (os.environ.get("ONLY") or ",".join(WORKLOADS)).split(",")
+    if unknown := set(names) - set(WORKLOADS):
+        sys.exit(f"ONLY: {', '.join(sorted(unknown))} is not among {', '.join(WORKLOADS)}")
+    senders, seconds = integer("SENDERS", 30), integer("SECONDS", 60)
+    timing, rows = os.environ.get("JUDGE") != "safety", []
+    with ProcessPoolExecutor(2, multiprocessing.get_context("spawn")) as processes:
+        for count in map(int, (os.environ.get("NODES") or "1,3").split(",")):
+            for name in names:
+                with (
+                    tempfile.TemporaryDirectory(prefix="millstream-overload-") as folder,
+                    observed(Path(folder), count) as nodes,
+                    nodes.members(),
+                ):
+                    row = measure(nodes, processes, name, senders, seconds)
+                row = {"workload": name, "nodes": count, **row}
+                rows.append(row | {"broken": broken_promises(row, timing=timing)})
+                progress(" ".join(f"{key}={value}" for key, value in rows[-1].items()))
+    broken = sum(len(row["broken"]) for row in rows)
+    print_result({"seconds": seconds, "broken": broken, "rows": rows})
+    return 1 if broken else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,161 @@
+"""The nodes under load, with two group members beside them, and the evidence that they leave."""
+
+import re
+import threading
+from collections import Counter
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing, contextmanager
+from pathlib import Path
+
+import confluent_kafka
+
+from millstream import Admin, Consumer, NewTopic, Producer, TopicPartition
+from millstream_server.local_cluster import ReservedPorts
+from tests.cluster.scraping import samples
+from tools.campaigns.overload.sender import READ_TOPIC, TOPIC, Target, line
+from tools.embedded_node import EmbeddedNode
+from tools.figures import rss_megabytes
+
+_LINE = re.compile(rb"<(\S+) (\d+)>")
+# The shortest that clients commonly use. The default would hide a delay of half a minute.
+_SESSION_MS = 6_000
+_GROUPS = ("python-member", "kafka-member")
+_EVENTS = {
+    "millstream_nodes_fenced_total": "fenced",
+    "millstream_raft_leader_changes_total": "leader_changes",
+    "millstream_leader_elections_total": "leader_changes",
+    "millstream_isr_shrinks_total": "isr_shrinks",
+    "millstream_consumer_group_rebalances_total": "rebalances",
+    "millstream_overloaded_seconds_total": "overloaded_s",
+}
+
+
+class Observed:
+    """Every node has all three roles, so Raft and the coordinators share the overloaded loop."""
+
+    def __init__(self, nodes: list[EmbeddedNode]) -> None:
+        self._nodes = nodes
+        self.bootstrap = ",".join(node.address for node in nodes)
+        count = len(nodes)
+        with Admin(bootstrap_servers=self.bootstrap) as admin:
+            admin.create_topics([NewTopic(name, count, count) for name in (TOPIC, READ_TOPIC)])
+            admin.wait_for_topics([TOPIC, READ_TOPIC])
+            load, read = (admin.describe_topics([name])[0] for name in (TOPIC, READ_TOPIC))
+        with Producer(bootstrap_servers=self.bootstrap) as producer:
+            for number in range(count):
+                producer.send_many(READ_TOPIC, [line("read", 0)] * 10, partition=number)
+        read_by_leader = {one.leader_id: one.partition for one in read.partitions}
+        self.targets = [
+            Target(
+                nodes[one.leader_id - 1].address,
+                nodes[one.leader_id - 1].kafka_bootstrap,
+                load.topic_id,
+                one.partition,
+                read.topic_id,
+                read_by_leader[one.leader_id],
+            )
+            for one in load.partitions
+        ]
+
+    def megabytes(self) -> float:
+        """The resident memory of the largest node."""
+        return max(rss_megabytes(node.pid) for node in self._nodes)
+
+    def events(self) -> Counter[str]:
+        """The counts so far, of all nodes together."""
+        counts = Counter(dict.fromkeys(_EVENTS.values(), 0))
+        for node in self._nodes:
+            for sample in samples(node.admin_port):
+                if sample.name in _EVENTS:
+                    counts[_EVENTS[sample.name]] += sample.value
+            counts["errors_logged"] += node.log_path.read_text().count('"level": "error"')
+        return counts
+
+    def audit(self, acknowledged: Counter[str]) -> dict[str, int]:
+        """Compare the stored lines with the number that each source had acknowledged."""
+        seen: dict[str, set[int]] = {source: set() for source in acknowledged}
+        newest: dict[str, int] = {}
+        duplicated = reordered = 0
+        for value in self._stored():
+            found = _LINE.search(value)
+            source, number = found[1].decode(), int(found[2])
+            if number in seen.setdefault(source, set()):
+                duplicated += 1
+            elif number < newest.get(source, 0):
+                reordered += 1
+            seen[source].add(number)
+            newest[source] = max(number, newest.get(source, 0))
+        lost = sum(len(set(range(count)) - seen[one]) for one, count in acknowledged.items())
+        return {"lost": lost, "duplicated": duplicated, "reordered": reordered}
+
+    def _stored(self) -> Iterator[bytes]:
+        partitions = [TopicPartition(TOPIC, target.partition) for target in self.targets]
+        with Consumer(bootstrap_servers=self.bootstrap, auto_offset_reset="earliest") as consumer:
+            consumer.assign(partitions)
+            ends = consumer.end_offsets(partitions)
+            while any(consumer.position(one) < ends[one] for one in partitions):
+                for records in consumer.getmany(timeout_ms=200, max_records=100_000).values():
+                    yield from (record.value for record in records)
+
+    @contextmanager
+    def members(self) -> Iterator[None]:
+        """A member of the Python SDK and one of librdkafka, each in a group of its own."""
+        stop, joined = threading.Event(), [threading.Event(), threading.Event()]
+
+        def poll(consumer, read, has_joined: threading.Event) -> None:
+            with closing(consumer):
+                consumer.subscribe([READ_TOPIC])
+                while not stop.is_set():
+                    read(consumer)
+                    if consumer.assignment():
+                        has_joined.set()
+
+        python = Consumer(
+            bootstrap_servers=self.bootstrap, group_id=_GROUPS[0], session_timeout_ms=_SESSION_MS
+        )
+        kafka = confluent_kafka.Consumer(
+            {
+                "bootstrap.servers": self._nodes[0].kafka_bootstrap,
+                "group.id": _GROUPS[1],
+                "session.timeout.ms": _SESSION_MS,
+                "heartbeat.interval.ms": _SESSION_MS // 3,
+            }
+        )
+        with ThreadPoolExecutor() as threads:
+            polling = [
+                threads.submit(poll, python, lambda one: one.getmany(timeout_ms=200), joined[0]),
+                threads.submit(poll, kafka, lambda one: one.poll(0.2), joined[1]),
+            ]
+            try:
+                if not all(one.wait(120) for one in joined):
+                    raise RuntimeError("a member did not join its group")
+                yield
+            finally:
+                stop.set()
+            for one in polling:
+                one.result()
+
+
+@contextmanager
+def observed(folder: Path, count: int) -> Iterator[Observed]:
+    """Start so many nodes with default settings."""
+    with ExitStack() as stack:
+        reserved = stack.enter_context(closing(ReservedPorts()))
+        ports = reserved.take_all([0] * count)
+        addresses = [f"127.0.0.1:{port}" for port in ports]
+        settings = {
+            "cluster_id": "overload",
+            "controller_quorum_voters": ",".join(f"{n}@{a}" for n, a in enumerate(addresses, 1)),
+            "otlp_logs_topic": TOPIC,
+        }
+        nodes = [
+            EmbeddedNode(folder / f"node-{number}", port=port, node_id=number, **settings)
+            for number, port in enumerate(ports, 1)
+        ]
+        # The threads must stay, because Linux ends a node with the thread that started it.
+        threads = stack.enter_context(ThreadPoolExecutor())
+        for node in nodes:
+            stack.callback(node.kill)
+        list(threads.map(EmbeddedNode.start, nodes))
+        yield Observed(nodes)

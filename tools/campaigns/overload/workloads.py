@@ -1,0 +1,78 @@
+"""The ways into a node that are put under load, and a phase of one of them."""
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
+
+from millstream.transport.event_loop import new_event_loop
+from millstream_server.runtime.system.descriptors import raise_descriptor_limit
+from millstream_server.runtime.system.memory import collect_garbage_rarely
+from tools.campaigns.overload import grpc_load, kafka_load
+from tools.campaigns.overload.sender import Sender, Tally, Target
+
+
+@dataclass(frozen=True)
+class Workload:
+    run: Callable[[Sender], Awaitable[None]]
+    # The requests that a sender has in flight: the values that are tried in search of the peak,
+    # and the limit under overload.
+    peak_depths: tuple[int, ...]
+    depth: int
+
+
+_UNLIMITED = 1_000_000
+# An OpenTelemetry Collector has ten exports in flight.
+_UNARY = ((2, 10), 10)
+WORKLOADS = {
+    "kafka-produce": Workload(kafka_load.produce, (8, 32), _UNLIMITED),
+    "librdkafka": Workload(kafka_load.librdkafka, (), _UNLIMITED),
+    "grpc-produce": Workload(grpc_load.produce, (8, 32), 250),
+    "publish": Workload(grpc_load.publish, *_UNARY),
+    "otlp": Workload(grpc_load.export, *_UNARY),
+    "connect": Workload(grpc_load.connect, (1,), 1),
+    "kafka-fetch": Workload(kafka_load.fetch, (8,), _UNLIMITED),
+    "grpc-fetch": Workload(grpc_load.fetch, *_UNARY),
+    "metadata": Workload(kafka_load.metadata, (8,), _UNLIMITED),
+    "commit": Workload(grpc_load.commit, *_UNARY),
+    "connections": Workload(kafka_load.connections, (1,), 1),
+}
+
+
+@dataclass(frozen=True)
+class Phase:
+    """``rate`` is in requests a second of each sender; ``name`` makes their lines unique."""
+
+    workload: str
+    name: str
+    targets: Sequence[Target]
+    senders: int
+    rate: float
+    depth: int
+    seconds: float
+    timed: bool = False
+
+
+def run_phase(phase: Phase) -> tuple[Tally, float]:
+    """Return the results, and the responses a second."""
+    raise_descriptor_limit()
+    # With thousands of calls in flight, the collector would take processor time from the nodes.
+    collect_garbage_rarely()
+    with asyncio.Runner(loop_factory=new_event_loop) as runner:
+        return runner.run(_run(phase))
+
+
+async def _run(phase: Phase) -> tuple[Tally, float]:
+    tally, tasks, began_s = Tally(), [], time.monotonic()
+    for number in range(phase.senders):
+        name, target = f"{phase.name}-{number}", phase.targets[number % len(phase.targets)]
+        sender = Sender(name, target, tally, phase.rate, phase.depth, timed=phase.timed)
+        tasks.append(asyncio.ensure_future(WORKLOADS[phase.workload].run(sender)))
+    ended, _ = await asyncio.wait(tasks, timeout=phase.seconds)
+    rate = tally.answered / (time.monotonic() - began_s)
+    for task in ended:
+        tally.errors[f"a sender stopped: {task.exception()!r}"] += 1
+    for task in tasks:
+        task.cancel()
+    await asyncio.gather(*tasks, return_exceptions=True)
+    return tally, rate

@@ -1,0 +1,1 @@
+"""Campaigns and benchmarks of the metadata quorum."""

@@ -1,0 +1,1 @@
+"""Campaigns that run the simulator of ``tests/simulation``."""

@@ -1,0 +1,125 @@
+"""``make sim``: seeded schedules of faults on a whole simulated cluster; no rule may break.
+
+Variables: SEEDS, REPLICAS (of the topics; unset: each seed draws 1 or 3), FAULTS=0 (quiet
+schedules), SCHEDULES (only ``groups``, ``kafka``, ``kafka-groups``, or one of ``world/scenes.py``),
+and those of ``simulated.py``. FIRST_SEED=<a failing one> SEEDS=1 plays it again.
+"""
+
+import os
+import sys
+from collections.abc import Callable
+from dataclasses import asdict, dataclass, field
+from functools import partial
+
+from tests.simulation.world.branches import WANTED
+from tests.simulation.world.group_plan import draw_group_plan
+from tests.simulation.world.kafka.plans import with_kafka
+from tests.simulation.world.leader_plan import draw_leader_plan
+from tests.simulation.world.plan import CLASSES, Plan, draw_plan, with_compaction
+from tests.simulation.world.power_plan import draw_power_plan
+from tests.simulation.world.scenes import SCENES, draw_scene
+from tests.simulation.world.schedule import Report
+from tools.campaigns.simulation import simulated
+from tools.campaigns.simulation.simulated import added, play_on
+from tools.figures import integer, print_result
+
+# Fewer schedules than this need not have seen every branch and every fault.
+_SEEDS_FOR_ALL = 200
+_KINDS = ("groups", "kafka", "kafka-groups")
+_COMPACTING = (0, 7, 8)
+_WITH_GROUPS = (11, 19)
+_WITH_SCENES = (2, 17)
+# Random faults with compaction, leader moves, power cuts, random faults, and groups.
+_WITH_KAFKA = (7, 13, 15, 16, 19)
+
+
+@dataclass
+class Totals(simulated.Totals):
+    """With what must not be missing."""
+
+    acknowledged: int = 0
+    read: int = 0
+    simulated_s: float = 0.0
+    faults: dict[str, int] = field(default_factory=dict)
+    branches: dict[str, int] = field(default_factory=dict)
+
+    def add(self, report: Report) -> None:
+        """Take in a schedule."""
+        super().add(report)
+        self.acknowledged += report.acknowledged
+        self.read += report.read
+        self.simulated_s += report.simulated_s
+        self.faults = added(self.faults, report.faults)
+        self.branches = added(self.branches, report.branches)
+
+    def missing(self) -> list[str]:
+        """Branches and faults that no schedule had."""
+        return [name for name in WANTED if not self.branches.get(name)] + [
+            kind for kind in CLASSES if not self.faults.get(kind)
+        ]
+
+
+def main() -> int:
+    """Exit code 0 if nothing broke and everything was exercised."""
+    seeds, faults = integer("SEEDS", 100), bool(integer("FAULTS", 1))
+    kind = os.environ.get("SCHEDULES", "")
+    if kind not in ("", *_KINDS, *SCENES):
+        sys.exit(f"SCHEDULES={kind} is unknown; there are {', '.join((*_KINDS, *SCENES))}")
+    totals = Totals.resumed()
+    play_on(
+        totals,
+        _schedules(kind, faults, integer("REPLICAS", 0)),
+        lambda: totals.schedules >= seeds,
+        lambda: f"{totals.schedules} schedules",
+    )
+    return _result(totals, complete=faults and not kind)
+
+
+def _schedules(kind: str, faults: bool, replicas: int) -> Callable[[int], Plan]:
+    if kind == "groups":
+        return partial(draw_group_plan, faults=faults)
+    if kind == "kafka-groups":
+        return lambda seed: with_kafka(draw_group_plan(seed, faults=faults))
+    if kind == "kafka":
+        draw = _draw_without_groups if faults else partial(draw_plan, faults=False)
+        return lambda seed: with_kafka(draw(seed))
+    if kind:
+        scene = partial(draw_scene, kind)
+        return scene if faults else lambda seed: scene(seed).with_faults(())
+    if replicas or not faults:
+        return partial(draw_plan, faults=faults, replication_factor=replicas)
+    return _draw
+
+
+def _draw(seed: int) -> Plan:
+    """Of five schedules two move leaders and one cuts the power, again and again: what logs then
+    hold, and which disks, shows in few others. One of each kind in ten compacts logs, one schedule
+    in ten has groups, and one in ten is a scene. One in four has Kafka's clients."""
+    if seed % 20 in _WITH_SCENES:
+        return draw_scene(list(SCENES)[seed // 10 % len(SCENES)], seed)
+    plan = draw_group_plan(seed) if seed % 20 in _WITH_GROUPS else _draw_without_groups(seed)
+    return with_kafka(plan) if seed % 20 in _WITH_KAFKA else plan
+
+
+def _draw_without_groups(seed: int) -> Plan:
+    draws = (draw_power_plan, draw_plan, draw_plan, draw_leader_plan, draw_leader_plan)
+    plan = draws[seed % len(draws)](seed)
+    return with_compaction(plan) if seed % 10 in _COMPACTING else plan
+
+
+def _result(totals: Totals, *, complete: bool) -> int:
+    missing = totals.missing() if complete and totals.schedules >= _SEEDS_FOR_ALL else []
+    print_result(
+        {
+            **{key: value for key, value in asdict(totals).items() if key != "simulated_s"},
+            "simulated_hours": round(totals.simulated_s / 3600, 3),
+            "schedules_per_second": round(totals.schedules / max(totals.seconds, 0.001), 2),
+            "seconds": round(totals.seconds, 1),
+            "missing": missing,
+        }
+    )
+    return 0 if totals.acknowledged and not totals.violations and not missing else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())

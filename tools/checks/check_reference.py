@@ -1,0 +1,20 @@
+"""Checks that the reference pages say what the descriptions in the code say."""
+
+import sys
+
+from tools.generators.reference import DOCS, pages
+
+
+def main() -> int:
+    stale = [
+        str(path.relative_to(DOCS.parent))
+        for path, text in pages().items()
+        if not path.exists() or path.read_text(encoding="utf-8") != text
+    ]
+    if stale:
+        print(f"reference: stale: {', '.join(stale)}: run 'make reference'", file=sys.stderr)
+    return 1 if stale else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,1 @@
+"""Programs that generate code and reference pages."""

@@ -1,0 +1,110 @@
+"""The tests of franz-go's package ``kgo`` that use a broker, built from Go's module cache.
+
+Its other tests are not run: they say nothing about a broker, and some dial fixed addresses. Before
+raising the version, read the new tests for addresses that they dial.
+"""
+
+import json
+import os
+import re
+import shutil
+import subprocess
+import tomllib
+from collections import Counter, defaultdict
+from pathlib import Path
+
+from tests.kafka.single_node import single_node
+from tools.benchmarks.peers.install import program, run
+from tools.figures import progress
+
+_MODULE = "github.com/twmb/franz-go"
+_PACKAGE = "pkg/kgo"
+# The environment may override these. franz-go's own default is 500,000 records.
+_DEFAULTS = {"KGO_TEST_RECORDS": "2000", "KGO_LOG_LEVEL": "none"}
+# The tests mostly wait, so more of them run at a time than there are processors.
+_OPTIONS = ("-json", "-count=1", "-vet=off", "-parallel=8", "-timeout=10m")
+_SHOWN_LINES = 40
+
+
+class FranzGo:
+    version = "1.22.4"
+
+    def why_left_out(self):
+        return "" if shutil.which("go") or os.environ.get("CI") else "this machine has no Go"
+
+    def run(self, programs, folder):
+        """How many tests had which outcome, and an exit code. Raises NotInstalledError."""
+        source = _download(self.version)
+        tests = broker_tests(path.read_text() for path in (source / _PACKAGE).glob("*_test.go"))
+        listed = _listed()
+        if unknown := listed.keys() - tests:
+            raise ValueError(f"left_out.toml names what is not there: {sorted(unknown)}")
+        chosen = sorted(one for one in tests if one not in listed or "fails_with" in listed[one])
+        command = [
+            program("go"),
+            "test",
+            *_OPTIONS,
+            f"-run=^({'|'.join(chosen)})$",
+            f"./{_PACKAGE}",
+        ]
+        with single_node(folder) as node:
+            broker = {"KGO_SEEDS": node.kafka_bootstrap, "KGO_TEST_RF": "1"}
+            environment = _DEFAULTS | dict(os.environ) | broker
+            done = subprocess.run(
+                command, cwd=source, env=environment, stdout=subprocess.PIPE, text=True
+            )
+        results, output = read_events(done.stdout.splitlines())
+        counts = Counter()
+        for name in chosen:
+            found = outcome(results.get(name), "".join(output[name]), listed.get(name))
+            counts[found] += 1
+            progress(f"{found} {name}")
+            if found == "failed" and name in listed and results.get(name) != "fail":
+                progress("It does not fail: take it out of left_out.toml.")
+            elif found == "failed":
+                progress("".join(output[name][-_SHOWN_LINES:]))
+        if counts["failed"]:  # a build error, a panic or a timeout belongs to no test
+            progress("".join(output[""][:_SHOWN_LINES]))
+        return {**counts, "exit_code": int("failed" in counts)}
+
+
+def _download(version):
+    said = run([program("go"), "mod", "download", "-json", f"{_MODULE}@v{version}"])
+    return Path(json.loads(said[said.index("{") :])["Dir"])
+
+
+def _listed():
+    entries = tomllib.loads(Path(__file__).with_name("left_out.toml").read_text())["franz-go"]
+    return {name: entry for entry in entries for name in entry["tests"]}
+
+
+def broker_tests(sources):
+    """The names of the tests that create a client for the broker in KGO_SEEDS."""
+    return {
+        found[1]
+        for source in sources
+        for found in re.finditer(r"^func (Test\w+)\(.*?^}", source, re.DOTALL | re.MULTILINE)
+        if "newTestClient(" in found[0]
+    }
+
+
+def read_events(lines):
+    """The result and the output lines of each test, from the output of ``go test -json``. A
+    subtest's output belongs to its test, and that of no test to the empty name."""
+    results, output = {}, defaultdict(list)
+    for event in map(json.loads, lines):
+        name = event.get("Test", "")
+        if event["Action"] in ("pass", "fail", "skip"):
+            results[name] = event["Action"]
+        elif "Output" in event:
+            output[name.partition("/")[0]].append(event["Output"])
+    return results, output
+
+
+def outcome(result, output, entry):
+    """``result`` is None if the test did not finish. ``entry`` lists it in left_out.toml."""
+    if entry is not None:
+        return (
+            "failed_as_listed" if result == "fail" and entry["fails_with"] in output else "failed"
+        )
+    return {"pass": "passed", "skip": "skipped"}.get(result, "failed")

@@ -1,0 +1,126 @@
+"""The tests of Kafka's Python clients: which releases, and how they are fetched and run.
+
+Before raising a version, read the new tests for addresses that they dial, and for downloads.
+"""
+
+import os
+import subprocess
+import sys
+import tempfile
+from collections import Counter
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from xml.etree import ElementTree
+
+from tests.kafka.single_node import single_node
+from tools.benchmarks.peers.install import program, run
+
+_PIP = (sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check")
+_PLUGINS = Path(__file__).with_name("plugins")
+
+
+def _outcome(case: ElementTree.Element) -> str:
+    if any(part.tag in ("failure", "error") for part in case):
+        return "failed"
+    if (skipped := case.find("skipped")) is None:
+        return "passed"
+    return "failed_as_listed" if skipped.get("type") == "pytest.xfail" else "skipped"
+
+
+@dataclass(frozen=True)
+class Suite:
+    package: str
+    version: str
+    # For pytest.
+    arguments: tuple[str, ...]
+    # What the tests expect of a topic that is created by its first use.
+    partitions: int
+    extras: str = ""
+    # Names a git clone, if the source package has no tests.
+    clone_variable: str = ""
+    environment: Mapping[str, str] = field(default_factory=dict)
+
+    @property
+    def module(self) -> str:
+        return self.package.replace("-", "_")
+
+    def why_left_out(self) -> str:
+        if self.clone_variable and not os.environ.get(self.clone_variable):
+            return f"name a git clone of it with {self.clone_variable}="
+        return ""
+
+    def run(self, programs: Path, folder: Path) -> dict[str, int]:
+        """How many tests had which outcome, and pytest's exit code. Raises NotInstalledError."""
+        fetched = self._fetch(programs)
+        report = folder / "report.xml"
+        with single_node(folder, num_partitions=self.partitions) as node:
+            environment = {
+                "PYTHONPATH": os.pathsep.join(map(str, [_PLUGINS, fetched / "packages"])),
+                "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
+                "BROKERS": node.kafka_bootstrap,
+                "SUITE": self.package,
+                **self.environment,
+            }
+            plugins = ["pytest_timeout", "selection", f"{self.module}_adapter"]
+            options = [
+                "-q",
+                "-rfEsx",
+                "--timeout=180",
+                "-c",
+                os.devnull,
+                "--rootdir=.",
+                "--confcutdir=.",
+            ]
+            options += [f"--junitxml={report}", *(f"-p{name}" for name in plugins)]
+            command = [sys.executable, "-m", "pytest", *options, *self.arguments]
+            done = subprocess.run(command, cwd=fetched / "source", env=os.environ | environment)
+        cases = ElementTree.parse(report).iter("testcase") if report.exists() else ()
+        return {**Counter(map(_outcome, cases)), "exit_code": done.returncode}
+
+    def _fetch(self, programs: Path) -> Path:
+        """A folder with the tests in ``source`` and the client in ``packages``. Raises
+        NotInstalledError."""
+        fetched = programs / f"{self.package}-{self.version}"
+        if not fetched.exists():
+            programs.mkdir(parents=True, exist_ok=True)
+            with tempfile.TemporaryDirectory(dir=programs) as folder:
+                new = Path(folder, "new")
+                (new / "source").mkdir(parents=True)
+                run(["tar", "-C", str(new / "source"), "-xf", *self._archive(folder)])
+                wanted = f"{self.package}{self.extras}=={self.version}"
+                run([*_PIP, "install", "--target", str(new / "packages"), wanted])
+                new.rename(fetched)
+        return fetched
+
+    def _archive(self, folder: str) -> list[str]:
+        """A file with the tests, and what else tar must know to unpack them alone."""
+        if self.clone_variable:
+            git = [program("git"), "-C", os.environ[self.clone_variable]]
+            run([*git, "archive", f"--output={folder}/tests.tar", f"v{self.version}", "tests"])
+            return [f"{folder}/tests.tar"]
+        source = ["--no-deps", "--no-binary", self.package, f"{self.package}=={self.version}"]
+        run([*_PIP, "download", "--dest", folder, *source])
+        name = f"{self.module}-{self.version}"
+        return [f"{folder}/{name}.tar.gz", "--strip-components=1", f"{name}/test"]
+
+
+_CONFLUENT = Suite(
+    "confluent-kafka",
+    "2.15.0",
+    ("tests/integration",),
+    partitions=4,
+    extras="[avro]",
+    clone_variable="CONFLUENT_KAFKA",
+)
+SUITES = {
+    "kafka-python": Suite("kafka-python", "3.0.13", ("test/integration",), partitions=4),
+    # Its conftest starts Kafka in Docker.
+    "aiokafka": Suite(
+        "aiokafka", "0.14.0", ("--noconftest", "tests"), partitions=2, clone_variable="AIOKAFKA"
+    ),
+    "confluent-kafka": _CONFLUENT,
+    "confluent-kafka-848": replace(
+        _CONFLUENT, environment={"TEST_CONSUMER_GROUP_PROTOCOL": "consumer"}
+    ),
+}
