@@ -8,22 +8,7 @@ from typing import Annotated, Any
 
 import typer
 
-from millstream_server.cli.commands import (
-    broker,
-    cluster,
-    completion,
-    config,
-    consume,
-    group,
-    health,
-    log,
-    node,
-    partition,
-    produce,
-    registration,
-    topic,
-    up,
-)
+from millstream_server.cli.command_tree import LazyGroup
 from millstream_server.cli.invocation.failures import (
     EXIT_FAILED,
     EXIT_INTERRUPTED,
@@ -37,26 +22,11 @@ PROGRAM = "millstream"
 
 app = typer.Typer(
     name=PROGRAM,
+    cls=LazyGroup,
     help="Millstream: a durable, ordered log. Start one with `millstream up`.",
     no_args_is_help=True,
     pretty_exceptions_enable=False,
     context_settings={"help_option_names": ["-h", "--help"]},
-)
-_MODULES = (
-    up,
-    produce,
-    consume,
-    topic,
-    group,
-    cluster,
-    broker,
-    partition,
-    health,
-    node,
-    registration,
-    config,
-    log,
-    completion,
 )
 
 
@@ -76,10 +46,6 @@ def _root(
     ] = False,
 ) -> None:
     """Millstream: a durable, ordered log. Start one with `millstream up`."""
-
-
-for _module in _MODULES:
-    _module.register(app)
 
 
 def main(arguments: Sequence[str] | None = None) -> int:

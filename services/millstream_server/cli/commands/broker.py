@@ -7,7 +7,7 @@ import typer
 
 from millstream_server.cli.admin import gateway
 from millstream_server.cli.invocation.failures import CommandError
-from millstream_server.cli.invocation.invocation import Invocation, command
+from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Column, Table
 
 _ID = Annotated[int, typer.Argument(metavar="ID", help="Id of the broker.", min=1)]
@@ -33,17 +33,6 @@ _REPLICA_COLUMNS = (
     Column("in sync", "inSync"),
     Column("replicas", "replicaIds"),
 )
-
-
-def register(app: typer.Typer) -> None:
-    """Add the commands."""
-    group = typer.Typer(no_args_is_help=True, help="Brokers: list, describe, drain, decommission.")
-    app.add_typer(group, name="broker")
-    app.add_typer(group, name="brokers", hidden=True)
-    command(group, "list", aliases=("ls",))(list_brokers)
-    command(group, "describe", aliases=("show",))(describe)
-    command(group, "drain")(drain)
-    command(group, "decommission")(decommission)
 
 
 def list_brokers(invocation: Invocation) -> None:

@@ -10,7 +10,7 @@ from millstream_server.cli.admin import gateway
 from millstream_server.cli.admin.health_assessment import Assessment, Severity
 from millstream_server.cli.commands.health import assess_cluster
 from millstream_server.cli.invocation.failures import EXIT_FAILED, Finished
-from millstream_server.cli.invocation.invocation import Invocation, command
+from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Column, Table
 
 _NODE_COLUMNS = (
@@ -33,20 +33,6 @@ _QUORUM_COLUMNS = (
 )
 _FINDING_COLUMNS = (Column("severity", "severity"), Column("finding", "text"))
 _WAIT_PERIOD_S = 0.5
-
-
-def register(app: typer.Typer) -> None:
-    """Add the commands."""
-    group = typer.Typer(no_args_is_help=True, help="The cluster: describe it, check its health.")
-    app.add_typer(group, name="cluster")
-    app.add_typer(group, name="clusters", hidden=True)
-    command(group, "describe", aliases=("info", "show"))(describe)
-    command(group, "health")(health)
-    metadata = typer.Typer(no_args_is_help=True, help="The metadata quorum.")
-    quorum = typer.Typer(no_args_is_help=True, help="The metadata quorum.")
-    app.add_typer(metadata, name="metadata")
-    metadata.add_typer(quorum, name="quorum")
-    command(quorum, "describe", aliases=("show",))(describe_quorum)
 
 
 def describe(invocation: Invocation) -> None:

@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from millstream_server.cli.invocation.invocation import Invocation, command
+from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Column, Table
 from millstream_server.cli.invocation.properties import parse_assignments
 from millstream_server.cli.invocation.server_extra import load_node_config
@@ -18,46 +18,39 @@ _COLUMNS = (
 )
 
 
-def register(app: typer.Typer) -> None:
-    """Add the command."""
-    group = typer.Typer(no_args_is_help=True, help="The configuration of a node.")
-    app.add_typer(group, name="config")
-    app.add_typer(group, name="configs", hidden=True)
+def show(
+    invocation: Invocation,
+    config: Annotated[str, typer.Option("--config", help="The node's TOML file.")] = "",
+    effective: Annotated[
+        bool, typer.Option("--effective", help="Include keys with their default values.")
+    ] = False,
+    settings: Annotated[
+        list[str] | None,
+        typer.Option("-X", metavar="KEY=VALUE", help="Set a key, as with serve."),
+    ] = None,
+) -> None:
+    """Show a node's configuration: flags override environment, file and defaults."""
+    from millstream_server.node.config_sources import known_keys
 
-    @command(group, "show", cluster=False)
-    def show(
-        invocation: Invocation,
-        config: Annotated[str, typer.Option("--config", help="The node's TOML file.")] = "",
-        effective: Annotated[
-            bool, typer.Option("--effective", help="Include keys with their default values.")
-        ] = False,
-        settings: Annotated[
-            list[str] | None,
-            typer.Option("-X", metavar="KEY=VALUE", help="Set a key, as with serve."),
-        ] = None,
-    ) -> None:
-        """Show a node's configuration: flags override environment, file and defaults."""
-        from millstream_server.node.config_sources import known_keys
-
-        flags = parse_assignments(settings or (), "-X")
-        loaded = load_node_config(config, os.environ, flags)
-        for variable in loaded.unread_variables:
-            invocation.output.note(f"{variable} matches no configuration key and is ignored")
-        values = loaded.config.model_dump(by_alias=True)
-        rows = [
-            {
-                "key": key,
-                "value": _shown(values[key]),
-                "origin": loaded.origins.get(key, "default"),
-                "description": description,
-            }
-            for key, description in known_keys().items()
-            if effective or key in loaded.origins
-        ]
-        invocation.output.show(
-            rows,
-            Table(_COLUMNS, rows, empty="All keys have their defaults; --effective shows them."),
-        )
+    flags = parse_assignments(settings or (), "-X")
+    loaded = load_node_config(config, os.environ, flags)
+    for variable in loaded.unread_variables:
+        invocation.output.note(f"{variable} matches no configuration key and is ignored")
+    values = loaded.config.model_dump(by_alias=True)
+    rows = [
+        {
+            "key": key,
+            "value": _shown(values[key]),
+            "origin": loaded.origins.get(key, "default"),
+            "description": description,
+        }
+        for key, description in known_keys().items()
+        if effective or key in loaded.origins
+    ]
+    invocation.output.show(
+        rows,
+        Table(_COLUMNS, rows, empty="All keys have their defaults; --effective shows them."),
+    )
 
 
 def _shown(value: object) -> object:

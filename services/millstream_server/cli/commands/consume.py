@@ -10,7 +10,7 @@ import typer
 from millstream_server.broker.fetch.newest import newest
 from millstream_server.cli.admin import gateway
 from millstream_server.cli.invocation.failures import CommandError, UsageError
-from millstream_server.cli.invocation.invocation import Invocation, command
+from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_topic
 from millstream_server.cli.invocation.wall_clock import now_ms
 from millstream_server.cli.records.consume_progress import EndOfLog, Place
@@ -23,11 +23,6 @@ _POLL_MS = 250
 _RECORDS_PER_POLL = 500
 # How often positions are compared with the ends while records keep arriving.
 _POSITION_CHECK_S = 2.0
-
-
-def register(app: typer.Typer) -> None:
-    """Add the command."""
-    command(app, "consume", aliases=("sub",))(consume)
 
 
 def consume(

@@ -7,9 +7,8 @@ import typer
 
 from millstream_server.cli.admin import gateway
 from millstream_server.cli.admin.group_reset import is_chosen, parse_topic_choice
-from millstream_server.cli.commands import reset
 from millstream_server.cli.invocation.failures import UsageError
-from millstream_server.cli.invocation.invocation import Invocation, command
+from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_group
 from millstream_server.cli.invocation.output import Column, Table
 
@@ -51,20 +50,6 @@ _CHANGE_COLUMNS = (
     Column("topics", "topics"),
     Column("epoch", "groupEpoch", right=True),
 )
-
-
-def register(app: typer.Typer) -> None:
-    """Add the commands."""
-    group = typer.Typer(
-        no_args_is_help=True, help="Consumer groups: list, describe, reset, delete."
-    )
-    app.add_typer(group, name="group")
-    app.add_typer(group, name="groups", hidden=True)
-    command(group, "list", aliases=("ls",))(list_groups)
-    command(group, "describe", aliases=("show",))(describe)
-    command(group, "delete", aliases=("rm",))(delete)
-    command(group, "offset-delete", aliases=("delete-offsets",))(offset_delete)
-    reset.add_to(group)
 
 
 def list_groups(

@@ -1,7 +1,5 @@
 """``millstream health``: one line and an exit code, in the format of Nagios plug-ins."""
 
-import typer
-
 from millstream_server.cli.admin import gateway
 from millstream_server.cli.admin.health_assessment import (
     Assessment,
@@ -11,12 +9,7 @@ from millstream_server.cli.admin.health_assessment import (
     unreachable,
 )
 from millstream_server.cli.invocation.failures import Finished, sentence_of
-from millstream_server.cli.invocation.invocation import Invocation, command
-
-
-def register(app: typer.Typer) -> None:
-    """Add the command."""
-    command(app, "health")(health)
+from millstream_server.cli.invocation.invocation import Invocation
 
 
 def health(invocation: Invocation) -> None:

@@ -18,7 +18,7 @@ from millstream_server.cli.invocation.failures import (
     Finished,
     UsageError,
 )
-from millstream_server.cli.invocation.invocation import Invocation, command
+from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Column, Progress, Table
 from millstream_server.cli.records.record_format import RecordFormat, record_object
 from millstream_server.cli.segments.inspection import InspectedBatch, inspect_segment
@@ -58,15 +58,6 @@ _VERIFY_COLUMNS = (
 _FIRST_SEGMENT = SegmentName(0).stem + LOG_SUFFIX
 _PROBLEMS_SHOWN_MAX = 20
 _PROGRESS_PERIOD_S = 0.1
-
-
-def register(app: typer.Typer) -> None:
-    """Add the commands."""
-    group = typer.Typer(no_args_is_help=True, help="Read segment files on this machine.")
-    app.add_typer(group, name="log")
-    app.add_typer(group, name="logs", hidden=True)
-    command(group, "dump", cluster=False)(dump)
-    command(group, "verify", aliases=("check",), cluster=False)(verify)
 
 
 def dump(

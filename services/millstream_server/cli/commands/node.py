@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from millstream_server.cli.invocation.failures import CommandError, Finished
-from millstream_server.cli.invocation.invocation import Invocation, command
+from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Output
 from millstream_server.cli.invocation.properties import parse_assignments
 from millstream_server.cli.invocation.server_extra import load_node_config
@@ -35,12 +35,6 @@ _VOTERS = Annotated[
     ),
 ]
 _CLUSTER_ID = Annotated[str, typer.Option("--cluster-id", help="Id of the cluster. [cluster.id]")]
-
-
-def register(app: typer.Typer) -> None:
-    """Add the commands."""
-    command(app, "serve", cluster=False)(serve)
-    command(app, "format", cluster=False)(format_)
 
 
 def serve(

@@ -8,7 +8,7 @@ import typer
 
 from millstream_server.cli.admin import gateway
 from millstream_server.cli.invocation.failures import UsageError
-from millstream_server.cli.invocation.invocation import Invocation, command
+from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Column, Table
 
 _PARTITIONS = Annotated[
@@ -34,16 +34,6 @@ _MOVING_COLUMNS = (
     Column("in sync", "inSyncReplicaIds"),
 )
 _PLACE = re.compile(r"(?P<topic>[^:]+)(?::(?P<number>\d+))?\Z")
-
-
-def register(app: typer.Typer) -> None:
-    """Add the commands."""
-    group = typer.Typer(no_args_is_help=True, help="Partitions: elect leaders, move replicas.")
-    app.add_typer(group, name="partition")
-    app.add_typer(group, name="partitions", hidden=True)
-    command(group, "elect", aliases=("elect-leaders",))(elect)
-    command(group, "reassign")(reassign)
-    command(group, "reassignments", aliases=("list-reassignments",))(reassignments)
 
 
 def elect(

@@ -17,7 +17,7 @@ from millstream_server.cli.invocation.failures import (
     exit_code_of,
     sentence_of,
 )
-from millstream_server.cli.invocation.invocation import Invocation, command
+from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_topic
 from millstream_server.cli.invocation.output import Progress
 from millstream_server.cli.records.record_format import unescape
@@ -32,11 +32,6 @@ _PENDING_MAX = 20_000
 _RECORD_BYTES_MAX = 15 * 1024 * 1024
 # So many invalid lines are reported as they are read.
 _NOTED_FAILURES_MAX = 10
-
-
-def register(app: typer.Typer) -> None:
-    """Add the command."""
-    command(app, "produce", aliases=("pub",))(produce)
 
 
 def produce(

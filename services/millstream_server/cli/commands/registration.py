@@ -5,15 +5,7 @@ from typing import Annotated
 import typer
 
 from millstream_server.cli.admin import gateway
-from millstream_server.cli.invocation.invocation import Invocation, command
-
-
-def register(app: typer.Typer) -> None:
-    """Add the commands."""
-    group = typer.Typer(no_args_is_help=True, help="Brokers and coordinators: unregister.")
-    app.add_typer(group, name="node")
-    app.add_typer(group, name="nodes", hidden=True)
-    command(group, "unregister")(unregister)
+from millstream_server.cli.invocation.invocation import Invocation
 
 
 def unregister(

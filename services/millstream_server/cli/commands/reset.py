@@ -17,7 +17,7 @@ from millstream_server.cli.admin.group_reset import (
 )
 from millstream_server.cli.admin.offset_file import parse_offsets
 from millstream_server.cli.invocation.failures import CommandError, UsageError
-from millstream_server.cli.invocation.invocation import Invocation, command
+from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_group
 from millstream_server.cli.invocation.output import Column, Table
 from millstream_server.cli.invocation.wall_clock import now_ms
@@ -31,11 +31,6 @@ _COLUMNS = (
     Column("new offset", "offset", right=True),
     Column("note", "note"),
 )
-
-
-def add_to(group: typer.Typer) -> None:
-    """Add the command to the group ``group``."""
-    command(group, "reset", aliases=("reset-offsets", "seek"))(reset)
 
 
 _TOPICS = Annotated[

@@ -8,14 +8,13 @@ import typer
 from millstream_server.cli.admin import gateway
 from millstream_server.cli.commands import topic_config
 from millstream_server.cli.invocation.failures import CommandError, UsageError
-from millstream_server.cli.invocation.invocation import Invocation, command
+from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_topic
 from millstream_server.cli.invocation.output import Column, Table
 from millstream_server.cli.invocation.properties import parse_assignments
 from millstream_server.cli.invocation.wall_clock import now_ms
 from millstream_server.cli.records.positions import parse_partitions, parse_start
 
-TOPIC_GROUP_HELP = "Topics: list, create, describe, delete, grow, trim, configure."
 _TOPICS = Annotated[list[str], typer.Argument(metavar="TOPIC…", autocompletion=complete_topic)]
 _LIST_COLUMNS = (
     Column("name", "name"),
@@ -43,20 +42,6 @@ _TRIM_COLUMNS = (
     Column("partition", "partition", right=True),
     Column("new start offset", "logStartOffset", right=True),
 )
-
-
-def register(app: typer.Typer) -> None:
-    """Add the commands."""
-    group = typer.Typer(no_args_is_help=True, help=TOPIC_GROUP_HELP)
-    app.add_typer(group, name="topic")
-    app.add_typer(group, name="topics", hidden=True)
-    command(group, "list", aliases=("ls",))(list_topics)
-    command(group, "create")(create)
-    command(group, "describe", aliases=("show",))(describe)
-    command(group, "delete", aliases=("rm",))(delete)
-    command(group, "add-partitions")(add_partitions)
-    command(group, "trim", aliases=("delete-records",))(trim)
-    topic_config.add_to(group)
 
 
 def list_topics(

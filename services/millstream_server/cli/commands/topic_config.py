@@ -8,7 +8,7 @@ import typer
 from millstream_metadata.inert_configs import INERT_KEYS
 from millstream_server.cli.admin import gateway
 from millstream_server.cli.invocation.failures import UsageError
-from millstream_server.cli.invocation.invocation import Invocation, command
+from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_topic
 from millstream_server.cli.invocation.output import Column, Table
 from millstream_server.cli.invocation.properties import parse_assignments
@@ -21,12 +21,6 @@ _COLUMNS = (
 )
 _MIN_INSYNC_REPLICAS = "min.insync.replicas"
 _TOPIC = Annotated[str, typer.Argument(metavar="TOPIC", autocompletion=complete_topic)]
-
-
-def add_to(group: typer.Typer) -> None:
-    """Add the commands to the group ``topic``."""
-    command(group, "describe-config", aliases=("describe-configs",))(describe_config)
-    command(group, "alter-config", aliases=("alter-configs",))(alter_config)
 
 
 def describe_config(invocation: Invocation, topic: _TOPIC) -> None:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from millstream_server.cli.invocation.failures import CommandError, Finished
-from millstream_server.cli.invocation.invocation import Invocation, command
+from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.properties import parse_assignments
 from millstream_server.cli.invocation.server_extra import load_node_config, require_server
 
@@ -27,11 +27,6 @@ _METADATA_NODES = 3
 _COORDINATORS = 2
 _KAFKA_KEY = "kafka.listener"
 _ADMIN_KEY = "admin.listener"
-
-
-def register(app: typer.Typer) -> None:
-    """Add the command."""
-    command(app, "up", cluster=False)(up)
 
 
 def up(

@@ -1,16 +1,13 @@
-"""The common flags of all commands, and the clients that commands open.
-
-``command`` registers a function whose first parameter is an ``Invocation``. The flags below are
-added to the function's own, so they appear in the help of every command.
-"""
+"""The options that all commands share, and the clients that commands create from them."""
 
 import inspect
 import logging
 import os
 import sys
 import traceback
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
+from enum import Enum, auto
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
@@ -39,6 +36,17 @@ DEFAULT_TIMEOUT_S = 15.0
 _TRACEBACK_VERBOSITY = 2
 _PANEL_OUTPUT = "Output"
 _PANEL_CLUSTER = "Cluster"
+
+
+class Access(Enum):
+    """How a command uses a cluster. This determines its common options."""
+
+    # The command does not connect to a cluster.
+    LOCAL = auto()
+    READ = auto()
+    WRITE = auto()
+    # The command changes the cluster, and may ask for confirmation first.
+    CONFIRM = auto()
 
 
 @dataclass(frozen=True)
@@ -185,24 +193,10 @@ _DEFAULTS: dict[str, Any] = {
 }
 
 
-def command(
-    group: typer.Typer, name: str, *, aliases: Sequence[str] = (), cluster: bool = True
-) -> Callable[[Callable[..., None]], Callable[..., None]]:
-    """Register a function as a command, and hidden aliases for it. ``cluster``: the command
-    connects to a cluster and has the flags for that."""
-    flags = {**_OUTPUT_FLAGS, **(_CLUSTER_FLAGS if cluster else {})}
-
-    def register(function: Callable[..., None]) -> Callable[..., None]:
-        wrapped = _wrap(function, flags)
-        group.command(name)(wrapped)
-        for alias in aliases:
-            group.command(alias, hidden=True)(wrapped)
-        return function
-
-    return register
-
-
-def _wrap(function: Callable[..., None], flags: Mapping[str, Any]) -> Callable[..., None]:
+def with_common_options(function: Callable[..., None], access: Access) -> Callable[..., None]:
+    """Wrap the function of a command for typer: add the common options to its signature, and pass
+    their values to it as an ``Invocation``."""
+    flags = {**_OUTPUT_FLAGS, **({} if access is Access.LOCAL else _CLUSTER_FLAGS)}
     signature = inspect.signature(function, eval_str=True)
     own = list(signature.parameters.values())[1:]
 

@@ -1,0 +1,188 @@
+"""The table of all commands, and the groups that load a command when it is first used.
+
+Building every command and importing its dependencies would take longer than most commands run.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from importlib import import_module
+from typing import Any
+
+import typer
+from typer.core import TyperGroup
+
+from millstream_server.cli.invocation.invocation import Access, with_common_options
+
+
+@dataclass(frozen=True)
+class Command:
+    """A command. The docstring of its function is its help text."""
+
+    name: str
+    # ``module:function``, relative to the package ``commands``.
+    function: str
+    access: Access
+    # Other names that work, but that the help does not list.
+    aliases: Sequence[str] = ()
+
+
+@dataclass(frozen=True)
+class Group:
+    """A command that has subcommands."""
+
+    name: str
+    help: str
+    commands: Sequence["Command | Group"]
+    aliases: Sequence[str] = ()
+
+
+# In the order of the help.
+COMMANDS: Sequence[Command | Group] = (
+    Command("up", "up:up", Access.LOCAL),
+    Command("produce", "produce:produce", Access.WRITE, ("pub",)),
+    Command("consume", "consume:consume", Access.READ, ("sub",)),
+    Group(
+        "topic",
+        "List, create, configure and delete topics.",
+        (
+            Command("list", "topic:list_topics", Access.READ, ("ls",)),
+            Command("create", "topic:create", Access.WRITE),
+            Command("describe", "topic:describe", Access.READ, ("show",)),
+            Command("delete", "topic:delete", Access.CONFIRM, ("rm",)),
+            Command("add-partitions", "topic:add_partitions", Access.WRITE),
+            Command("trim", "topic:trim", Access.CONFIRM, ("delete-records",)),
+            Command(
+                "describe-config",
+                "topic_config:describe_config",
+                Access.READ,
+                ("describe-configs",),
+            ),
+            Command("alter-config", "topic_config:alter_config", Access.WRITE, ("alter-configs",)),
+        ),
+        ("topics",),
+    ),
+    Group(
+        "group",
+        "Inspect consumer groups, and reset or delete their offsets.",
+        (
+            Command("list", "group:list_groups", Access.READ, ("ls",)),
+            Command("describe", "group:describe", Access.READ, ("show",)),
+            Command("reset", "reset:reset", Access.WRITE, ("reset-offsets", "seek")),
+            Command("delete", "group:delete", Access.CONFIRM, ("rm",)),
+            Command("offset-delete", "group:offset_delete", Access.CONFIRM, ("delete-offsets",)),
+        ),
+        ("groups",),
+    ),
+    Group(
+        "partition",
+        "Elect partition leaders and reassign replicas.",
+        (
+            Command("elect", "partition:elect", Access.CONFIRM, ("elect-leaders",)),
+            Command("reassign", "partition:reassign", Access.WRITE),
+            Command(
+                "reassignments", "partition:reassignments", Access.READ, ("list-reassignments",)
+            ),
+        ),
+        ("partitions",),
+    ),
+    Group(
+        "broker",
+        "Inspect, drain and decommission brokers.",
+        (
+            Command("list", "broker:list_brokers", Access.READ, ("ls",)),
+            Command("describe", "broker:describe", Access.READ, ("show",)),
+            Command("drain", "broker:drain", Access.CONFIRM),
+            Command("decommission", "broker:decommission", Access.CONFIRM),
+        ),
+        ("brokers",),
+    ),
+    Group(
+        "node",
+        "Unregister a broker or a coordinator.",
+        (Command("unregister", "registration:unregister", Access.CONFIRM),),
+        ("nodes",),
+    ),
+    Group(
+        "cluster",
+        "Describe the cluster and list its problems.",
+        (
+            Command("describe", "cluster:describe", Access.READ, ("info", "show")),
+            Command("health", "cluster:health", Access.READ),
+        ),
+        ("clusters",),
+    ),
+    Group(
+        "metadata",
+        "Inspect the metadata nodes.",
+        (
+            Group(
+                "quorum",
+                "Inspect the Raft quorum of the metadata nodes.",
+                (Command("describe", "cluster:describe_quorum", Access.READ, ("show",)),),
+            ),
+        ),
+    ),
+    Command("health", "health:health", Access.READ),
+    Command("format", "node:format_", Access.LOCAL),
+    Command("serve", "node:serve", Access.LOCAL),
+    Group(
+        "config",
+        "Inspect the configuration of a node.",
+        (Command("show", "config:show", Access.LOCAL),),
+        ("configs",),
+    ),
+    Group(
+        "log",
+        "Dump and verify segment files on this machine.",
+        (
+            Command("dump", "log:dump", Access.LOCAL),
+            Command("verify", "log:verify", Access.LOCAL, ("check",)),
+        ),
+        ("logs",),
+    ),
+    Command("completion", "completion:completion", Access.LOCAL),
+)
+
+
+class LazyGroup(TyperGroup):
+    """A group that builds each of its commands on first use. By default it is the root group."""
+
+    def __init__(self, entries: Sequence[Command | Group] = COMMANDS, **settings: Any) -> None:
+        super().__init__(**settings)
+        self.commands = _LazyCommands(entries)  # type: ignore[assignment]
+
+    def list_commands(self, ctx: Any) -> list[str]:
+        """Return the names of the commands without building them."""
+        return list(self.commands)
+
+
+class _LazyCommands(Mapping[str, Any]):
+    """Typer's commands by name and by alias."""
+
+    def __init__(self, entries: Sequence[Command | Group]) -> None:
+        self._entries = {name: entry for entry in entries for name in (entry.name, *entry.aliases)}
+        self._built: dict[str, Any] = {}
+
+    def __getitem__(self, name: str) -> Any:
+        if name not in self._built:
+            self._built[name] = _build(self._entries[name], name)
+        return self._built[name]
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._entries)
+
+    def __len__(self) -> int:
+        return len(self._entries)
+
+
+def _build(entry: Command | Group, name: str) -> Any:
+    hidden = name != entry.name
+    if isinstance(entry, Group):
+        return LazyGroup(
+            entry.commands, name=name, help=entry.help, hidden=hidden, no_args_is_help=True
+        )
+    module, _, function_name = entry.function.partition(":")
+    function = getattr(import_module(f"millstream_server.cli.commands.{module}"), function_name)
+    single = typer.Typer(add_completion=False)
+    single.command(name, hidden=hidden)(with_common_options(function, entry.access))
+    return typer.main.get_command(single)
