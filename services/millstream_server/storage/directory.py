@@ -1,13 +1,13 @@
-"""The log directory of a node: its owner, its logs, and how the last process left it.
+"""The log directory of a node: opening and closing it, and creating and deleting its logs.
 
 ::
 
-    identity  node-epoch  clean-shutdown                  checkpoints, see their modules
-    log-points  log-epochs                                … of all logs
+    identity  node-epoch  clean-shutdown                  the directory's owner and last shutdown
+    log-points  log-epochs                                the offsets and leader epochs of all logs
     <topic id, hex>-<partition>/                          one log
-        <name>.log .index .timeindex                      its segments, see ``segment_names.py``
+        <name>.log .index .timeindex                      its segments, see ``segment/names.py``
         <offset>.producers  mark  compacted               its checkpoints
-    <topic id, hex>-<partition>.<n>.deleted/              deleted, to be removed
+    <topic id, hex>-<partition>.<n>.deleted/              a deleted log that awaits removal
 """
 
 from __future__ import annotations
@@ -55,26 +55,26 @@ from millstream_server.storage.segment.names import SegmentName
 from millstream_server.storage.segment.open_files import OpenFiles
 from millstream_server.storage.segment.segment import Segment
 
-# Suffix of folders of damaged logs. Only an operator removes them.
+# The suffix for the folder of a corrupt log. Only an operator removes such a folder.
 DAMAGED_SUFFIX = ".damaged"
 
 
 @dataclass(frozen=True, slots=True)
 class RecoveryProgress:
-    """Progress of ``LogDirectory.open``, and afterwards its result."""
+    """The progress of ``LogDirectory.open``, and afterwards its result."""
 
     logs_done: int = 0
     logs_total: int = 0
-    # Bytes of segments read and verified so far.
+    # The number of segment bytes that were read and verified so far.
     scanned_bytes: int = 0
-    # Bytes of torn tails cut so far.
+    # The total size of the torn tails that were truncated so far.
     cut_bytes: int = 0
-    # Logs found damaged so far (they are offline).
+    # The number of corrupt logs found so far. These logs are offline.
     damaged_logs: int = 0
 
 
 class LogDirectory:
-    """All logs of a node. ``open`` and ``close`` block; other methods that block say so."""
+    """All logs of a node. ``open`` and ``close`` block. Other methods that block say so."""
 
     def __init__(
         self,
@@ -86,41 +86,46 @@ class LogDirectory:
         random: Random,
         run_all: RunAll = run_in_turn,
     ) -> None:
-        """Does not touch the disk. ``random`` generates the directory id; a ``SystemRandom`` in
-        production. ``run_all`` runs work on several logs, in parallel or not. Raises ValueError for
-        an invalid config."""
+        """Create the object without touching the disk.
+
+        ``random`` generates the directory id, and is a ``SystemRandom`` in production. ``run_all``
+        runs work on several logs, possibly in parallel. Raises ValueError for an invalid config.
+        """
         self.run_all = run_all
         config.validate()
         files = OpenFiles(files, config.open_files_max)
         self.path = path
         self.config = config
         self.health = DirectoryHealth(path, clock)
-        # 16 random bytes, generated once; known after ``open`` (invariant 7).
+        # 16 random bytes that identify this disk to the controller (invariant 7). ``open`` sets
+        # them.
         self.directory_id = b""
-        # The node epoch recorded last before this start; None if there was none.
+        # The last node epoch that was recorded before this start, or None.
         self.previous_node_epoch: int | None = None
         # True if ``close`` finished under ``previous_node_epoch``, or the directory is new.
         self.clean_shutdown = False
-        # True once the controller knows whether the last stop was clean.
+        # True once the controller knows whether the last shutdown was clean.
         self._stop_reported = False
-        # What ``open`` had to do.
+        # The progress and result of recovery.
         self.recovery = RecoveryProgress()
-        # Other threads add and remove logs: look up a log here, but iterate over ``all_logs()``.
+        # Other threads add and remove logs. Use this for lookups, and ``all_logs()`` to iterate.
         self.logs: dict[tuple[bytes, int], Log] = {}
-        # Logs whose tail was cut by ``open``, or which are damaged: their replicas cannot claim to
-        # be in sync (invariant 7).
+        # The logs that ``open`` truncated or found corrupt. Their replicas must not claim to be in
+        # sync (invariant 7).
         self.cut_logs: list[LogKey] = []
         self._files = files
         self._clock = clock
         self._random = random
         self._checkpoints = FolderCheckpoints(files, path)
         self._epochs = LogEpochs(files, path)
-        # Epochs first: recovery does not scan for epochs below a saved recovery point.
+        # Epochs are saved first, because recovery does not scan for epochs below a saved recovery
+        # point.
         self._points = LogPoints(files, path, before_save=self._epochs.save)
         self._node_epoch = 0
         # Deleted files and folders whose disk space is not free yet.
         self.trash = Trash(files, clock, self.health)
-        # Logs that retention should check soon: they have a new segment, or a lower limit.
+        # The logs that retention should check soon, because they have a new segment or a lower
+        # limit.
         self.retention_due: set[LogKey] = set()
         self._new_folders = NewFolders(files, path)
         self._parts = DirectoryParts(
@@ -134,19 +139,19 @@ class LogDirectory:
             config.recovery_point_bytes,
             self._need_format,
         )
-        # In page-cache mode the event loop writes too.
+        # Guards format upgrades. In page-cache mode the event loop writes too.
         self._noting_format = Lock()
         # Protects shared state while several logs are recovered in parallel.
         self._recovering = Lock()
-        # Files of an older version whose content is now in ``_epochs``.
+        # The epoch files of an older version, whose content is now in ``_epochs``.
         self._old_epochs: list[str] = []
 
     # -- opening ---------------------------------------------------------------------------------
     def open(self, progress: Callable[[RecoveryProgress], None] | None = None) -> None:
-        """Check the owner of the directory, recover every log, collect leftover files.
+        """Check the directory's owner, recover every log, and clean up leftover files.
 
-        The caller holds the lock on the node's folder. Raises ForeignClusterError,
-        ForeignNodeError, NewerFormatError, DirectoryMismatchError, DirectoryOfflineError.
+        The caller must hold the lock on the node's folder. Raises ForeignClusterError,
+        ForeignNodeError, NewerFormatError, DirectoryMismatchError and DirectoryOfflineError.
         """
         try:
             make_durable_folder(self._files, self.path)
@@ -161,7 +166,7 @@ class LogDirectory:
             self._stop_reported = self.clean_shutdown
             self._points.load()
             self._epochs.load()
-            self._new_folders.sync()  # folders that an earlier process made may not be synced
+            self._new_folders.sync()  # Folders that an earlier process created may not be synced.
             self._collect_leftovers(names)
             self.recovery = RecoveryProgress(logs_total=len(keys))
             self.run_all(
@@ -172,10 +177,11 @@ class LogDirectory:
             self._remove_old_epochs()
             self._files.keep_reserve(self.path, self.config.reserved_descriptors)
         except OSError as error:
-            raise self.health.fail("opening it", error) from error
+            raise self.health.fail("opening the directory", error) from error
 
     def _load_identity(self, has_logs: bool) -> bool:
-        """Check or write the identity; True if the directory is new."""
+        """Check the identity file, or write it for a new directory. Returns True if the directory
+        is new."""
         config = self.config
         identity = self._checkpoints.read_identity()
         if identity is None and has_logs:
@@ -193,7 +199,8 @@ class LogDirectory:
         return is_new
 
     def _need_format(self, version: int) -> None:
-        """Note, durably, that older versions cannot open this directory. Raises StorageError."""
+        """Durably raise the directory's format version, so that older versions of Millstream no
+        longer open it. Raises StorageError."""
         with self._noting_format:
             if self._identity.format_version >= version:
                 return
@@ -201,11 +208,11 @@ class LogDirectory:
             try:
                 self._checkpoints.write_identity(newer)
             except OSError as error:
-                raise self.health.refusal("noting the format", error) from error
+                raise self.health.refusal("updating the format version", error) from error
             self._identity = newer
 
     def _collect_leftovers(self, names: Iterable[str]) -> None:
-        """Find deleted and half-written files that an earlier process left."""
+        """Clean up the deleted and temporary files that an earlier process left behind."""
         for name in names:
             path = f"{self.path}/{name}"
             if name.endswith(DELETED_SUFFIX):
@@ -222,7 +229,7 @@ class LogDirectory:
     def _remove_old_epochs(self) -> None:
         if not self._epochs.unsaved:
             for path in self._old_epochs:
-                with suppress(OSError):  # harmless if it stays: the saved epochs are newer
+                with suppress(OSError):  # The file is harmless, because the saved epochs are newer.
                     self._files.remove(path)
 
     def _recover_log(
@@ -260,14 +267,15 @@ class LogDirectory:
                 progress(self.recovery)
 
     def _mark_cut(self, folder: str) -> None:
-        # The next start finds nothing to cut. The mark tells it that a tail was cut, in case the
-        # controller does not learn that from this start.
+        # The next start will find nothing to truncate. The marker lets it report the truncation if
+        # this process exits before it has reported it to the controller.
         try:
             mark_cut(self._files, folder)
         except OSError as error:
             if not is_refusal(error):
                 raise
-            # No space for the mark. Without a node epoch no log of the directory counts as in sync.
+            # There is no space for the marker. Without a node epoch, no log of this directory
+            # counts as in sync.
             with self._recovering:
                 self._checkpoints.forget_node_epoch()
 
@@ -282,35 +290,36 @@ class LogDirectory:
         self.logs[key] = log
         return log
 
-    # -- facts -----------------------------------------------------------------------------------
+    # -- state ------------------------------------------------------------------------------------
     @property
     def offline_reason(self) -> StorageError | None:
-        """Why the whole directory is offline; None while it works (any thread)."""
+        """The error that took the whole directory offline, or None. Any thread may read this."""
         return self.health.failure
 
     def disk_usage(self) -> tuple[int, int]:
-        """(total, free) bytes of the disk. Raises OSError."""
+        """Return the total and the free bytes of the disk. Raises OSError."""
         return self._files.disk_usage(self.path)
 
     def all_logs(self) -> list[Log]:
-        """A copy of the current list of logs (any thread)."""
-        return list(self.logs.values())  # atomic in CPython: no other thread runs during the copy
+        """Return a copy of the list of logs. Any thread may call this."""
+        return list(self.logs.values())  # This copy is atomic in CPython.
 
     def damaged_logs(self) -> list[LogKey]:
-        """Logs that are offline because they are damaged."""
+        """Return the logs that are offline because they are corrupt."""
         return [log.key for log in self.all_logs() if isinstance(log.failure, LogDamagedError)]
 
     # -- logs ------------------------------------------------------------------------------------
     def create_log(self, topic_id: bytes, partition: int, config: LogConfig) -> Log:
-        """Create the log of a partition. If it exists, replace its settings and return it. Blocks;
-        to be called on the thread that reads ``logs`` (the event loop, or before it runs).
+        """Create the log of a partition. If the log exists, replace its settings and return it.
+        This blocks. Call it on the thread that reads ``logs``: on the event loop, or before the
+        loop starts.
 
         Raises DiskFullError, DirectoryOfflineError, ValueError.
         """
         self.health.check()
         config.validate()
         if len(topic_id) != 16 or not 0 <= partition < 2**31:
-            raise ValueError(f"no partition has topic id {topic_id!r} and number {partition}")
+            raise ValueError(f"invalid topic id {topic_id!r} or partition number {partition}")
         key = LogKey(topic_id, partition)
         if key in self.logs:
             self.logs[key].configure(config)
@@ -326,19 +335,20 @@ class LogDirectory:
             half_made = self.logs.pop(key, None)
             if half_made is not None:
                 half_made.files.retire()
-            raise self.health.refusal("making a log", error) from error
+            raise self.health.refusal("creating a log", error) from error
 
     def _recover_existing(self, name: str, config: LogConfig) -> RecoveredLog:
-        """Open the log that an earlier, failed attempt left incomplete."""
+        """Recover a log that an earlier, failed attempt to create it left incomplete."""
         self._new_folders.add()
         known = self._points.get(name), self._epochs.get(name)
         return LogRecovery(self._files, f"{self.path}/{name}", config, *known, clean=False).run()
 
     def _make_log(self, key: LogKey, config: LogConfig) -> Log:
-        """Create an empty log. Nothing is synced until its first records are."""
+        """Create an empty log. Its files become durable with the first sync of its records."""
         name = key.folder_name
         points = self._points.get(name) or Points(0, 0)
-        if points.recovery_point > points.start_offset:  # it had synced records, which are missing
+        # The log had synced records, which are now missing.
+        if points.recovery_point > points.start_offset:
             self._files.make_directory(f"{self.path}/{name}")
             return self._adopt(key, config, self._recover_existing(name, config))
         folder, start = f"{self.path}/{name}", points.start_offset
@@ -353,9 +363,11 @@ class LogDirectory:
         return log
 
     def set_aside_log(self, topic_id: bytes, partition: int, *, damaged: bool = False) -> bool:
-        """Take a log out of use immediately: its folder is renamed, and ``trash`` removes it later.
-        With ``damaged`` the folder is kept for an operator to inspect. Returns False if there is no
-        such log. Blocks for two syncs. Raises StorageError."""
+        """Take a log out of use immediately by renaming its folder, which ``trash`` removes later.
+
+        With ``damaged``, the folder is kept for an operator to inspect. Returns False if there is
+        no such log. Blocks for two syncs. Raises StorageError.
+        """
         log = self.logs.get((topic_id, partition))
         if log is None:
             return False
@@ -369,9 +381,9 @@ class LogDirectory:
                 number += 1
             self._files.rename(log.path, aside)
         except OSError as error:
-            # The folder was not moved. The log stays in use, so a damaged one stays offline.
+            # The folder was not renamed. The log stays registered, so a corrupt log stays offline.
             log.files.is_moving = False
-            raise self.health.refusal("setting a log aside", error) from error
+            raise self.health.refusal("renaming a log's folder", error) from error
         del self.logs[log.key]
         log.files.retire()
         self._points.drop(name)
@@ -381,21 +393,24 @@ class LogDirectory:
         try:
             self._files.sync_directory(self.path)
         except OSError as error:
-            raise self.health.refusal("setting a log aside", error) from error
-        self.save_points()  # on a full disk this does nothing: points without a log are harmless
+            raise self.health.refusal("renaming a log's folder", error) from error
+        # On a full disk this does nothing. Checkpoint entries without a log are harmless.
+        self.save_points()
         return True
 
     def cut_damaged_log(self, topic_id: bytes, partition: int) -> Log:
-        """Truncate a damaged log where the damage begins, durably, and bring it back online. Only
-        for an operator's request (invariant 34): everything after the damage is lost. Reads the
-        whole log; call it on the same thread as ``create_log``. Raises KeyError, DiskFullError,
-        DirectoryOfflineError."""
+        """Durably truncate a corrupt log at the first corrupt batch, and bring it back online.
+
+        All later records are lost, so call this only at an operator's request (invariant 34). It
+        reads the whole log. Call it on the same thread as ``create_log``. Raises KeyError,
+        DiskFullError and DirectoryOfflineError.
+        """
         self.health.check()
         old = self.logs[topic_id, partition]
         name = old.key.folder_name
         known = self._points.get(name)
         try:
-            # The recovery point first: it says that the bytes below it are good.
+            # Lower the recovery point first, because it asserts that the bytes below it are valid.
             if known is not None:
                 self._points.put(name, Points(known.start_offset, known.start_offset))
                 self._points.save()
@@ -409,17 +424,19 @@ class LogDirectory:
                 cut_rot=True,
             ).run()
         except OSError as error:
-            raise self.health.refusal("cutting a damaged log", error) from error
+            raise self.health.refusal("truncating a corrupt log", error) from error
         old.files.retire()
         log = self._adopt(old.key, old.config, recovered)
         self.save_points()
         return log
 
-    # -- the node's life -------------------------------------------------------------------------
+    # -- epochs, checkpoints and shutdown ---------------------------------------------------------
     def record_node_epoch(self, epoch: int) -> None:
-        """Save the node epoch durably, before the node serves under it (invariant 7). The
-        registration that returned this epoch has reported ``cut_logs`` to the controller, so their
-        marks are removed. Blocks. Raises StorageError."""
+        """Save the node epoch durably, before the node serves requests in that epoch (invariant 7).
+
+        The registration that returned this epoch has reported ``cut_logs`` to the controller, so
+        their truncation markers are removed. Blocks. Raises StorageError.
+        """
         self.health.check()
         try:
             self._checkpoints.write_node_epoch(epoch)
@@ -433,8 +450,8 @@ class LogDirectory:
         self._stop_reported = True
 
     def mark_damaged_log(self, topic_id: bytes, partition: int) -> None:
-        """Save durably that a log is damaged, in case the process ends before the log is set aside.
-        Blocks. Raises KeyError, StorageError."""
+        """Record durably that a log is corrupt, in case the process exits before ``set_aside_log``
+        renames it. Blocks. Raises KeyError and StorageError."""
         self.health.check()
         log = self.logs[topic_id, partition]
         if not isinstance(log.failure, LogDamagedError):
@@ -444,11 +461,12 @@ class LogDirectory:
             if mark is None or mark.rot is None:
                 mark_rot(self._files, log.path, log.failure)
         except OSError as error:
-            raise self.health.refusal("marking a damaged log", error) from error
+            raise self.health.refusal("marking a log as corrupt", error) from error
 
     def begin_epochs(self, histories: Mapping[Log, EpochHistory]) -> None:
-        """Save the results of ``LogFiles.epochs_with`` durably, all together (invariant 9). Blocks.
-        Raises DiskFullError, DirectoryOfflineError: then none of these epochs has begun."""
+        """Durably save the histories from ``LogFiles.epochs_with``, all in one write (invariant 9).
+        Blocks. Raises DiskFullError or DirectoryOfflineError, in which case none of the epochs has
+        begun."""
         changed = {log: new for log, new in histories.items() if new.latest != log.epochs.latest}
         if not changed:
             return
@@ -460,8 +478,8 @@ class LogDirectory:
             log.epoch_begun(history)
 
     def save_points(self) -> None:
-        """Make recovery points durable, as ``DirectoryWriter`` does after each job. Raises
-        DirectoryOfflineError."""
+        """Save the epoch and offset checkpoints. ``DirectoryWriter`` calls this after each job.
+        Raises DirectoryOfflineError."""
         try:
             self._epochs.save()
             self._points.save()
@@ -471,12 +489,12 @@ class LogDirectory:
                 raise refusal from error
 
     def close(self) -> None:
-        """Sync all logs, write snapshots, recovery points and the clean-shutdown marker, and close
-        the files. The writer must be idle.
+        """Sync all logs, write the producer snapshots, the checkpoints and the clean-shutdown
+        marker, and close the files. The writer must be idle.
 
-        The marker is not written if the directory is offline, if a step fails, or if the stop
-        before this start was unclean and the controller does not know it yet. The next start then
-        runs recovery."""
+        The marker is not written if the directory is offline, if a step fails, or if the previous
+        shutdown was unclean and has not been reported to the controller. The next start then runs
+        recovery."""
         unclean: list[LogKey] = []
 
         def leave(log: Log) -> None:
@@ -488,7 +506,7 @@ class LogDirectory:
                     log.files.put_points()
                     if log.recovery_point != log.written_end_offset:
                         unclean.append(log.key)
-                    with suppress(OSError):  # harmless: it only uses disk space
+                    with suppress(OSError):  # A failure only wastes disk space.
                         log.files.release_reserve()
             except StorageError:
                 unclean.append(log.key)
@@ -502,4 +520,4 @@ class LogDirectory:
                 if self._stop_reported:
                     self._checkpoints.write_clean_shutdown(self._node_epoch)
             except OSError as error:
-                self.health.refusal("leaving the clean-shutdown marker", error)
+                self.health.refusal("writing the clean-shutdown marker", error)

@@ -1,13 +1,13 @@
-"""Group commit: all waiting appends are written and synced in one job on the directory's thread.
+"""Group commit: one job on the directory thread writes and syncs all pending appends.
 
-One thread per directory that writes and syncs in the same job was measured to be faster than
-running only the sync in an executor, and faster than several threads.
+Each log directory has one thread, which writes and syncs in the same job. In measurements this was
+faster than running only the sync in an executor, and faster than using several threads.
 
-At most one job runs at a time; what arrives during it goes into the next one. A job is a list of
-rounds. A round of appends is written log by log, then every log in fsync mode that was written is
-synced. Other work (retention, a flush) runs between rounds, so that it sees everything submitted
-before it. Leader epochs that begin in one job are saved together: there are thousands of them when
-a broker fails.
+At most one job runs at a time, and work that arrives meanwhile goes into the next job. A job is a
+list of rounds. A round writes its appends log by log, and then syncs each written log that is in
+fsync mode. Other work, such as retention or a flush, runs between rounds, so it sees all appends
+that were submitted before it. Leader epochs that begin in the same job are saved together, because
+thousands of them begin when a broker fails.
 """
 
 from __future__ import annotations
@@ -51,7 +51,8 @@ class _Work:
 
 @dataclass(slots=True)
 class _Begin:
-    """A leader epoch to begin at the end of a log, which must be ``at_offset`` if that is given."""
+    """A request to begin a leader epoch at the log end offset, which must equal ``at_offset`` if
+    that is set."""
 
     log: Log
     epoch: int
@@ -67,21 +68,21 @@ class _LogRound:
 
     log: Log
     appends: list[_Append] = field(default_factory=list)
-    # The appends that were not invalidated by a truncation, and how many of those were written.
+    # The appends that no truncation has invalidated, and how many of them were written.
     current: list[_Append] = field(default_factory=list)
     written: int = 0
-    # Why the rest was not written; after a failed sync, why all of them failed.
+    # The error that stopped the remaining appends. After a failed sync, it applies to all of them.
     error: StorageError | None = None
 
 
-# Most logs that one background job flushes. Appends wait for that job, so it must stay short.
+# The maximum number of logs that one background job flushes. Appends wait for that job, so it must
+# be short.
 _FLUSHED_TOGETHER = 200
 _Step = dict[Log, _LogRound] | _Work | _Begin
 
 
 class DirectoryWriter:
-    """Runs everything that writes to a log directory, in order. Call all methods on the event
-    loop."""
+    """Runs all writes to a log directory, in order. Call every method on the event loop."""
 
     def __init__(
         self,
@@ -102,23 +103,23 @@ class DirectoryWriter:
         self._running = False
         self._waiting_bytes = 0
         self._idle_callbacks: list[Callable[[], None]] = []
-        # Since when the recovery point of each log has been behind its end, monotonic.
+        # The monotonic time since which each log's recovery point has been below its end offset.
         self._behind_since_ms: dict[Log, int] = {}
         # True while a flush that ``maintain`` started is running.
         self._maintaining = False
         self._flush_seconds: list[float] = []
-        # Callbacks for writes that are not synced yet, by log.
+        # The callback of each log for records that are written but not yet synced.
         self._listeners: dict[Log, Callable[[int], None]] = {}
-        # Number of unfinished jobs and epoch starts, by log.
+        # The number of unfinished jobs and epoch changes of each log.
         self._jobs: dict[Log, int] = {}
 
     @property
     def waiting_bytes(self) -> int:
-        """Bytes staged and not yet completed."""
+        """The size of the appends that are submitted and not yet completed."""
         return self._waiting_bytes
 
     def admit(self, size_bytes: int) -> None:
-        """Call this before staging an append. Raises WriterOverloadedError if too many bytes are
+        """Check that an append may be staged. Raises WriterOverloadedError if too many bytes are
         waiting for the disk, and DirectoryOfflineError."""
         self._directory.health.check()
         waiting = self._waiting_bytes
@@ -126,8 +127,11 @@ class DirectoryWriter:
             raise WriterOverloadedError(f"{waiting} bytes are already waiting for the disk")
 
     def submit(self, log: Log, staged: StagedAppend, done: AppendDone) -> None:
-        """Write (and in fsync mode sync) an append together with all other waiting ones, then call
-        ``done(synced_end_offset, error)``, never from within this call."""
+        """Queue an append for the next group commit.
+
+        ``done(synced_end_offset, error)`` is called once the append is written and, in fsync mode,
+        synced. It is never called from within this method.
+        """
         if staged.key != log.key:
             raise ValueError("the append was staged by another log")
         self._waiting_bytes += staged.size_bytes
@@ -135,7 +139,8 @@ class DirectoryWriter:
         self._start()
 
     def write_now(self, log: Log, staged: StagedAppend) -> None:
-        """Call ``log.write_now``; allowed while ``log.can_write_now``. Raises the same errors."""
+        """Write an append on the event loop with ``log.write_now``, whose errors this raises.
+        Allowed only while ``log.can_write_now`` is true."""
         log.write_now(staged)
 
     def run(
@@ -144,8 +149,9 @@ class DirectoryWriter:
         job: Callable[[], T],
         done: Callable[[T | None, StorageError | None], None],
     ) -> None:
-        """Run a job that touches the log's files (retain, delete_before, flush, truncate_to) after
-        everything submitted so far. ``done`` is never called from within this call."""
+        """Run a job that changes the log's files, such as ``retain``, ``delete_before``, ``flush``
+        or ``truncate_to``, after all work submitted so far. ``done`` is never called from within
+        this method."""
         self._add_job(_Work(log, job, done))  # type: ignore[arg-type]
 
     def _add_job(self, job: _Work | _Begin) -> None:
@@ -154,8 +160,8 @@ class DirectoryWriter:
         self._start()
 
     def has_jobs(self, log: Log) -> bool:
-        """True while jobs or epoch starts for a log are unfinished: they may still change its end,
-        even to a lower offset."""
+        """Return True while a log has unfinished jobs or epoch changes. They may still change its
+        end offset, and may even lower it."""
         return log in self._jobs
 
     def begin_epoch(
@@ -166,10 +172,12 @@ class DirectoryWriter:
         *,
         at_offset: int | None = None,
     ) -> None:
-        """Begin a leader epoch at the end of a log, durably, after everything submitted so far.
-        Nothing can be staged until that is finished. ``done`` gets the start offset of the epoch.
-        If that is not ``at_offset`` (when given), it gets a MalformedAppendError instead: records
-        from before the epoch were not written."""
+        """Durably begin a leader epoch at the log end offset, after all work submitted so far.
+
+        No append can be staged until this has finished. ``done`` receives the start offset of the
+        epoch. If ``at_offset`` is given and differs from the log end offset, records of an earlier
+        epoch were not written, and ``done`` receives a MalformedAppendError instead.
+        """
         log.epoch_pending = True
 
         def begun(start_offset: object, error: StorageError | None) -> None:
@@ -180,8 +188,8 @@ class DirectoryWriter:
         self._add_job(_Begin(log, epoch, at_offset, begun))
 
     def maintain(self, now_ms: int) -> None:
-        """Sync page-cache logs in the background and advance recovery points. To be called about
-        once a second, with monotonic time."""
+        """Sync page-cache logs in the background and advance recovery points. Call this about once
+        a second, with monotonic time."""
         if self._directory.health.failure is not None:
             return
         behind: dict[Log, int] = {}
@@ -198,13 +206,14 @@ class DirectoryWriter:
             self._flush(due[:_FLUSHED_TOGETHER])
 
     def _flush(self, logs: Sequence[Log]) -> None:
-        """Flush logs together, as one job; appends wait meanwhile."""
+        """Flush several logs in one job. Appends wait until it has finished."""
         self._maintaining = True
 
         def flush(log: Log) -> None:
             self._directory.health.begin_operation()
-            with suppress(StorageError):  # the next append fails with it and reports it
-                log.files.flush(save=False)  # all points are saved at the end of the job
+            # The next append fails with the same error and reports it.
+            with suppress(StorageError):
+                log.files.flush(save=False)  # The checkpoint is saved at the end of the job.
 
         def flushed(_: object, error: StorageError | None) -> None:
             self._maintaining = False
@@ -225,15 +234,15 @@ class DirectoryWriter:
         return interval_ms if own_ms is None else min(interval_ms, own_ms)
 
     def listen(self, log: Log, listener: Callable[[int], None] | None) -> None:
-        """Call ``listener`` with the written end of a log after each write and before its sync, on
-        the event loop; None removes the listener. Not called for ``write_now``."""
+        """Register a listener that receives a log's written end offset after each write and before
+        its sync, on the event loop. None removes the listener. ``write_now`` does not call it."""
         if listener is None:
             self._listeners.pop(log, None)
         else:
             self._listeners[log] = listener
 
     def when_idle(self, callback: Callable[[], None]) -> None:
-        """Call back as soon as nothing is waiting or running; immediately if that is so now."""
+        """Call ``callback`` as soon as no work is queued or running, which may be immediately."""
         if self._running or self._waiting:
             self._idle_callbacks.append(callback)
         else:
@@ -261,16 +270,18 @@ class DirectoryWriter:
         )
 
     def _execute(self, steps: list[_Step]) -> None:
-        """The job, on the directory's thread. Storage errors are stored in the steps."""
+        """Run the job on the directory thread. Storage errors are stored in the steps."""
         try:
             self._execute_steps(steps)
         finally:
-            # Not in ``_finish``: a busy event loop must not look like a disk that hangs.
+            # This is not left to ``_finish``, because a busy event loop must not look like a
+            # stalled disk.
             self._directory.health.end_operations()
 
     def _execute_steps(self, steps: list[_Step]) -> None:
-        # After a failed append, a log writes nothing else in this job: the offsets of later appends
-        # would leave a gap. The event loop undoes those appends afterwards (invariant 20).
+        # After a failed append, the job writes nothing more to that log, because later appends
+        # would leave a gap in the offsets. The event loop rolls them back afterwards (invariant
+        # 20).
         failed: dict[Log, StorageError] = {}
         beginning: dict[Log, _Begin] = {}
         for step in steps:
@@ -288,7 +299,8 @@ class DirectoryWriter:
                 except StorageError as error:
                     step.error = error
             else:
-                # Written files stay open until they are synced, so limit how many there are.
+                # Written files stay open until they are synced, so limit the number of logs per
+                # round.
                 parts, together = list(step.values()), max(1, self._config.open_files_max // 2)
                 for first in range(0, len(parts), together):
                     self._execute_round(parts[first : first + together], failed)
@@ -297,7 +309,9 @@ class DirectoryWriter:
         try:
             self._directory.save_points()
         except StorageError:
-            pass  # the appends are safe without it; later operations find the directory offline
+            # The appends are safe without the checkpoint. Later operations will find the directory
+            # offline.
+            pass
 
     def _begin_epochs(self, beginning: dict[Log, _Begin]) -> None:
         histories: dict[Log, EpochHistory] = {}
@@ -307,7 +321,8 @@ class DirectoryWriter:
                 end = log.written_end_offset
                 if step.at_offset is not None and end != step.at_offset:
                     raise MalformedAppendError(
-                        f"epoch {step.epoch} begins at {step.at_offset}, but the log ends at {end}"
+                        f"leader epoch {step.epoch} begins at offset {step.at_offset}, "
+                        f"but the log ends at {end}"
                     )
                 histories[log] = log.files.epochs_with(step.epoch)
             except StorageError as error:
@@ -355,8 +370,8 @@ class DirectoryWriter:
             part.written, part.error = 0, error
 
     def _notify_written(self, rounds: list[_LogRound]) -> None:
-        """Report new written ends to the event loop before the sync, so that a leader can push the
-        records to its followers during the sync (invariant 13)."""
+        """Report the new written end offsets to the event loop before the sync, so that a leader
+        can push the records to its followers during the sync (invariant 13)."""
         written = [
             (part.log, part.log.files.generation, part.log.written_end_offset)
             for part in rounds
@@ -368,14 +383,16 @@ class DirectoryWriter:
     def _call_listeners(self, written: list[tuple[Log, int, int]]) -> None:
         for log, generation, written_end in written:
             listener = self._listeners.get(log)
-            # Another generation: the log was truncated after this write.
+            # A different generation means that the log was truncated after this write.
             if listener is not None and log.files.generation == generation:
                 listener(written_end)
 
     def _finish(self, steps: list[_Step], error: BaseException | None) -> None:
-        """On the event loop: settle the logs, start the next job, call the callbacks."""
+        """Finish a job on the event loop: update the logs, start the next job, and run the
+        callbacks."""
         self._running = False
-        if error is not None:  # a bug in this program: no callback may report success
+        # An unexpected exception is a bug, so no callback may report success.
+        if error is not None:
             _fail_all(steps, self._directory.health.fail("writing", error))
         calls: list[Callable[[], None]] = []
         for step in steps:
@@ -417,7 +434,8 @@ class DirectoryWriter:
         return calls
 
     def _withdraw(self, log: Log) -> list[_Append]:
-        """Remove the appends of a log from the queue that were staged after a failed one."""
+        """Remove and return the queued appends of a log, which were staged after a failed
+        append."""
         gone = [item for item in self._waiting if isinstance(item, _Append) and item.log is log]
         taken = {id(item) for item in gone}
         self._waiting = [item for item in self._waiting if id(item) not in taken]

@@ -1,1 +1,1 @@
-"""Reads and converts the payloads of stored batches. Pure."""
+"""Reads and converts the payloads of stored batches. These modules do no I/O."""

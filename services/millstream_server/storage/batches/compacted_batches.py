@@ -1,9 +1,9 @@
-"""What compaction makes of a run of batches: few batches that hold the records which are left.
+"""Rewrites batches during compaction, merging the surviving records into a few batches.
 
-Pure. The new batches cover every offset that the old ones covered, so the batches of a log still
-follow one another without a gap (invariant 20); removed records are just missing in them. The
-others keep their offset, leader epoch, times, key, value and headers. New batches are always
-columnar, also those that are made from Kafka's.
+The new batches cover every offset that the old ones covered, so the log still has no gaps between
+batches (invariant 20). Removed records are simply absent from them. The surviving records keep
+their offset, leader epoch, timestamps, key, value and headers. New batches are always columnar,
+even if the old ones were in Kafka's format.
 """
 
 from collections.abc import Callable, Sequence
@@ -25,18 +25,20 @@ from millstream_server.storage.batches.payloads import columns_of, uncompressed
 from millstream_server.storage.batches.timestamp_types import RETYPED, has_append_time, is_retyped
 from millstream_server.storage.model.config import BATCH_BYTES_MAX
 
-# The producer epoch of a joined batch, which has no producer: nobody else sets it without one.
+# The producer epoch that identifies a merged batch. A merged batch has no producer id, and no other
+# batch without a producer id has a producer epoch.
 _JOINED = 1
-# Batches are joined up to this size: many small ones take much more room, and time to read.
+# Batches are merged up to this size, because many small batches take more space and are slower to
+# read.
 _JOINED_BYTES = 256 * 1024
-# The header of a batch, and what compression adds to a payload that it cannot shrink.
+# An allowance for the batch header, and for the overhead of compressing an incompressible payload.
 _FRAMING_BYTES = 64 * 1024
 _ROW_BYTES = 16
 _HEADER_BYTES = 12
 _TIME_DELTA_MAX = (1 << 31) - 1
 _OFFSETS_MAX = 1 << 32
 
-# (key, value, offset) → whether the record is left.
+# Takes a record's key, value and offset, and returns True if the record is kept.
 Keeps = Callable[[bytes | None, bytes | None, int], bool]
 
 
@@ -52,7 +54,7 @@ class _Row(NamedTuple):
 class _Joined:
     """A new batch that is being filled."""
 
-    # Gives the new batch all that is not said below.
+    # The header from which the new batch takes all fields that are not listed below.
     like: BatchHeader
     next_offset: int
     rows: list[_Row] = field(default_factory=list)
@@ -60,26 +62,29 @@ class _Joined:
 
 
 class BatchCompactor:
-    """Takes batches in the order of the log and returns the new ones."""
+    """Receives batches in offset order and returns the compacted batches."""
 
     def __init__(
         self, keeps: Keeps, keeps_header: Callable[[int], bool], *, log_append_time: bool
     ) -> None:
-        """``keeps_header``: whether the header of the batch at a base offset stays, because it
-        shows what a producer sent last (invariant 22). ``log_append_time``: the topic's original
-        timestamp type. Records whose timestamp is the append time of their batch are not joined
-        with those of other batches."""
+        """Create a compactor.
+
+        ``keeps_header`` takes a base offset and returns True if that batch's header must be kept,
+        because it holds a producer's latest sequence numbers (invariant 22). ``log_append_time`` is
+        the topic's original timestamp type. Records whose timestamp is the append time of their
+        batch are not merged with records of other batches.
+        """
         self._keeps = keeps
         self._keeps_header = keeps_header
         self._log_append_time = log_append_time
         self._joined: _Joined | None = None
 
     def add(self, batch: bytes, header: BatchHeader) -> list[bytes]:
-        """Take the next batch; returns the new ones that are complete."""
+        """Process the next batch, and return the new batches that are complete."""
         has_records = header.record_count > 0 and not header.is_control
         try:
             rows = _rows(batch, header, self._keeps) if has_records else []
-        except ValueError:  # its producer made it so: nobody can read it, and it stays as it is
+        except ValueError:  # The producer sent a batch that cannot be decoded. Keep it unchanged.
             return [*self.finish(), batch]
         whole = len(rows) == header.record_count or header.is_control
         if self._keeps_header(header.base_offset):
@@ -88,20 +93,20 @@ class BatchCompactor:
                 return [*self.finish(), kept]
             if header.is_kafka:
                 return self._split(header, rows)
-            # Its records go on without the producer's numbers. If the producer still repeats the
-            # batch, it gets an error.
+            # The records are kept without the producer id and sequence numbers. If the producer
+            # still retries the batch, it receives an error.
         elif has_records and whole and header.size >= _JOINED_BYTES:
             return [*self.finish(), batch]
         done = [] if self._fits(header, has_rows=bool(rows)) else self.finish()
         return done + self._join(header, rows)
 
     def skip(self, header: BatchHeader) -> list[bytes]:
-        """As ``add``, for a batch of which nothing is left."""
+        """Like ``add``, for a batch whose records are all removed."""
         done = [] if self._fits(header, has_rows=False) else self.finish()
         return done + self._join(header, ())
 
     def finish(self) -> list[bytes]:
-        """The batch that was being filled, if there is one."""
+        """Complete and return the batch that is being filled, if there is one."""
         joined, self._joined = self._joined, None
         if joined is None:
             return []
@@ -112,8 +117,9 @@ class BatchCompactor:
         return [_build(payload, joined.rows, like, joined.next_offset)]
 
     def _split(self, header: BatchHeader, rows: Sequence[_Row]) -> list[bytes]:
-        """Several batches for one. Its last offset keeps the producer's numbers, so that a new
-        replica knows the next sequence: Kafka's producers give up if that is refused."""
+        """Split one batch into several. The batch for the last offset keeps the producer id and
+        sequence number, so that a new replica knows which sequence number comes next. Kafka
+        producers fail permanently if their next batch is rejected."""
         before = [row for row in rows if row.offset < header.last_offset]
         last = rows[len(before) :]
         done = self.finish()
@@ -143,7 +149,7 @@ class BatchCompactor:
     def _join(self, header: BatchHeader, rows: Sequence[_Row]) -> list[bytes]:
         done: list[bytes] = []
         joined = self._joined or self._begin(header, header.base_offset)
-        if rows and not joined.rows:  # so far it only covers offsets
+        if rows and not joined.rows:  # So far the merged batch covers offsets but has no records.
             joined.like = joined.like._replace(
                 attributes=header.codec,
                 append_timestamp_ms=header.append_timestamp_ms,
@@ -170,7 +176,7 @@ class BatchCompactor:
 
 
 def column_bytes(key: bytes | None, value: bytes | None, headers: RecordHeaders) -> int:
-    """About how much a record takes in columns."""
+    """Estimate the size of a record in the columnar format."""
     size = _ROW_BYTES + len(key or b"") + len(value or b"")
     for name, content in headers:
         size += _HEADER_BYTES + len(name) + len(content or b"")
@@ -178,8 +184,9 @@ def column_bytes(key: bytes | None, value: bytes | None, headers: RecordHeaders)
 
 
 def _thinned(header: BatchHeader, rows: Sequence[_Row]) -> bytes | None:
-    """The batch with these records only; None if readers would refuse it. It can grow, because
-    offsets with gaps have to be written down, and times in a Kafka batch can lie far apart."""
+    """Rebuild a batch with only these records, or return None if consumers would reject the result.
+    The batch can grow, because offsets with gaps must be stored explicitly, and the timestamps in a
+    Kafka batch can be far apart."""
     try:
         payload = _payload(rows, header, header.next_offset)
     except OverflowError:
@@ -190,14 +197,14 @@ def _thinned(header: BatchHeader, rows: Sequence[_Row]) -> bytes | None:
 
 
 def is_joined(header: BatchHeader) -> bool:
-    """True if compaction has made a batch from several: other logs may end where one of them
-    ended."""
+    """Return True if compaction merged this batch from several. Another replica's log may end
+    inside it, where one of the original batches ended."""
     return not header.producer_id and header.producer_epoch == _JOINED
 
 
 def from_offset(batch: bytes, header: BatchHeader, offset: int) -> bytes:
-    """The part of a joined batch from an offset on, as a batch. Raises ValueError if the batch
-    cannot be decoded."""
+    """Return the part of a merged batch that begins at ``offset``, as a batch. Raises ValueError if
+    the batch cannot be decoded."""
     rows = _rows(batch, header, lambda _, __, at: at >= offset) if header.record_count else []
     like = _without_producer(header, offset)
     return _build(_payload(rows, like, header.next_offset), rows, like, header.next_offset)
@@ -224,7 +231,7 @@ def _rows(batch: bytes, header: BatchHeader, keeps: Keeps) -> list[_Row]:
             columns.keys or repeat(None),
             columns.values or repeat(None),
             columns.headers or repeat(()),
-            strict=False,  # the repeats have no end
+            strict=False,  # The ``repeat`` iterators are infinite.
         )
         if keeps(key, value, base + offset_delta)
     ]
@@ -246,7 +253,7 @@ def _payload(rows: Sequence[_Row], like: BatchHeader, next_offset: int) -> bytes
 
 
 def _build(payload: bytes, rows: Sequence[_Row], like: BatchHeader, next_offset: int) -> bytes:
-    """A batch as it is stored, with the place of ``like``."""
+    """Build a stored batch that has the base offset and the other broker fields of ``like``."""
     codec = like.codec if rows else 0
     data = build_batch(
         compress(codec, payload),
@@ -263,7 +270,7 @@ def _build(payload: bytes, rows: Sequence[_Row], like: BatchHeader, next_offset:
 
 
 def placed_like(data: bytes, like: BatchHeader) -> bytes:
-    """A new batch with the fields that brokers have set in another."""
+    """Return a new batch with the broker fields copied from the header ``like``."""
     head = broker_head(
         parse_header(data).crc,
         base_offset=like.base_offset,

@@ -1,7 +1,8 @@
-"""A stored batch in the other format, for readers of the other kind. Pure.
+"""Converts stored batches between the columnar format and Kafka's format.
 
-The result covers the same offsets, in several batches where one cannot hold it. It names no
-producer. The caller has verified the checksums; errors are those of ``millstream.record``.
+The result covers the same offsets, and consists of several batches if one cannot hold them. It has
+no producer id. The caller must have verified the checksums. The functions raise the errors of
+``millstream.record``.
 """
 
 from collections.abc import Iterator
@@ -16,7 +17,7 @@ from millstream_server.storage.batches import kafka_batches, kafka_records
 from millstream_server.storage.batches.compacted_batches import column_bytes, placed_like
 from millstream_server.storage.batches.payloads import columns_of, uncompressed
 
-# Far below what readers take as one batch, and as one message of gRPC.
+# Well below both the batch size limit of consumers and gRPC's message size limit.
 _PART_BYTES = 2 * 1024 * 1024
 _KAFKA_OFFSETS_MAX = (1 << 31) - 1
 
@@ -27,17 +28,17 @@ class Part(NamedTuple):
     base_offset: int
     next_offset: int
     data: bytes
-    # Of a Kafka batch: its records before they were compressed, a measure of the work.
+    # For a Kafka batch, the uncompressed size of its records. It measures the conversion work.
     plain_bytes: int = 0
 
 
 def to_columnar(batch: bytes, header: BatchHeader) -> list[Part]:
-    """Framed columnar batches for a Kafka batch. They are not compressed: every SDK reads that,
-    whatever its version and its libraries."""
+    """Convert a Kafka batch to framed columnar batches. They are uncompressed, so that every SDK
+    can read them regardless of its version and its compression libraries."""
     payload = uncompressed(batch, header)
     columns = columns_of(payload, header, kafka_records.NAMES_KEPT)
     if len(payload) <= _PART_BYTES:
-        with suppress(OverflowError):  # times too far apart
+        with suppress(OverflowError):  # The timestamps are too far apart for one batch.
             whole = _columnar(header, columns, 0, header.record_count)
             if len(whole.data) <= _PART_BYTES:
                 return [whole]
@@ -69,7 +70,7 @@ def _columnar(header: BatchHeader, columns: Columns, start: int, end: int) -> Pa
         None if keys.count(None) == len(keys) else keys,
         deltas,
         headers and headers[start:end],
-        name_errors="replace",  # a question mark for each byte that is no UTF-8
+        name_errors="replace",  # Each byte that is not valid UTF-8 becomes a question mark.
     )
     base_ms = header.base_timestamp_ms + first_ms
     data = build_batch(
@@ -83,8 +84,8 @@ def _columnar(header: BatchHeader, columns: Columns, start: int, end: int) -> Pa
 
 
 def to_kafka(batch: bytes, header: BatchHeader, *, log_append_time: bool) -> list[Part]:
-    """Kafka batches for a columnar batch. They keep its codec, and so about the size that the
-    client asked for. A control batch becomes one without records."""
+    """Convert a columnar batch to Kafka batches. They keep its codec, so their size stays close to
+    what the client requested. A control batch becomes a batch without records."""
     records = []
     if header.record_count and not header.is_control:
         records = list(_records(header, columns_of(uncompressed(batch, header), header)))
@@ -120,5 +121,5 @@ def _records(header: BatchHeader, columns: Columns) -> Iterator[kafka_records.Fi
         columns.keys or repeat(None),
         columns.values or repeat(None),
         columns.headers or repeat(()),
-        strict=False,  # the repeats have no end
+        strict=False,  # The ``repeat`` iterators are infinite.
     )

@@ -1,15 +1,16 @@
-"""Kafka's record batches (magic 2), and how they are stored. Pure.
+"""Kafka's record batches (magic 2), and how they are stored.
 
-Such a batch is the whole payload of one of ours that has ``ATTRIBUTE_KAFKA``. Our header repeats
-codec, counts, times and producer, so most of the broker need not tell the two kinds apart. The
-payload is, big-endian::
+A Kafka batch is stored as the whole payload of a Millstream batch that has ``ATTRIBUTE_KAFKA`` set.
+The Millstream header repeats the codec, counts, timestamps and producer fields, so most of the
+broker need not distinguish the two formats. The payload is big-endian::
 
     [0:16]   base offset · length of all that follows · leader epoch     set when it is fetched
     [16:21]  magic · CRC-32C over [21:]
     [21:61]  the fields of ``KafkaHeader``
     [61:]    records, compressed as the attributes say
 
-A stored one has a record for each of its offsets: what compaction changes becomes columns.
+A stored Kafka batch has a record for each of its offsets, because compaction converts every batch
+that it changes to the columnar format.
 """
 
 import struct
@@ -32,7 +33,7 @@ MAGIC = 2
 MAGIC_AT = 16
 CHECKED_FROM = 21
 RECORDS_AT = 61
-# Base offset and length are not counted in the length.
+# The length field excludes the base offset and the length field itself.
 UNCOUNTED_BYTES = 12
 LOG_APPEND_TIME = 0x08
 
@@ -40,16 +41,17 @@ LOG_APPEND_TIME = 0x08
 FRONT = struct.Struct(">qiibI")
 FIELDS = struct.Struct(">Hiqqqhii")
 _PLACE = struct.Struct(">qii")
-# Of our header: header_crc, base_offset, leader_epoch, append_timestamp_ms, attributes.
+# These fields of the Millstream header: header_crc, base_offset, leader_epoch, append_timestamp_ms
+# and attributes.
 _STORED = struct.Struct("<xI10xQxIxQ6xI")
-# The framing of snappy-java: a mark and two versions, then blocks with their lengths.
+# The framing of snappy-java: a magic number and two versions, followed by length-prefixed blocks.
 _XERIAL_MARK = b"\x82SNAPPY\0"
 _XERIAL_HEAD = _XERIAL_MARK + struct.pack(">ii", 1, 1)
 _XERIAL_BLOCK_BYTES = 32 * 1024
 
 
 class KafkaHeader(NamedTuple):
-    """The fields under the checksum."""
+    """The header fields that Kafka's checksum covers."""
 
     attributes: int
     last_offset_delta: int
@@ -62,20 +64,20 @@ class KafkaHeader(NamedTuple):
 
 
 def read_header(data: bytes | memoryview, start: int) -> KafkaHeader:
-    """The header of the Kafka batch that begins at ``start``."""
+    """Parse the header of the Kafka batch that begins at ``start``."""
     return KafkaHeader._make(FIELDS.unpack_from(data, start + CHECKED_FROM))
 
 
 def build(header: KafkaHeader, body: bytes, base_offset: int = 0, leader_epoch: int = 0) -> bytes:
-    """A Kafka batch. ``body``: its records, compressed."""
+    """Build a Kafka batch. ``body`` contains its compressed records."""
     fields = FIELDS.pack(*header)
     length = RECORDS_AT - UNCOUNTED_BYTES + len(body)
     return FRONT.pack(base_offset, length, leader_epoch, MAGIC, _crc(fields, body)) + fields + body
 
 
 def compress_records(codec: int, records: bytes) -> bytes:
-    """The body of a batch, in the form that every client reads."""
-    if codec == LZ4:  # Java reads only blocks that do not refer to those before them
+    """Compress the records of a batch in a form that every Kafka client can read."""
+    if codec == LZ4:  # The Java client reads only independent blocks.
         frame = cramjam.lz4.Compressor(block_linked=False)
         frame.compress(records)
         return bytes(frame.finish())
@@ -89,8 +91,8 @@ def compress_records(codec: int, records: bytes) -> bytes:
 
 
 def records_of(batch: bytes, header: BatchHeader, bytes_max: int = UNCOMPRESSED_BYTES_MAX) -> bytes:
-    """The uncompressed records in one of our batches that holds a Kafka batch. Raises the errors of
-    ``decompress``."""
+    """Return the uncompressed records of a stored batch that wraps a Kafka batch. Raises the errors
+    of ``decompress``."""
     body = batch[header.payload_start + RECORDS_AT :]
     codec = header.attributes & CODEC_MASK
     if codec != SNAPPY or not body.startswith(_XERIAL_MARK):
@@ -101,14 +103,17 @@ def records_of(batch: bytes, header: BatchHeader, bytes_max: int = UNCOMPRESSED_
         start = position + 4
         position = start + int.from_bytes(body[position:start])
         if position > len(body):
-            raise DecompressionError("snappy: the payload is cut off")
+            raise DecompressionError("snappy: the payload is truncated")
         records += decompress(SNAPPY, body[start:position], bytes_max - len(records))
     return bytes(records)
 
 
 def unwrap(run_data: bytes, log_append_time: bool) -> list[bytes | memoryview] | None:
-    """The Kafka batches in framed stored batches, as pieces to be sent one after another. None if
-    one is of the other kind, or if its header is damaged; damage to the rest the client notices."""
+    """Extract the Kafka batches from framed stored batches, as buffers to send in order.
+
+    Returns None if a batch is columnar or its Millstream header is corrupt. The client detects
+    corruption in the other bytes.
+    """
     pieces: list[bytes | memoryview] = []
     view = memoryview(run_data)
     end = 0
@@ -135,7 +140,7 @@ def unwrap(run_data: bytes, log_append_time: bool) -> list[bytes | memoryview] |
 
 
 def _after_tag(data: bytes, position: int) -> tuple[int, int]:
-    """Start and end of the bytes that follow a tag and their length."""
+    """Return the start and end of the length-prefixed field whose tag is at ``position``."""
     length = shift = 0
     position += 1
     while (byte := data[position]) >= 0x80 and shift < 28:
@@ -146,11 +151,13 @@ def _after_tag(data: bytes, position: int) -> tuple[int, int]:
 
 
 def _dated(batch: memoryview, append_ms: int) -> bytes:
-    """The header from the magic on, saying that all records have the time of the append."""
+    """Return the header from the magic byte onwards, changed to LogAppendTime with this
+    timestamp."""
     old = read_header(batch, 0)
     new = old._replace(attributes=old.attributes | LOG_APPEND_TIME, max_timestamp_ms=append_ms)
     fields, body = FIELDS.pack(*new), bytes(batch[RECORDS_AT:])
-    # The producer's checksum is changed by the difference, so it stays wrong for damaged records.
+    # Adjust the producer's checksum instead of recomputing it, so it stays wrong for corrupt
+    # records.
     crc: int = FRONT.unpack_from(batch)[-1] ^ _crc(FIELDS.pack(*old), body) ^ _crc(fields, body)
     return bytes((MAGIC,)) + crc.to_bytes(4) + fields
 

@@ -1,12 +1,12 @@
-"""The records in a Kafka batch, uncompressed. Pure.
+"""Encodes and decodes the uncompressed records of a Kafka batch.
 
-One follows another, and every number is a varint in zigzag form::
+The records follow one another, and every number is a zigzag varint::
 
     record   length · one unused byte · timestamp delta · offset delta · key · value
              · number of headers · (name · value)…
     key, value, name   length, -1 for null · bytes
 
-The loops over all records read short varints in place: a call costs more than the reading.
+The per-record loops decode short varints inline, because a call would cost more than the decoding.
 """
 
 from collections.abc import Iterable
@@ -16,21 +16,22 @@ from millstream.record import Columns, CorruptRecordsError
 from millstream.record.columns import RecordHeaders
 from millstream.record.wire import encode_varint
 
-# The header of a record that could not be taken apart; its value says why.
+# This header is added to a record that could not be parsed. Its value gives the reason.
 MALFORMED_HEADER = "millstream.malformed"
-# Names of headers that are no UTF-8 come out as they went in.
+# The error handler that preserves header names that are not valid UTF-8.
 NAMES_KEPT = "surrogateescape"
-# An empty header takes two bytes here, but twelve in columns, and far more in memory.
+# Headers are limited because an empty header takes two bytes in Kafka's format, but twelve in the
+# columnar format and far more in memory.
 _RECORD_HEADERS_MAX = 1 << 16
 _BATCH_HEADERS_MAX = 1 << 21
-# So that the sum with any accepted base fits into 64 bits.
+# This limit keeps the sum of a delta and any accepted base timestamp within 64 bits.
 _TIME_DELTA_MS_MAX = 1 << 62
 # Lengths below this take at most two bytes.
 _SHORT = 1 << 13
 _SHORT_VARINTS = [encode_varint(number << 1) for number in range(_SHORT)]
 _NULL = b"\x01"
-# From a record to the next, by the first and the second byte of its length. A length that is
-# negative, or too small for a record, leads beyond any buffer.
+# The distance from a record to the next, looked up by the first byte of its length. A length that
+# is negative or too small for a record leads beyond any buffer.
 _BEYOND = 1 << 29
 _STEPS = [
     _BEYOND if byte & 1 or byte < 12 else 1 + (byte >> 7) + ((byte & 0x7F) >> 1)
@@ -38,12 +39,12 @@ _STEPS = [
 ]
 
 _Headers = tuple[tuple[str, bytes | None], ...]
-# As in ``Record``, but quicker to make.
+# The fields of ``Record`` as a plain tuple, which is faster to create.
 Fields = tuple[int, int, bytes | None, bytes | None, RecordHeaders]
 
 
 class Record(NamedTuple):
-    """One record, with time and offset relative to its batch."""
+    """One record, with its timestamp and offset relative to its batch."""
 
     timestamp_delta_ms: int
     offset_delta: int
@@ -53,8 +54,9 @@ class Record(NamedTuple):
 
 
 def walk(data: bytes, position: int, count: int) -> tuple[int, int]:
-    """Check that the lengths of so many records lead from a position to the end. Returns where the
-    last one begins, and a size that none exceeds. Raises CorruptRecordsError."""
+    """Check that exactly ``count`` records lie between ``position`` and the end of the data.
+    Returns the position of the last record and an upper bound for the record sizes. Raises
+    CorruptRecordsError."""
     steps, longest, last = _STEPS, _SHORT, position
     try:
         for _ in range(count):
@@ -71,14 +73,14 @@ def walk(data: bytes, position: int, count: int) -> tuple[int, int]:
     except IndexError:
         position = _BEYOND
     if position != len(data):
-        raise CorruptRecordsError(f"the lengths in the batch are not those of {count} records")
+        raise CorruptRecordsError(f"the record lengths do not match the record count of {count}")
     return last, longest
 
 
 def read_record(
     data: bytes, position: int, headers_max: int, name_errors: str = NAMES_KEPT
 ) -> Record:
-    """The record at a position that ``walk`` has passed. Raises CorruptRecordsError."""
+    """Decode the record at a position that ``walk`` has checked. Raises CorruptRecordsError."""
     try:
         length, position = _number(data, position)
         end = position + length
@@ -106,11 +108,12 @@ def read_record(
 
 
 def decode(data: bytes, count: int, name_errors: str, *, strict: bool = False) -> Columns:
-    """All records; their offsets are their places. Raises CorruptRecordsError where ``walk`` does.
+    """Decode all records. Their indexes serve as offset deltas. Raises CorruptRecordsError if
+    ``walk`` does.
 
-    A record that is malformed within its length raises it too if ``strict``. Otherwise it must
-    neither stop readers nor vanish: its bytes become the value of a record without a key, with the
-    header ``MALFORMED_HEADER``.
+    A record with a valid length but malformed content raises the error only if ``strict`` is set.
+    Otherwise the record must neither block consumers nor disappear. Its bytes become the value of a
+    record without a key, which has the header ``MALFORMED_HEADER``.
     """
     walk(data, 0, count)
     decoder = _Decoder(data, count, name_errors)
@@ -123,7 +126,8 @@ def decode(data: bytes, count: int, name_errors: str, *, strict: bool = False) -
 
 
 class _Decoder:
-    """Fills columns. Its methods take the position of a record, and return that of the next."""
+    """Decodes records into columns. The ``add`` methods take the position of a record and return
+    the position of the first record that they did not decode."""
 
     def __init__(self, data: bytes, count: int, name_errors: str) -> None:
         self._data = data
@@ -152,8 +156,8 @@ class _Decoder:
         return start + length
 
     def add_small(self, start: int) -> int:
-        """Add records as long as they are sound, with small numbers and no null value: three times
-        as fast."""
+        """Add records while they are well-formed and have small numbers and a non-null value. This
+        path is three times as fast as ``add_any``."""
         data, keys, values, times = self._data, self.keys, self.values, self.times
         try:
             while True:
@@ -168,7 +172,8 @@ class _Decoder:
                 if time >= 0x80:
                     at += 1
                     time += data[at] * 128 - 128
-                at += 2 if data[at + 1] < 0x80 else 3 if data[at + 2] < 0x80 else 4  # the offset
+                # Skip the offset delta.
+                at += 2 if data[at + 1] < 0x80 else 3 if data[at + 2] < 0x80 else 4
                 size = data[at]
                 if time >= 0x4000 or data[at - 1] >= 0x80 or (size != 1 and size & 0x81):
                     return start
@@ -189,8 +194,8 @@ class _Decoder:
             return start
 
     def _small_headers(self, at: int, last: int) -> bool:
-        """Add the headers that fill a record up to its last byte; False if they do not, or if a
-        number is negative or takes more than a byte."""
+        """Add the headers that fill the rest of a record. Returns False if they do not end at its
+        last byte, or if a number is negative or takes more than one byte."""
         data, found = self._data, []
         numbers = data[at]
         for _ in range(numbers >> 1):
@@ -245,7 +250,8 @@ def _varint(number: int) -> bytes:
 
 
 def _number(data: bytes, position: int) -> tuple[int, int]:
-    """A varint, and the position after it. Raises IndexError, CorruptRecordsError."""
+    """Decode a varint, and return it with the position after it. Raises IndexError and
+    CorruptRecordsError."""
     number = shift = 0
     while (byte := data[position]) >= 0x80:
         number |= (byte & 0x7F) << shift

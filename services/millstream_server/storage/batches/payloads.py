@@ -1,6 +1,6 @@
-"""The records of a stored batch, whichever of the two formats its payload has. Pure.
+"""Reads the records of a stored batch, whether it is columnar or in Kafka's format.
 
-Everything here raises the errors of ``millstream.record``, which are ValueErrors.
+All functions raise the errors of ``millstream.record``, which are ValueErrors.
 """
 
 from collections.abc import Sequence
@@ -17,14 +17,15 @@ from millstream_server.storage.batches import kafka_batches, kafka_records
 
 
 def uncompressed(batch: bytes, header: BatchHeader) -> bytes:
-    """The records as bytes, for the other functions here."""
+    """Return the uncompressed payload, which the other functions of this module take."""
     if header.is_kafka:
         return kafka_batches.records_of(batch, header)
     return decompress(header.codec, batch[header.payload_start :])
 
 
 def columns_of(payload: bytes, header: BatchHeader, name_errors: str = "replace") -> Columns:
-    """As ``decode_records``. Timestamp deltas of a Kafka batch may need more than 32 bits."""
+    """Decode all columns, like ``decode_records``. The timestamp deltas of a Kafka batch may need
+    more than 32 bits."""
     if header.is_kafka:
         return kafka_records.decode(payload, header.record_count, name_errors)
     return decode_records(payload, header.record_count, name_errors=name_errors)
@@ -33,14 +34,15 @@ def columns_of(payload: bytes, header: BatchHeader, name_errors: str = "replace"
 def keys_of(
     payload: bytes, header: BatchHeader
 ) -> tuple[list[bytes | None] | None, list[int] | None]:
-    """As ``decode_keys``."""
+    """Decode only the keys and the offset deltas, like ``decode_keys``."""
     if header.is_kafka:
         return columns_of(payload, header).keys, None
     return decode_keys(payload, header.record_count)
 
 
 def times_of(payload: bytes, header: BatchHeader) -> tuple[Sequence[int], Sequence[int]]:
-    """Timestamp deltas and offset deltas alone; empty where ``Columns`` has None."""
+    """Decode only the timestamp deltas and the offset deltas. A result is empty where ``Columns``
+    would have None."""
     if header.is_kafka:
         return columns_of(payload, header).timestamp_deltas_ms or (), ()
     records = parse_records(payload, header.record_count)

@@ -1,13 +1,13 @@
-"""Which timestamp the records of a stored batch have. Pure.
+"""Determines which timestamp type applies to the records of a stored batch.
 
-Every batch stores both the producer's timestamps and the append time. Readers get those that the
-topic's *original* message.timestamp.type selects, which the metadata keeps when the setting
-changes. While the setting has the other value, the leader marks each new batch as *retyped*, and
-readers get the other timestamps for it. So a change never affects stored records, and topics whose
-setting never changes have no marks.
+Every batch stores both the producer's timestamps and the append time. Consumers receive the type
+that the topic's *original* message.timestamp.type selects. The metadata keeps that value when the
+setting changes. While the setting has the other value, the leader flags each new batch as
+*retyped*, and consumers receive the other timestamp type for that batch. A change therefore never
+affects stored records, and a topic whose setting never changes has no flagged batches.
 
-The mark is bit 31 of ``base_sequence``, which no sequence uses. Unlike a new attribute bit, it does
-not stop brokers and clients of older versions.
+The flag is bit 31 of ``base_sequence``, which no sequence number uses. A new attribute bit would be
+rejected by brokers and clients of older versions.
 """
 
 from millstream.record import BatchHeader, build_batch, parse_header
@@ -28,7 +28,7 @@ def has_append_time(header: BatchHeader, original_log_append_time: bool) -> bool
 
 
 def retyped(batch: IncomingBatch) -> IncomingBatch:
-    """A checked batch from a producer, with the mark."""
+    """Return a validated batch from a producer with the retyped flag set."""
     data, header = batch
     marked = build_batch(
         data[header.payload_start :],

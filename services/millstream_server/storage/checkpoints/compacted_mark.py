@@ -1,10 +1,10 @@
-"""How far a log is compacted: the checkpoint ``compacted`` in its folder.
+"""The compaction checkpoint: the file ``compacted``, which records how far a log is compacted.
 
-The payload is JSON: ``{"end": offset, "rounds": [[offset, time], …], "tombstones": true}``.
-Each round says that everything below an offset was compacted at that time, in milliseconds since
-1970. Records that delete a key (tombstones) stay for ``delete.retention.ms`` from then on, so that
-readers who have seen the key learn that it is gone. Without the checkpoint everything counts as not
-compacted, which costs time but does no harm.
+The payload is JSON: ``{"end": offset, "rounds": [[offset, time], …], "tombstones": true}``. Each
+round states that the log was compacted below that offset at that time, in milliseconds since 1970.
+Tombstones are kept for ``delete.retention.ms`` from that time, so that consumers that have read a
+key also read its deletion. Without the checkpoint the whole log counts as uncompacted, which costs
+time but is safe.
 """
 
 import json
@@ -27,25 +27,26 @@ _ROUNDS_MAX = 32
 class CompactedMark:
     """The content of the checkpoint."""
 
-    # Everything below this offset is compacted.
+    # The log is compacted below this offset.
     end_offset: int = 0
-    # (end offset, wall time) of compactions, ascending.
+    # The (end offset, wall-clock time) of past compactions, ascending.
     rounds: tuple[tuple[int, int], ...] = ()
-    # True if tombstones are left below ``end_offset``.
+    # True if tombstones remain below ``end_offset``.
     has_tombstones: bool = False
 
     def tombstones_end(self, now_ms: int, retention_ms: int) -> int:
-        """Tombstones below this offset may go."""
+        """Return the offset below which tombstones may be removed."""
         due = (offset for offset, time_ms in self.rounds if time_ms <= now_ms - retention_ms)
         return max(due, default=0)
 
     def after(
         self, end_offset: int, now_ms: int, retention_ms: int, *, has_tombstones: bool
     ) -> "CompactedMark":
-        """The mark after another compaction."""
+        """Return the checkpoint that results from another compaction."""
         old = self.tombstones_end(now_ms, retention_ms)
         rounds = [one for one in self.rounds if one[0] >= old and one[1] <= now_ms]
-        if len(rounds) >= _ROUNDS_MAX:  # every second one: some tombstones then stay a bit longer
+        # Keep every second round. Some tombstones are then retained slightly longer.
+        if len(rounds) >= _ROUNDS_MAX:
             rounds = rounds[::2]
         return CompactedMark(end_offset, (*rounds, (end_offset, now_ms)), has_tombstones)
 
@@ -54,7 +55,7 @@ NOT_COMPACTED = CompactedMark()
 
 
 def read_compacted(files: Files, folder: str) -> CompactedMark:
-    """The mark of a log. Raises OSError."""
+    """Read a log's compaction checkpoint. Raises OSError."""
     try:
         payload = read_checkpoint(files, f"{folder}/{COMPACTED_FILE}")
         if payload is None:
@@ -67,7 +68,7 @@ def read_compacted(files: Files, folder: str) -> CompactedMark:
 
 
 def write_compacted(files: Files, folder: str, mark: CompactedMark) -> None:
-    """Save the mark durably. Raises OSError."""
+    """Save the checkpoint durably. Raises OSError."""
     content = {
         "end": mark.end_offset,
         "rounds": mark.rounds,
@@ -77,6 +78,6 @@ def write_compacted(files: Files, folder: str, mark: CompactedMark) -> None:
 
 
 def forget_compacted(files: Files, folder: str) -> None:
-    """Remove the mark durably, before records that it speaks of are replaced by others. Raises
+    """Remove the checkpoint durably, before new records reuse the offsets that it covers. Raises
     OSError."""
     remove_checkpoint(files, f"{folder}/{COMPACTED_FILE}")

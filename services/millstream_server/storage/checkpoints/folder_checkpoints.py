@@ -1,10 +1,11 @@
-"""The small files at the top of a log directory: its owner, and how the last process left it.
+"""The files that record a log directory's owner and how the last process shut down.
 
-- ``identity``: cluster id, node id, directory id, format version; only the last ever changes.
+- ``identity``: the cluster id, node id, directory id and format version. Only the format version
+  ever changes.
 - ``node-epoch``: the node epoch under which this node last served (invariant 7).
-- ``clean-shutdown``: the node epoch at a clean stop; removed while the node runs.
+- ``clean-shutdown``: the node epoch at a clean shutdown. The file is absent while the node runs.
 
-All are checkpoints (CRC, temporary file, rename) with a JSON payload.
+All three are checkpoint files (with a CRC, replaced atomically) that have a JSON payload.
 """
 
 import json
@@ -24,8 +25,8 @@ from millstream_server.storage.model.errors import (
     NewerFormatError,
 )
 
-# A directory keeps its format until it gets something that older versions do not know: a compacted
-# segment, or a batch of Kafka's.
+# A directory keeps its format version until it stores data that older versions cannot read: a
+# compacted segment, or a batch in Kafka's format.
 _FIRST_FORMAT = 1
 COMPACTED_FORMAT = 2
 KAFKA_FORMAT = 3
@@ -43,21 +44,21 @@ class DirectoryIdentity:
 
     cluster_id: str
     node_id: int
-    # 16 random bytes as hex, generated once: a replaced disk has a different id.
+    # 16 random bytes in hex. They are generated once, so a replaced disk has a different id.
     directory_id: str
     format_version: int = _FIRST_FORMAT
 
 
 class FolderCheckpoints:
-    """Reads and writes these files. Methods raise OSError."""
+    """Reads and writes the identity, node epoch and clean-shutdown files. Methods raise OSError."""
 
     def __init__(self, files: Files, path: str) -> None:
         self._files = files
         self._path = path
 
     def read_identity(self) -> DirectoryIdentity | None:
-        """The identity; None in a new directory. Raises DirectoryMismatchError if it cannot be
-        read, NewerFormatError."""
+        """Read the identity, or return None for a new directory. Raises NewerFormatError, and
+        DirectoryMismatchError if the file is unreadable."""
         path = f"{self._path}/{IDENTITY_FILE}"
         try:
             payload = read_checkpoint(self._files, path)
@@ -85,7 +86,7 @@ class FolderCheckpoints:
         write_checkpoint(self._files, f"{self._path}/{IDENTITY_FILE}", payload)
 
     def read_node_epoch(self) -> int | None:
-        """The node epoch recorded last; None if there is none or it cannot be read."""
+        """Return the last recorded node epoch, or None if the file is missing or unreadable."""
         return self._read_epoch(_EPOCH_FILE)
 
     def write_node_epoch(self, epoch: int) -> None:
@@ -93,19 +94,19 @@ class FolderCheckpoints:
         self._write_epoch(_EPOCH_FILE, epoch)
 
     def forget_node_epoch(self) -> None:
-        """Remove the node epoch durably: the logs may have lost records that were served under
-        it."""
+        """Remove the node epoch durably, because the logs may have lost records that were served in
+        that epoch."""
         remove_checkpoint(self._files, f"{self._path}/{_EPOCH_FILE}")
 
     def take_clean_shutdown(self) -> int | None:
-        """Remove the clean-shutdown marker durably, before anything else is written, and return its
-        epoch; None without a readable marker."""
+        """Remove the clean-shutdown marker durably and return its epoch, or None if the marker is
+        missing or unreadable. Call this before writing anything else."""
         epoch = self._read_epoch(_CLEAN_FILE)
         remove_checkpoint(self._files, f"{self._path}/{_CLEAN_FILE}")
         return epoch
 
     def write_clean_shutdown(self, epoch: int) -> None:
-        """Write the clean-shutdown marker, as the last step of a clean stop."""
+        """Write the clean-shutdown marker. This is the last step of a clean shutdown."""
         self._write_epoch(_CLEAN_FILE, epoch)
 
     def _read_epoch(self, name: str) -> int | None:
@@ -121,7 +122,7 @@ class FolderCheckpoints:
 
 
 def check_identity(identity: DirectoryIdentity, path: str, cluster_id: str, node_id: int) -> None:
-    """Raises ForeignClusterError or ForeignNodeError unless the directory belongs to this node."""
+    """Raise ForeignClusterError or ForeignNodeError if the directory has another owner."""
     if identity.cluster_id != cluster_id:
         raise ForeignClusterError(
             f"{path} belongs to cluster {identity.cluster_id}, not to {cluster_id}"

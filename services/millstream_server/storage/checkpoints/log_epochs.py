@@ -1,9 +1,11 @@
-"""The leader epochs of every log of a directory, in one checkpoint.
+"""The leader epoch checkpoint: the file ``log-epochs``, with the epoch history of every log.
 
-One file for all logs, so that epochs that begin together (a topic is created, a broker fails) cost
-one sync in total. The payload is JSON: ``{"<topic id, hex>-<partition>": [[epoch, start offset],
-…], …}``. Older versions wrote a checkpoint ``leader-epochs`` in the folder of each log: that one is
-read if it is newer or this one does not know the log.
+All logs of a directory share one file, so epochs that begin together need only one sync. That
+happens when a topic is created or a broker fails. The payload is JSON: ``{"<topic id,
+hex>-<partition>": [[epoch, start offset], …], …}``.
+
+Older versions wrote a file ``leader-epochs`` in each log's folder. Recovery uses that file if it
+has a later epoch, or if this checkpoint has no entry for the log.
 """
 
 import json
@@ -22,16 +24,16 @@ FILE_NAME = "log-epochs"
 
 
 class LogEpochs:
-    """The checkpoint of all epoch histories. Any thread."""
+    """The epoch histories of all logs in a directory. Thread-safe."""
 
     def __init__(self, files: Files, folder: str) -> None:
         self._files = files
         self._path = f"{folder}/{FILE_NAME}"
-        # Encoded as in the file, by folder name, so that a save does not encode all of them again.
+        # The encoded histories by folder name, so that a save need not encode all of them again.
         self._histories: dict[str, str] = {}
         # True if something changed since the last save.
         self._changed = False
-        # Logs that were set aside: a job that is still running must not add their epochs again.
+        # Logs that were removed. A job that is still running must not add their epochs again.
         self._dropped: set[str] = set()
         self._lock = Lock()
 
@@ -41,8 +43,8 @@ class LogEpochs:
         return self._changed
 
     def load(self) -> None:
-        """Read the checkpoint. An unreadable one counts as missing; then the epochs are rebuilt
-        from the batch headers. Raises OSError."""
+        """Read the checkpoint. An unreadable file counts as missing, and recovery then rebuilds the
+        epochs from the batch headers. Raises OSError."""
         try:
             payload = read_checkpoint(self._files, self._path)
             read = json.loads(payload) if payload is not None else {}
@@ -51,7 +53,7 @@ class LogEpochs:
             self._histories = {}
 
     def get(self, name: str) -> EpochHistory | None:
-        """The history of a log folder; None if it is not known."""
+        """Return the history for a log folder, or None if it is unknown."""
         history = self._histories.get(name)
         try:
             return None if history is None else EpochHistory.load(history.encode())
@@ -59,7 +61,7 @@ class LogEpochs:
             return None
 
     def put(self, name: str, history: EpochHistory) -> None:
-        """Change a history; ``save`` makes it durable. Does nothing after ``drop``."""
+        """Update a history in memory. ``save`` makes it durable. Has no effect after ``drop``."""
         with self._lock:
             self._put(name, history)
 
@@ -70,19 +72,19 @@ class LogEpochs:
             self._changed = True
 
     def drop(self, name: str) -> None:
-        """Forget a log; ``save`` makes it durable."""
+        """Remove a log's entry in memory. ``save`` makes the removal durable."""
         with self._lock:
             self._dropped.add(name)
             self._changed |= self._histories.pop(name, None) is not None
 
     def expect(self, name: str) -> None:
-        """Accept the history of this log again after ``drop``: the log is created again."""
+        """Accept updates for a log again after ``drop``, because the log is being recreated."""
         with self._lock:
             self._dropped.discard(name)
 
     def save(self, changes: Mapping[str, EpochHistory] | None = None) -> None:
-        """Make all changes durable, including ``changes``; does nothing if there are none. Raises
-        OSError: then ``changes`` are not applied."""
+        """Make all updates durable, including ``changes``. Does nothing if there are none. Raises
+        OSError, in which case ``changes`` are not applied."""
         with self._lock:
             before = self._histories
             if changes:

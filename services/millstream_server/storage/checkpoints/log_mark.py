@@ -1,9 +1,10 @@
-"""The mark of a log: a checkpoint in its folder that tells the next start what happened to it.
+"""The recovery marker: the file ``mark`` in a log's folder, which carries a finding over a restart.
 
-- **cut**: recovery cut the tail of the log, and the controller does not know it yet. The next start
-  finds nothing to cut, but the replica still cannot claim to be in sync (invariant 7).
-- **rot**: synced data is damaged. The next start does not read that part of the log, and would
-  otherwise treat the log as healthy (invariant 34).
+- **Truncated** (stored as ``cut``): recovery truncated the log, and this has not been reported to
+  the controller yet. The next start will find nothing to truncate, but the replica must still not
+  claim to be in sync (invariant 7).
+- **Corrupt** (stored as ``rot``): synced data is corrupt. The next start does not read that part of
+  the log, and would otherwise consider the log healthy (invariant 34).
 """
 
 import json
@@ -22,15 +23,15 @@ MARK_FILE = "mark"
 
 
 class LogMark(NamedTuple):
-    """The content of a mark."""
+    """The content of a recovery marker."""
 
-    # The damage; None if only a tail was cut.
+    # The corruption that was found, or None if the log was only truncated.
     rot: LogDamagedError | None
 
 
 def read_mark(files: Files, folder: str) -> LogMark | None:
-    """The mark of a log; None if it has none. An unreadable mark counts as damage. Raises
-    OSError."""
+    """Read a log's marker, or return None if it has none. An unreadable marker counts as
+    corruption. Raises OSError."""
     path = f"{folder}/{MARK_FILE}"
     try:
         payload = read_checkpoint(files, path)
@@ -43,21 +44,21 @@ def read_mark(files: Files, folder: str) -> LogMark | None:
             LogDamagedError(str(read["text"]), offset=int(read["offset"]), path=str(read["path"]))
         )
     except (CorruptCheckpointError, ValueError, KeyError, TypeError) as error:
-        text = f"{path} cannot be read: {error}; the log may be damaged"
+        text = f"{path} cannot be read: {error}; the log may be corrupt"
         return LogMark(LogDamagedError(text, offset=0, path=path))
 
 
 def mark_cut(files: Files, folder: str) -> None:
-    """Save durably that a tail is about to be cut. Raises OSError."""
+    """Record durably that recovery is about to truncate the log. Raises OSError."""
     write_checkpoint(files, f"{folder}/{MARK_FILE}", json.dumps({"why": "cut"}).encode())
 
 
 def mark_rot(files: Files, folder: str, rot: LogDamagedError) -> None:
-    """Save durably that the log is damaged. Raises OSError."""
+    """Record durably that the log is corrupt. Raises OSError."""
     content = {"why": "rot", "text": str(rot), "offset": rot.offset, "path": rot.path}
     write_checkpoint(files, f"{folder}/{MARK_FILE}", json.dumps(content).encode())
 
 
 def remove_mark(files: Files, folder: str) -> None:
-    """Remove the mark durably. Raises OSError."""
+    """Remove the marker durably. Raises OSError."""
     remove_checkpoint(files, f"{folder}/{MARK_FILE}")

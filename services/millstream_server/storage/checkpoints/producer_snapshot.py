@@ -1,4 +1,4 @@
-"""Producer snapshots: the producer states of a log at one offset, in a file next to its segments.
+"""Producer snapshots: files next to a log's segments that hold its producer state at one offset.
 
 ``<offset, 20 digits>.producers`` is a checkpoint whose payload is, little-endian::
 
@@ -8,9 +8,9 @@
              u32 first sequence · u32 last sequence · u64 base offset · u64 last offset
              · u64 append timestamp, milliseconds
 
-A snapshot at offset S replaces a replay of all batches below S (invariant 22). The last three are
-kept, because the durable recovery point may be older than the newest snapshot, and the last one at
-or below the start of the log, whose batches are deleted.
+A snapshot at offset S makes it unnecessary to replay the batches below S (invariant 22). The latest
+three snapshots are kept, because the durable recovery point may be older than the latest one. The
+last snapshot at or below the log start offset is also kept, because its batches have been deleted.
 """
 
 import struct
@@ -33,7 +33,7 @@ _BATCH = struct.Struct("<IIQQQ")
 
 
 def encode_snapshot(table: ProducerTable) -> bytes:
-    """The payload of a snapshot."""
+    """Encode producer state as the payload of a snapshot."""
     pieces = [_COUNTS.pack(_VERSION, len(table))]
     for producer_id, state in table:
         pieces.append(_PRODUCER.pack(producer_id, state.epoch, len(state.batches)))
@@ -42,11 +42,11 @@ def encode_snapshot(table: ProducerTable) -> bytes:
 
 
 def decode_snapshot(payload: bytes) -> ProducerTable:
-    """Read what ``encode_snapshot`` wrote. Raises ValueError."""
+    """Decode the payload of a snapshot. Raises ValueError."""
     try:
         version, count = _COUNTS.unpack_from(payload)
         if version != _VERSION:
-            raise ValueError(f"snapshot version {version} is not known")
+            raise ValueError(f"unknown producer snapshot version {version}")
         table = ProducerTable()
         position = _COUNTS.size
         for _ in range(count):
@@ -55,7 +55,7 @@ def decode_snapshot(payload: bytes) -> ProducerTable:
             end = position + batches * _BATCH.size
             found = tuple(map(AppendedBatch._make, _BATCH.iter_unpack(payload[position:end])))
             if len(found) != batches or not found:
-                raise ValueError("snapshot is cut off")
+                raise ValueError("the producer snapshot is truncated")
             table.put(producer_id, ProducerState(epoch, found))
             position = end
     except struct.error as error:
@@ -71,8 +71,8 @@ class ProducerSnapshots:
         self._folder = folder
 
     def write(self, offset: int, table: ProducerTable, *, first: int = -1) -> None:
-        """Write the snapshot at an offset and remove old ones, but not the last at or below
-        ``first``. Raises OSError."""
+        """Write the snapshot at ``offset`` and delete old snapshots, except the last one at or
+        below ``first``. Raises OSError."""
         write_checkpoint(self._files, self._path(offset), encode_snapshot(table))
         found = list(self._offsets())
         kept = next((one for one in found if one <= first), None)
@@ -81,7 +81,7 @@ class ProducerSnapshots:
                 self._files.remove(self._path(old))
 
     def newest(self, offset_max: int) -> tuple[int, ProducerTable] | None:
-        """The newest readable snapshot at or below an offset. Raises OSError."""
+        """Return the latest readable snapshot at or below ``offset_max``. Raises OSError."""
         for offset in self._offsets():
             if offset > offset_max:
                 continue
@@ -100,7 +100,7 @@ class ProducerSnapshots:
                 self._files.remove(self._path(found))
 
     def _offsets(self) -> Iterator[int]:
-        """Offsets of all snapshots, newest first."""
+        """Yield the offsets of all snapshots, latest first."""
         for name in reversed(self._files.list_directory(self._folder)):
             stem = name.removesuffix(SNAPSHOT_SUFFIX)
             if stem != name and stem.isdecimal():

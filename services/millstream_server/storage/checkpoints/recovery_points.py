@@ -1,7 +1,7 @@
-"""Recovery point and start offset of every log of a directory, in one checkpoint.
+"""The offset checkpoint: the file ``log-points``, with each log's recovery point and start offset.
 
-One file for all logs, so that advancing the points of many logs costs one sync. The payload is
-JSON: ``{"<topic id, hex>-<partition>": [recovery point, start offset], …}``.
+All logs of a directory share one file, so advancing the offsets of many logs needs only one sync.
+The payload is JSON: ``{"<topic id, hex>-<partition>": [recovery point, log start offset], …}``.
 """
 
 import json
@@ -22,30 +22,31 @@ FILE_NAME = "log-points"
 class Points(NamedTuple):
     """The offsets of one log that must survive a crash."""
 
-    # Everything below was synced: missing bytes there are rot, not a torn tail (invariant 34).
+    # All records below this offset were synced. Missing bytes below it are therefore corruption,
+    # not a torn tail (invariant 34).
     recovery_point: int
-    # First offset that can be read.
+    # The log start offset: the first offset that can be read.
     start_offset: int
 
 
 class LogPoints:
-    """The checkpoint of the points of all logs. Any thread."""
+    """The recovery points and log start offsets of all logs in a directory. Thread-safe."""
 
     def __init__(
         self, files: Files, folder: str, before_save: Callable[[], None] = lambda: None
     ) -> None:
-        """``before_save`` runs before each write, to save what recovery no longer finds below the
-        new points. It may raise OSError."""
+        """``before_save`` runs before each write. It saves the state that recovery will no longer
+        rebuild once the recovery points have advanced. It may raise OSError."""
         self._before_save = before_save
         self._files = files
         self._path = f"{folder}/{FILE_NAME}"
         self._points: dict[str, Points] = {}
         # True if something changed since the last save.
         self._changed = False
-        # Logs that were set aside: a job that is still running must not add their points again.
+        # Logs that were removed. A job that is still running must not add their offsets again.
         self._dropped: set[str] = set()
         self._lock = Lock()
-        # True if the checkpoint exists but cannot be read: then recovery scans every log fully.
+        # True if the checkpoint exists but is unreadable. Recovery then scans every log completely.
         self.lost = False
 
     def load(self) -> None:
@@ -59,34 +60,35 @@ class LogPoints:
             self._points = {}
 
     def get(self, name: str) -> Points | None:
-        """Points of a log folder; None if they are not known."""
+        """Return the offsets for a log folder, or None if they are unknown."""
         return self._points.get(name)
 
     def put(self, name: str, points: Points) -> None:
-        """Change the points of a log; ``save`` makes it durable. Does nothing after ``drop``."""
+        """Update a log's offsets in memory. ``save`` makes them durable. Has no effect after
+        ``drop``."""
         with self._lock:
             if name not in self._dropped and self._points.get(name) != points:
                 self._points[name] = points
                 self._changed = True
 
     def drop(self, name: str) -> None:
-        """Forget a log; ``save`` makes it durable."""
+        """Remove a log's entry in memory. ``save`` makes the removal durable."""
         with self._lock:
             self._dropped.add(name)
             self._changed |= self._points.pop(name, None) is not None
 
     def expect(self, name: str) -> None:
-        """Accept points of this log again after ``drop``: the log is created again."""
+        """Accept updates for a log again after ``drop``, because the log is being recreated."""
         with self._lock:
             self._dropped.discard(name)
 
     def save(self) -> None:
-        """Make all changes durable; does nothing if there are none. Raises OSError."""
+        """Make all updates durable. Does nothing if there are none. Raises OSError."""
         with self._lock:
             if not self._changed:
                 return
             self._before_save()
-            # Not with json.dumps: there may be thousands of logs, and it takes five times as long.
+            # There may be thousands of logs, and json.dumps would take five times as long.
             entries = ",\n".join(
                 f'"{name}": [{point}, {start}]' for name, (point, start) in self._points.items()
             )

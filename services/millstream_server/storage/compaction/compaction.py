@@ -1,11 +1,11 @@
-"""Compaction of one log: of the records with the same key, the newest is left.
+"""Compacts one log, keeping only the newest record of each key.
 
-It goes over closed segments only, whose files never change. The first pass notes where the newest
-record of each key is, the second one writes what is left into new segments, which then take the
-place of the old ones, one after another. Appends and reads go on meanwhile.
+Compaction reads only rolled segments, whose files never change. The first pass finds the offset of
+each key's newest record. The second pass writes the surviving records to new segments, which
+replace the old segments one at a time. Appends and reads continue meanwhile.
 
-Records without a key stay. A record without a value is a tombstone: it deletes its key, and goes
-itself some time later (see ``compacted_mark.py``).
+Records without a key are kept. A record without a value is a tombstone: it deletes its key, and is
+itself removed later (see ``compaction_checkpoint.py``).
 """
 
 from bisect import bisect_left
@@ -29,32 +29,33 @@ from millstream_server.storage.segment.scan import read_batches, walk_headers
 from millstream_server.storage.segment.segment import Segment
 from millstream_server.storage.segment.writer import SegmentWriter
 
-# Bytes of batches in a step: a millisecond or two of work.
+# The batch bytes that one step processes. This is one or two milliseconds of work.
 _STEP_BYTES = 32 * 1024
 
 
 @dataclass(frozen=True, slots=True)
 class Replacement:
-    """A new segment, complete and synced under a temporary name, and those that it replaces."""
+    """A new segment, complete and synced under a temporary name, and the segments that it
+    replaces."""
 
     replaced: tuple[Segment, ...]
     segment: Segment
     temporary_path: str
-    # See ``CompactionPlan``.
+    # The log's generation when the replacement was planned.
     generation: int
 
 
 @dataclass(frozen=True, slots=True)
 class CompactionPlan:
-    """What there is to do for a log now."""
+    """The segments of a log that are due for compaction."""
 
     segments: Sequence[Segment]
     mark: CompactedMark
-    # Tombstones below this offset go.
+    # Tombstones below this offset are removed.
     tombstones_end: int
-    # Part of the bytes that was not compacted yet.
+    # The fraction of the bytes that is not compacted yet.
     dirty_ratio: float
-    # That of the log's files: a truncation changes it, and ends the compaction.
+    # The log's generation. A truncation changes it, which aborts the compaction.
     generation: int
 
 
@@ -68,9 +69,12 @@ def plan_compaction(
     generation: int,
     is_overdue: bool = False,
 ) -> CompactionPlan | None:
-    """What is due for these segments; None if nothing is. ``now_ms`` is wall time. Unless
-    ``all_in_sync``, tombstones stay: a replica that lacks them may still have what they delete.
-    ``is_overdue``: an uncompacted record is older than max.compaction.lag.ms."""
+    """Plan a compaction of these segments, or return None if none is due.
+
+    ``now_ms`` is wall-clock time. Tombstones are kept unless ``all_in_sync`` is set, because a
+    replica that lacks a tombstone may still have the records that it deletes. ``is_overdue`` means
+    that an uncompacted record is older than max.compaction.lag.ms.
+    """
     bytes_all = sum(segment.size for segment in segments)
     bytes_dirty = sum(
         segment.size for segment in segments if segment.tail.next_offset > mark.end_offset
@@ -78,9 +82,10 @@ def plan_compaction(
     retention_ms = config.tombstone_retention_ms
     tombstones_end = mark.tombstones_end(now_ms, retention_ms) if all_in_sync else 0
     ratio = bytes_dirty / bytes_all if bytes_all else 0.0
-    # Not for each tombstone that comes of age: that would write the whole log again and again.
+    # Wait until the tombstones of the latest round have expired. Compacting whenever any tombstone
+    # expires would rewrite the whole log repeatedly.
     aged = mark.has_tombstones and tombstones_end and mark.rounds[-1][1] <= now_ms - retention_ms
-    # A compaction replaces the times of rounds that ran while the clock was ahead.
+    # If a round ran while the clock was ahead, compact again to replace its timestamp.
     misdated = mark.has_tombstones and mark.rounds and mark.rounds[-1][1] > now_ms
     is_dirty = bytes_dirty and (is_overdue or ratio >= config.dirty_ratio_min)
     if not segments or not (aged or misdated or is_dirty):
@@ -89,7 +94,7 @@ def plan_compaction(
 
 
 class Compaction:
-    """One compaction, step by step, on any thread but the event loop's."""
+    """One compaction, which runs in steps on any thread except the event loop."""
 
     def __init__(
         self,
@@ -102,9 +107,13 @@ class Compaction:
         keys_max: int,
         start_offset: Callable[[], int],
     ) -> None:
-        """Does not touch the disk. ``keys_max``: so many keys are noted at a time; if there are
-        more, the log is compacted only as far as they suffice, and the rest the next time.
-        ``start_offset``: where the log begins now; what is below it is deleted meanwhile."""
+        """Prepare the compaction without touching the disk.
+
+        ``keys_max`` limits the keys that are held in memory. If the log has more, it is compacted
+        only as far as these keys reach, and the next compaction continues from there.
+        ``start_offset`` returns the current log start offset, because retention may delete records
+        during the compaction.
+        """
         self._start_offset = start_offset
         self._plan = plan
         self._config = config
@@ -112,13 +121,13 @@ class Compaction:
         self._folder = folder
         self._now_ms = now_ms
         self._newest = NewestKeys(keys_max)
-        # Where those newest records are, ascending.
+        # The offsets of the newest records, ascending.
         self._newest_offsets: Sequence[int] = ()
-        # Segments with records that stay although no key is noted for them.
+        # Segments with records that must be kept although they have no entry in the key map.
         self._has_others: set[Segment] = set()
         self._producers = ProducerTable()
         self._producer_batches: Set[int] = frozenset()
-        # Everything below this offset is compacted in the end.
+        # When the compaction finishes, the log is compacted below this offset.
         self._end_offset = plan.mark.end_offset
         self._has_tombstones = False
         self._removed_records = 0
@@ -127,18 +136,18 @@ class Compaction:
         self.is_done = False
         # The segment that is being read.
         self.segment = plan.segments[0]
-        # Bytes of batches read so far, and since the last step began.
+        # The batch bytes that were read in total, and in the current step.
         self.read_bytes = 0
         self._step_bytes = 0
 
     @property
     def generation(self) -> int:
-        """See ``CompactionPlan``."""
+        """The log's generation when the compaction was planned."""
         return self._plan.generation
 
     @property
     def mark(self) -> CompactedMark:
-        """The log's mark when all is done."""
+        """The checkpoint to save when the compaction has finished."""
         return self._plan.mark.after(
             self._end_offset,
             self._now_ms,
@@ -147,8 +156,8 @@ class Compaction:
         )
 
     def step(self) -> Replacement | None:
-        """Work for some milliseconds. A segment that is returned must be in place before the next
-        step. Raises DamageError, OSError."""
+        """Work for a few milliseconds. If a replacement is returned, it must be swapped in before
+        the next step. Raises DamageError and OSError."""
         self._step_bytes = 0
         try:
             return next(self._steps)
@@ -164,7 +173,7 @@ class Compaction:
             yield from self._rewrite(group)
 
     def _enough_after(self, size: int) -> bool:
-        """True if a step should end after this batch."""
+        """Count a batch, and return True if the step should end after it."""
         self.read_bytes += size
         self._step_bytes += size
         return self._step_bytes >= _STEP_BYTES
@@ -198,7 +207,7 @@ class Compaction:
             return
         try:
             keys, deltas = keys_of(uncompressed(batch, header), header)
-        except ValueError:  # no reader can decode it either
+        except ValueError:  # Consumers cannot decode the batch either.
             keys = deltas = None
         if keys is None or None in keys:
             self._has_others.add(self.segment)
@@ -211,7 +220,8 @@ class Compaction:
         return base_offset in self._producer_batches or base_offset >= self._end_offset
 
     def _last_batches(self) -> Set[int]:
-        """Base offsets of the last batches of each producer that may still repeat them."""
+        """Return the base offsets of the latest batches of each producer that may still retry
+        them."""
         self._producers.forget_below(self._end_offset, self._config.producer_expiry_ms)
         return frozenset(
             batch.base_offset for _, state in self._producers for batch in state.batches
@@ -219,8 +229,9 @@ class Compaction:
 
     # -- second pass -----------------------------------------------------------------------------
     def _groups(self) -> Iterator[tuple[Segment, ...]]:
-        """Segments that become one: together no larger than a segment may be. Where old ones are
-        deleted too, each stays by itself, or none would ever be old."""
+        """Yield groups of segments to merge, each no larger than the segment size limit. If
+        retention also applies to the log, segments are not merged, because a merged segment would
+        never become old enough to delete."""
         config = self._config
         deleted = config.retention_ms is not None or config.retention_bytes is not None
         group: list[Segment] = []
@@ -285,12 +296,12 @@ class Compaction:
 
     def _discard(self, file: File, path: str) -> None:
         file.close()
-        with suppress(OSError):  # the next start removes it
+        with suppress(OSError):  # The next start removes the file.
             self._files.remove(path)
 
     def _is_outdated(self, header: BatchHeader) -> bool:
-        """True if there is a newer record of every key in a batch. That is known without decoding
-        it where the first pass has seen every key; most batches of a busy log end here."""
+        """Return True if every key in a batch has a newer record. This needs no decoding where the
+        first pass has seen every key, and applies to most batches of a busy log."""
         if (
             self.segment in self._has_others
             or header.base_offset < self._plan.mark.end_offset

@@ -1,8 +1,8 @@
-"""The append times by which retention and compaction judge the segments of one log.
+"""Determines the append times that retention and compaction use for the segments of one log.
 
-A leader's clock may have been ahead, so a stored append time can be in the future. Waiting for that
-time would also keep every later segment. Instead, such a record counts as appended when it was
-first seen here, or when a later segment was, whichever is earlier (invariant 36).
+A stored append time can be in the future if a leader's clock was ahead. Waiting for that time would
+also retain every later segment. Such a record therefore counts as appended at the earlier of two
+times: when this broker first saw it, or when a later segment was appended (invariant 36).
 """
 
 from collections.abc import Callable, Sequence
@@ -14,28 +14,33 @@ from millstream_server.storage.model.retention import last_append_ms
 from millstream_server.storage.segment.segment import Segment
 
 _log = structlog.get_logger()
-# Later segments whose times are loaded to date one segment.
+# The maximum number of later segments that are examined to date one segment.
 _LOOK_AHEAD = 64
 
 
 class AppendTimes:
-    """Used by the directory's thread and the compaction thread. Methods return wall times that are
-    never after ``now_ms``, and raise DamageError and OSError."""
+    """The effective append times of one log's segments.
+
+    The directory thread and the compaction thread both use this class. Its methods return
+    wall-clock times that are never later than ``now_ms``. They raise DamageError and OSError.
+    """
 
     def __init__(self, path: str, log_offsets: Callable[[], range]) -> None:
-        """``log_offsets`` returns the offsets that are in the log at the moment."""
+        """``log_offsets`` returns the range of offsets that the log currently contains."""
         self._path = path
         self._log_offsets = log_offsets
-        # (log end offset, when it was seen), ascending. In memory only: a restart makes them later.
+        # Pairs of (log end offset, time when it was seen), ascending. They are not persisted, so
+        # the times are later after a restart.
         self._seen: tuple[tuple[int, int], ...] = ()
         self._warned = False
 
     def forget(self) -> None:
-        """The log was truncated, so other records may get the offsets that were seen."""
+        """Discard the observed times after a truncation, because new records may reuse the
+        offsets."""
         self._seen = ()
 
     def first_ms(self, segment: Segment, config: LogConfig, now_ms: int) -> int:
-        """The time of the first append to a segment that is not empty."""
+        """Return the time of the first append to a non-empty segment."""
         stored_ms = segment.load_first_append_ms()
         if stored_ms <= now_ms:
             return stored_ms
@@ -44,7 +49,8 @@ class AppendTimes:
     def last_ms(
         self, closed: Sequence[Segment], number: int, config: LogConfig, now_ms: int
     ) -> int:
-        """The time of the last append to one of the closed segments. Loads that segment's times."""
+        """Return the time of the last append to a rolled segment, and load that segment's
+        timestamps."""
         segment = closed[number]
         segment.load_times(segment.tail.next_offset)
         stored_ms = segment.append_timestamp_ms

@@ -1,5 +1,7 @@
-"""The log of one partition replica as the event loop sees it: the appends in flight, the offsets
-that they get, and the state of their producers. ``LogFiles`` is the part that is on the disk.
+"""The log of one partition replica, as the broker uses it.
+
+``Log`` holds the state that belongs to the event loop: the appends in flight, their offsets and
+their producer state. It delegates file operations to the other modules of this package.
 """
 
 from collections.abc import Callable, Sequence
@@ -24,40 +26,41 @@ from millstream_server.storage.model.log_key import LogKey
 from millstream_server.storage.model.producers import ProducerTable, Verdict
 from millstream_server.storage.model.staging import stage_as_follower, stage_as_leader
 
-# Encoding so many takes the event loop some 30 ms, and 350 kB of a message.
+# Encoding this many producers blocks the event loop for about 30 ms and adds 350 kB to a message.
 _PRODUCERS_SENT_MAX = 2_000
 _AFTER_ALL_MS = 1 << 63
 
 
 class Log:
-    """One partition's log. Created by ``LogDirectory.open`` and ``LogDirectory.create_log``.
+    """The log of one partition. ``LogDirectory.open`` and ``LogDirectory.create_log`` create it.
 
-    The headings below say which thread may call a method: "loop" = the event loop only;
-    "directory" = a job on the directory's executor, see ``DirectoryWriter.run``; "any" = any
-    thread.
+    The section headings below name the thread that may call a method. "Directory thread" means a
+    job on the log directory's executor (see ``DirectoryWriter.run``).
 
     recovery_point ≤ synced_end_offset ≤ written_end_offset ≤ end_offset.
     """
 
     def __init__(self, files: LogFiles) -> None:
         self.files = files
-        # Offset of the next staged record (loop).
+        # The offset that the next staged record will get. Used on the event loop.
         self.end_offset, producers = files.written_state()
-        # Producer states as of end_offset (loop).
+        # The producer state as of ``end_offset``. Used on the event loop.
         self.producers = producers
-        # Staged appends that have neither completed nor failed (loop).
+        # The number of staged appends that have neither completed nor failed. Used on the event
+        # loop.
         self.in_flight = 0
-        # True while ``DirectoryWriter.begin_epoch`` is running: nothing can be staged.
+        # True while ``DirectoryWriter.begin_epoch`` is in progress. No append can be staged
+        # meanwhile.
         self.epoch_pending = False
-        # Offset below which producers were forgotten last.
+        # The offset below which expired producers were last removed.
         self._trimmed_at = 0
-        # When each producer last appended in this leader epoch, monotonic.
+        # The monotonic time of each producer's last append in the current leader epoch.
         self._used_ms: dict[int, int] = {}
 
-    # -- facts, any ------------------------------------------------------------------------------
+    # -- state and settings: any thread -----------------------------------------------------------
     @property
     def key(self) -> LogKey:
-        """The partition."""
+        """The topic id and partition number."""
         return self.files.key
 
     @property
@@ -71,70 +74,73 @@ class Log:
         return self.files.config
 
     def configure(self, config: LogConfig) -> None:
-        """Replace the settings (loop). Raises ValueError."""
+        """Replace the settings. Call this on the event loop. Raises ValueError."""
         config.validate()
         self.files.config = config
 
     @property
     def failure(self) -> StorageError | None:
-        """Why the log can no longer be appended to or read; None while it can."""
+        """The error that took the log offline, or None if it is online."""
         return self.files.failure
 
     def fail(self, error: StorageError) -> None:
-        """Take this log offline. The first reason is kept."""
+        """Take the log offline. If it is already offline, the first error is kept."""
         self.files.fail(error)
 
     @property
     def start_offset(self) -> int:
-        """First offset that can be read."""
+        """The log start offset: the first offset that can be read."""
         return self.files.start_offset
 
     @property
     def written_end_offset(self) -> int:
-        """End of what is in the files, and so of what replicas can read."""
+        """The end offset of the records in the segment files. Followers can read up to here."""
         return self.files.written_end_offset
 
     @property
     def synced_end_offset(self) -> int:
-        """End of what is known to be on the disk."""
+        """The end offset of the records that are known to be synced to disk."""
         return self.files.synced_end_offset
 
     @property
     def recovery_point(self) -> int:
-        """Synced end offset that is itself durable; after a crash, recovery scans from here."""
+        """The checkpointed synced end offset. After a crash, recovery scans the log from here."""
         return self.files.recovery_point
 
     @property
     def epochs(self) -> EpochHistory:
-        """The leader epochs of this log that are durable."""
+        """The durable leader epoch history of this log."""
         return self.files.epochs
 
     @property
     def size_bytes(self) -> int:
-        """Bytes written to the segment files."""
+        """The total size of the segment files."""
         return self.files.segments.size_bytes
 
     @property
     def reserved_bytes(self) -> int:
-        """Disk space that is reserved for appends."""
+        """The disk space that is preallocated for appends."""
         return self.files.segments.active.store.reserved_bytes
 
     @property
     def segment_count(self) -> int:
-        """Number of segment files."""
+        """The number of segments."""
         return len(self.files.segments.all)
 
     def epoch_begun(self, history: EpochHistory) -> None:
-        """A new leader epoch is durable. From now on, producer expiry counts from the start of this
-        epoch (invariant 22)."""
+        """Adopt a history whose new leader epoch is durable. From now on, producer expiry counts
+        from the start of that epoch (invariant 22)."""
         self.files.epochs = history
         self._used_ms = {}
 
-    # -- appending, loop -------------------------------------------------------------------------
+    # -- appending: event loop --------------------------------------------------------------------
     def check_producers(self, headers: Sequence[BatchHeader], now_ms: int) -> list[Verdict]:
-        """The verdicts on the batches of one request, as if they were appended one after another
-        (invariant 21). ``now_ms`` is monotonic and only used for producer expiry, which counts from
-        the last append or from the start of the leader epoch (invariant 22)."""
+        """Check the batches of one request for duplicates and sequence gaps, as if they were
+        appended in order (invariant 21).
+
+        ``now_ms`` is monotonic time. It is used only for producer expiry, which counts from the
+        producer's last append or from the start of the leader epoch (invariant 22).
+        """
         self._trim_producers()
         ids = {header.producer_id for header in headers} - {0}
         limit = now_ms - self.config.producer_expiry_ms
@@ -147,7 +153,7 @@ class Log:
         return verdicts
 
     def knows_producer(self, producer_id: int, at_ms: int) -> bool:
-        """True if the producer's sequences still count at that monotonic time."""
+        """Return True if the producer is known and has not expired at the given monotonic time."""
         self._trim_producers()
         silent_ms = at_ms - self._used_ms.get(producer_id, at_ms)
         expired = silent_ms > self.config.producer_expiry_ms
@@ -159,11 +165,11 @@ class Log:
         leader_epoch: int,
         append_timestamp_ms: int,
     ) -> StagedAppend:
-        """Assign offsets and update the producer states; nothing is written yet.
+        """Assign offsets to the batches and update the producer state, without writing anything.
 
-        Pass the append to ``DirectoryWriter.submit`` or ``write_now``, in the order of staging.
-        Raises StaleEpochError unless ``leader_epoch`` is the newest epoch, BatchTooLargeError,
-        LogBusyError while an epoch begins, and the log's failure.
+        Pass the result to ``DirectoryWriter.submit`` or ``write_now``, in the order of staging.
+        Raises StaleEpochError if ``leader_epoch`` is not the latest epoch, BatchTooLargeError,
+        LogBusyError while a new epoch is being saved, and the log's ``failure``.
         """
         self._check_stage(batches, leader_epoch)
         staged = stage_as_leader(
@@ -177,13 +183,17 @@ class Log:
         return self._staged(tuple(staged), append_timestamp_ms)
 
     def stage_as_follower(self, batches: Sequence[IncomingBatch]) -> StagedAppend:
-        """Stage batches of one epoch from the leader, as returned by ``follower.take_frames``.
-        They keep the leader's offsets. Raises StaleEpochError unless that epoch is the newest one
-        of this log, MalformedAppendError unless the batches begin at its end, LogBusyError, and the
-        log's failure."""
+        """Stage replicated batches of one leader epoch, as returned by ``follower.take_frames``.
+
+        The batches keep the leader's offsets. Raises StaleEpochError if their epoch is not the
+        latest epoch of this log, MalformedAppendError if they do not begin at the log end offset,
+        LogBusyError, and the log's ``failure``.
+        """
         self._check_stage(batches, batches[0].header.leader_epoch)
         if batches[0].header.base_offset != self.end_offset:
-            raise MalformedAppendError(f"the batches do not begin at {self.end_offset}")
+            raise MalformedAppendError(
+                f"the batches do not begin at log end offset {self.end_offset}"
+            )
         staged = stage_as_follower(
             batches, self.producers, synced_end_offset=self.synced_end_offset
         )
@@ -195,14 +205,15 @@ class Log:
             raise LogBusyError("a new leader epoch is about to begin")
         if leader_epoch != self.epochs.latest:
             raise StaleEpochError(
-                f"leader epoch {leader_epoch} is not the newest one, {self.epochs.latest}"
+                f"leader epoch {leader_epoch} is not the latest leader epoch, {self.epochs.latest}"
             )
         if not batches:
-            raise ValueError("an append has at least one batch")
+            raise ValueError("an append must have at least one batch")
         for data, _ in batches:
             if len(data) > self.config.max_message_bytes:
                 raise BatchTooLargeError(
-                    f"batch of {len(data)} bytes is larger than {self.config.max_message_bytes}"
+                    f"a batch of {len(data)} bytes exceeds the limit of "
+                    f"{self.config.max_message_bytes} bytes"
                 )
         self._trim_producers()
 
@@ -216,7 +227,7 @@ class Log:
         )
 
     def _trim_producers(self) -> None:
-        """Drop producers whose records were deleted or compacted."""
+        """Remove expired producers whose records were all deleted or compacted."""
         gone_below = max(self.start_offset, self.files.compacted.end_offset)
         if self._trimmed_at < gone_below:
             self._trimmed_at = gone_below
@@ -226,12 +237,13 @@ class Log:
 
     @property
     def can_write_now(self) -> bool:
-        """Check this after staging: true if this append can be passed to ``write_now``, because the
-        log is in page-cache mode, no sync is due and no other append is in flight."""
+        """True if the append that was just staged may be passed to ``write_now``: the log is in
+        page-cache mode, no sync is due, and no other append is in flight."""
         return self.in_flight == 1 and not self.must_sync(self.end_offset)
 
     def must_sync(self, end_offset: int) -> bool:
-        """True if an append that ends at this offset is complete only after a sync (any thread)."""
+        """Return True if an append that ends at this offset must be synced before it completes. Any
+        thread may call this."""
         config = self.files.config
         return config.flush_mode is FlushMode.FSYNC or (
             config.flush_messages is not None
@@ -239,10 +251,10 @@ class Log:
         )
 
     def write_now(self, staged: StagedAppend) -> None:
-        """Write an append to the page cache on the event loop. Raises the error that ``AppendDone``
-        would get; then the append is undone."""
+        """Write an append to the page cache, directly on the event loop. If the write fails, roll
+        back the append and raise the error that ``AppendDone`` would receive."""
         if not self.can_write_now:
-            raise LogBusyError("write_now needs page-cache mode and no other append in flight")
+            raise LogBusyError("write_now requires page-cache mode and no other append in flight")
         error: StorageError | None
         try:
             written, error = self.files.write([staged])
@@ -253,8 +265,8 @@ class Log:
             raise error
 
     def settle(self, completed: int, error: StorageError | None) -> None:
-        """Note that appends have completed. After an error, all later staged appends are undone:
-        their offsets and producer states (invariant 33). No write may be running."""
+        """Record that appends have completed. After an error, roll back the offsets and producer
+        state of all later staged appends (invariant 33). No write may be in progress."""
         self.in_flight -= completed
         if error is not None:
             self._undo_staged()
@@ -264,35 +276,38 @@ class Log:
         self.end_offset, self.producers = self.files.written_state()
         self._trimmed_at = 0
 
-    # -- reading, any ----------------------------------------------------------------------------
+    # -- reading: any thread ----------------------------------------------------------------------
     def read(
         self, offset: int, bytes_max: int, end_offset: int, *, verified: bool = False
     ) -> bytes:
-        """Complete frames (``0x7a`` length batch …), starting with the batch that holds ``offset``
-        and ending at or below ``end_offset``: at most ``bytes_max`` bytes, but at least one batch.
-        Empty if there is nothing to read below ``end_offset`` yet. The first batch may begin before
+        """Read complete frames (``0x7a``, length, batch), starting with the batch that contains
         ``offset``.
 
-        Both checksums are verified below the recovery point and in closed segments (invariant 31),
-        and everywhere if ``verified`` is set. Raises OffsetOutOfRangeError, LogDamagedError, and
-        the log's failure.
+        The result ends at or below ``end_offset``. It has at most ``bytes_max`` bytes, but always
+        at least one batch. It is empty if there are no records to read below ``end_offset`` yet.
+        The first batch may begin before ``offset``.
+
+        Both checksums are verified below the recovery point and in rolled segments (invariant 31),
+        and in every batch if ``verified`` is set. Raises OffsetOutOfRangeError, LogDamagedError,
+        and the log's ``failure``.
         """
         return self.files.read(offset, bytes_max, end_offset, verified=verified)
 
     def reads_from_memory(self, offset: int) -> bool:
-        """True if a read at this offset is fast enough for the event loop: its position is in
-        memory and its bytes were written recently. Do all other reads on the thread pool."""
+        """Return True if a read at this offset is fast enough for the event loop, because its file
+        position is in memory and its bytes were written recently. Run all other reads on the thread
+        pool."""
         return self.files.reads_from_memory(offset)
 
     def find_offset(self, timestamp_ms: int, end_offset: int) -> FoundOffset | None:
-        """First record below ``end_offset`` with this timestamp or a later one; None if there is
-        none. Reads a batch and may decompress it, so call it on the thread pool. Raises the same
-        errors as ``read``."""
+        """Return the first record below ``end_offset`` whose timestamp is at least
+        ``timestamp_ms``, or None. This reads a batch and may decompress it, so call it on the
+        thread pool. Raises the same errors as ``read``."""
         return self.files.find_offset(timestamp_ms, end_offset)
 
     def find_newest(self, end_offset: int) -> FoundOffset | None:
-        """First record below ``end_offset`` with the largest timestamp; None if no record has a
-        time from 1970 on. Otherwise as ``find_offset``."""
+        """Return the first record below ``end_offset`` that has the largest timestamp, or None if
+        no record has a non-negative timestamp. The thread and errors are as for ``find_offset``."""
         self.find_offset(_AFTER_ALL_MS, end_offset)  # closed segments load their largest times
         high_ms = max(map(self.files.newest_timestamp_ms, self.files.segments.all))
         # That record may be deleted, or not committed yet: then search, in growing steps first.
@@ -306,75 +321,90 @@ class Log:
                 newest, low_ms = found, max(tried_ms, found.timestamp_ms) + 1
         return newest
 
-    # -- upkeep, directory -----------------------------------------------------------------------
+    # -- flushing and retention: directory thread -------------------------------------------------
     def flush(self) -> None:
-        """Sync everything written so far, and save the recovery point at that offset durably.
+        """Sync all written records, advance the recovery point to their end, and save it durably.
         Raises DirectoryOfflineError."""
         self.files.flush()
 
     def retain(self, now_ms: int, end_offset: int) -> int:
-        """Remove records by age and size, but none at or beyond ``end_offset``; roll the active
-        segment if it holds records that are due. ``now_ms`` is wall time. Returns the number of
-        bytes removed; if it is not 0, or while ``is_trimming``, there may be more to remove. Raises
-        DiskFullError and the log's failure."""
+        """Apply time-based and size-based retention, and return the number of bytes removed.
+
+        No record at or above ``end_offset`` is deleted. The active segment is rolled if it contains
+        records that are due for deletion. ``now_ms`` is wall-clock time. More records may be due if
+        the result is not 0, or while ``is_trimming`` is true. Raises DiskFullError and the log's
+        ``failure``.
+        """
         return self.files.retain(now_ms, end_offset)
 
     @property
     def is_trimming(self) -> bool:
-        """True while ``retain`` shortens the oldest segment, which takes several calls."""
+        """True while ``retain`` is trimming the oldest segment, which takes several calls."""
         return self.files.trim is not None
 
     def delete_before(self, offset: int) -> int:
-        """Advance the start offset to ``offset``, durably, and remove the segments below it.
-        Returns the new start. Raises OffsetOutOfRangeError beyond the written end."""
+        """Durably advance the log start offset to ``offset`` and delete the segments below it.
+        Returns the new log start offset. Raises OffsetOutOfRangeError if ``offset`` is above the
+        written end offset."""
         return self.files.delete_before(offset)
 
-    # -- compaction, see ``compaction.py`` ---------------------------------------------------------
+    # -- compaction -------------------------------------------------------------------------------
     def plan_compaction(
         self, now_ms: int, end_offset: int, *, all_in_sync: bool
     ) -> CompactionPlan | None:
-        """What is due of the segments that end at or below ``end_offset``; None if nothing is.
-        ``now_ms`` is wall time. Unless ``all_in_sync``, tombstones stay: a replica that lacks them
-        may still have what they delete. On any thread but the event loop's. Raises StorageError."""
+        """Plan a compaction of the segments that end at or below ``end_offset``, or return None if
+        none is due.
+
+        ``now_ms`` is wall-clock time. Tombstones are kept unless ``all_in_sync`` is set, because a
+        replica that lacks a tombstone may still have the records that it deletes. Do not call this
+        on the event loop. Raises StorageError.
+        """
         return self.files.plan_compaction(now_ms, end_offset, all_in_sync=all_in_sync)
 
     def compaction(self, plan: CompactionPlan, now_ms: int, keys_max: int) -> Compaction:
-        """A compaction as planned. ``keys_max`` limits its memory: if there are more keys, it only
-        goes as far as they suffice."""
+        """Create the compaction for a plan. ``keys_max`` limits its memory: if the log has more
+        keys, only the part of the log that these keys cover is compacted."""
         return self.files.compaction(plan, now_ms, keys_max)
 
     def compact_some(self, compaction: Compaction) -> Replacement | None:
-        """Do the next part, on any thread but the event loop's. A segment that is returned must be
-        given to ``replace_segments`` before the next call. Raises LogChangedError if records were
-        deleted there meanwhile, DiskFullError and the log's failure."""
+        """Run the next step of a compaction. Do not call this on the event loop.
+
+        If a replacement is returned, pass it to ``replace_segments`` before the next call. Raises
+        LogChangedError if the records were deleted in the meantime, DiskFullError, and the log's
+        ``failure``.
+        """
         return self.files.compact_some(compaction)
 
     def replace_segments(self, done: Replacement) -> bool:
-        """Put a compacted segment in place, durably (directory). False if the log has changed there
-        meanwhile; then the compaction cannot go on."""
+        """Durably swap in a compacted segment, on the directory thread. Returns False if the old
+        segments have changed in the meantime. The compaction cannot continue in that case."""
         return self.files.replace_segments(done)
 
     def note_compacted(self, compaction: Compaction) -> None:
-        """Save how far the log is compacted, at the end of a compaction (directory)."""
+        """Save the compaction checkpoint after a compaction has finished, on the directory
+        thread."""
         self.files.note_compacted(compaction)
 
-    # -- cutting, directory ------------------------------------------------------------------------
+    # -- truncation: directory thread -------------------------------------------------------------
     def truncate_to(self, offset: int) -> int:
-        """Cut the log at the batch boundary at or below ``offset``, durably (invariant 15). Returns
-        the new end. Raises LogBusyError while appends are in flight."""
+        """Durably truncate the log to the batch boundary at or below ``offset`` (invariant 15).
+        Returns the new log end offset. Raises LogBusyError while appends are in flight."""
         return self._cut(self.files.truncate_to, offset)
 
     def producers_before(self, offset: int) -> bytes:
-        """A snapshot of what producers had sent last before an offset (loop); empty if there were
-        none."""
+        """Encode a snapshot of the producer state as of an offset. The result is empty if there
+        were no producers. Call this on the event loop."""
         producers = self.producers.before(offset).newest(_PRODUCERS_SENT_MAX)
         return encode_snapshot(producers) if len(producers) else b""
 
     def restart(self, offset: int, producers: bytes = b"") -> int:
-        """Remove all records, durably, and start again at an offset at or beyond the end, because
-        the leader has deleted the records that would come next (KAFKA-9491). An empty log may start
-        at any offset. ``producers``: a snapshot of what was sent before that. Returns the new end.
-        Raises LogBusyError while appends are in flight."""
+        """Durably delete all records and restart the log at ``offset``.
+
+        A follower does this when the leader has already deleted the records that it needs next
+        (KAFKA-9491). ``offset`` must be at or above the log end offset, unless the log is empty.
+        ``producers`` is a snapshot of the producer state as of that offset. Returns the new log end
+        offset. Raises LogBusyError while appends are in flight.
+        """
         table = decode_snapshot(producers) if producers else ProducerTable()
         return self._cut(partial(self.files.restart, producers=table), offset)
 
@@ -386,5 +416,6 @@ class Log:
         try:
             return cut(offset)
         finally:
-            if self.files.generation != generation:  # it was cut, even if a later step failed
+            # The log was truncated, even if a later step failed.
+            if self.files.generation != generation:
                 self._undo_staged()

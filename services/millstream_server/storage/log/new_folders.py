@@ -1,4 +1,4 @@
-"""Log folders that were created but may not be synced yet."""
+"""Tracks log folders whose creation may not be durable yet."""
 
 from threading import Lock
 
@@ -6,25 +6,28 @@ from millstream_server.runtime.system.interfaces import Files
 
 
 class NewFolders:
-    """Makes the names of all new log folders durable with one sync of the log directory. That sync
-    runs before any synced end offset is reported. An empty log may be lost in a power cut; it is
-    created again."""
+    """Makes all new log folders durable with one sync of the log directory.
+
+    That sync runs before any synced end offset is reported. A power failure may lose an empty log,
+    which the broker then recreates.
+    """
 
     def __init__(self, files: Files, path: str) -> None:
         self._files = files
         self._path = path
-        # True at first: the previous process may have ended before its sync.
+        # Initially true, because the previous process may have exited before its sync.
         self._unsynced = True
         self._lock = Lock()
 
     def add(self) -> None:
-        """A folder was created."""
+        """Record that a folder was created."""
         self._unsynced = True
 
     def sync(self) -> None:
-        """Make all names durable. Raises OSError: fatal."""
-        # With the lock, a caller that finds nothing to sync has waited for the sync that did it.
+        """Make all new folders durable. Raises OSError, which is fatal."""
+        # The lock makes a caller wait for a sync that another thread has already started.
         with self._lock:
             if self._unsynced:
-                self._unsynced = False  # before the sync, since a folder may be created during it
+                # Reset this first, because a folder may be created during the sync.
+                self._unsynced = False
                 self._files.sync_directory(self._path)

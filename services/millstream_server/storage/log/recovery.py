@@ -1,20 +1,21 @@
-"""Recovery of a log after a stop, clean or not (invariant 34).
+"""Recovers a log after a clean or unclean shutdown (invariant 34).
 
-After an unclean stop, the files that reach beyond the recovery point and their folder are synced,
-and their cached pages are dropped, so that the scan reads what is on the disk. Then every batch
-after the recovery point is verified. The first damage, at offset E, is one of two cases:
+After an unclean shutdown, recovery syncs the log's folder and the segments that extend beyond the
+recovery point. It drops their cached pages, so that the scan reads what is really on disk. It then
+verifies every batch after the recovery point. The first invalid batch, at offset E, is one of two
+cases:
 
-- **rot**: E is below the recovery point, or a later header with a correct ``header_crc`` says that
-  this replica had synced beyond E. No file is changed, and the log is offline.
-- **torn tail**, otherwise: it has no synced bytes, so it is cut.
+- **Corruption**: E is below the recovery point, or a later header with a correct ``header_crc``
+  shows that this replica had synced beyond E. The log goes offline, and no file is changed.
+- **Torn tail**: in every other case. The tail contains no synced bytes, so it is truncated.
 
-Nothing below the recovery point is scanned: the cost is O(bytes above it).
+Nothing below the recovery point is scanned, so the cost is proportional to the bytes above it.
 
-A log that is marked as damaged is offline from the start. A log that is marked as cut lost its tail
-in a recovery that the controller does not know of (see ``log_mark.py``).
+A log that is marked as corrupt stays offline. A log that is marked as truncated lost its tail in an
+earlier recovery that was not reported to the controller (see ``recovery_marker.py``).
 
-Rot is cut, with everything after it, only when an operator requests it. The whole log is verified
-then.
+A corrupt log is truncated at the corruption only when an operator requests it. Recovery then
+verifies the whole log.
 """
 
 from collections.abc import Callable, Iterator
@@ -51,7 +52,7 @@ from millstream_server.storage.segment.scan import (
 from millstream_server.storage.segment.segment import LOG_SUFFIX, Segment, Tail
 
 _REPORT_BYTES = 8 * 1024 * 1024
-# Where older versions kept the epochs of a log: in its folder.
+# Older versions stored a log's leader epochs in this file in the log's folder.
 _OLD_EPOCHS_FILE = "leader-epochs"
 
 
@@ -60,18 +61,20 @@ class RecoveredLog:
     """The result of a recovery."""
 
     state: LogState
-    # Bytes of segments read and verified.
+    # The number of segment bytes that were read and verified.
     scanned_bytes: int = 0
-    # Bytes of a torn tail that were cut.
+    # The size of the torn tail that was truncated.
     cut_bytes: int = 0
-    # True if a tail was cut, now or in an earlier recovery that the controller does not know of.
+    # True if the tail was truncated, now or in an earlier recovery that was not reported to the
+    # controller.
     lost_tail: bool = False
-    # Path of a checkpoint of an older version, to be removed once its content is saved elsewhere.
+    # The path of an older version's epoch checkpoint. Remove it once its content is saved
+    # elsewhere.
     old_epochs_path: str | None = None
 
 
 class LogRecovery:
-    """Recovers one log. For a single use; an OSError from ``run`` is fatal."""
+    """Recovers one log. An instance is used only once. An OSError from ``run`` is fatal."""
 
     def __init__(
         self,
@@ -86,9 +89,13 @@ class LogRecovery:
         report: Callable[[int], None] = lambda _: None,
         before_cut: Callable[[], None] = lambda: None,
     ) -> None:
-        """``points`` and ``epochs`` are None if unknown: the log is new, or they were lost.
-        ``report`` is called with the number of newly scanned bytes, ``before_cut`` before a torn
-        tail is cut. ``cut_rot``: an operator requested to truncate the log where damage begins."""
+        """Prepare the recovery.
+
+        ``offsets`` and ``epochs`` are None if the log is new or its checkpoints were lost.
+        ``report`` is called with the number of newly scanned bytes. ``before_truncate`` is called
+        before a torn tail is truncated. ``truncate_corrupt`` means that an operator has requested
+        truncation at the first corrupt batch.
+        """
         self._files = files
         self._folder = folder
         self._config = config
@@ -111,7 +118,7 @@ class LogRecovery:
         self._compacted = NOT_COMPACTED
 
     def run(self) -> RecoveredLog:
-        """Recover; the result is ready for appends unless it has damage."""
+        """Recover the log. It is ready for appends unless the result reports corruption."""
         damage: LogDamagedError | None = None
         try:
             self._load()
@@ -146,7 +153,7 @@ class LogRecovery:
             state, self._scanned_bytes, self._cut_bytes, self._lost_tail, self._old_epochs_path
         )
 
-    # -- what is there ---------------------------------------------------------------------------
+    # -- loading the files ------------------------------------------------------------------------
     def _load(self) -> None:
         names = self._files.list_directory(self._folder)
         stems = [name.removesuffix(LOG_SUFFIX) for name in names if name.endswith(LOG_SUFFIX)]
@@ -191,25 +198,26 @@ class LogRecovery:
                 self._restart_empty()
 
     def _without_replaced(self, names: list[SegmentName]) -> list[SegmentName]:
-        """Remove segments that a compacted one has replaced, and return the others. A crash came
-        before they were renamed, or lost the new names."""
+        """Delete the segments that a compacted segment has replaced, and return the others. A crash
+        either came before they were renamed for deletion, or lost the renames."""
         current, replaced = in_use(names)
         if replaced:
-            self._files.sync_directory(self._folder)  # what replaces them must outlast them
+            # The replacement must be durable before the old segments are deleted.
+            self._files.sync_directory(self._folder)
         for name in replaced:
             Segment(self._files, self._folder, name).remove()
         return current
 
     def _remove_deleted(self, names: list[SegmentName]) -> list[SegmentName]:
-        """Remove segments below the start offset. They were deleted by renaming, but a crash lost
-        the new names."""
+        """Delete the segments below the log start offset, and return the others. They were renamed
+        for deletion, but a crash lost the renames."""
         while len(names) > 1 and names[1].base_offset <= self._start_offset:
             Segment(self._files, self._folder, names[0]).remove()
             names = names[1:]
         return names
 
     def _begin_new(self, offset: int) -> None:
-        # The known producer states may come from records that were deleted from this log.
+        # The existing producer state may come from records that were deleted from this log.
         self._snapshots.drop_above(-1)
         self._producers = ProducerTable()
         segment = Segment(self._files, self._folder, SegmentName(offset))
@@ -220,9 +228,11 @@ class LogRecovery:
         self._epochs.truncate_start(offset)
 
     def _restart_empty(self) -> None:
-        """Remove all records and begin an empty log at its start offset. The records that are left
-        all end below it: the start was durable earlier than the records around it. Deleted records
-        must not come back (KAFKA-9491)."""
+        """Delete all records and begin an empty log at the log start offset.
+
+        The remaining records all end below the log start offset, because that offset became durable
+        before the records around it did. Deleted records must not reappear (KAFKA-9491).
+        """
         if not self._cut_rot:
             self._before_cut()
             self._lost_tail = True
@@ -240,7 +250,8 @@ class LogRecovery:
 
     # -- below the recovery point: trusted, not scanned --------------------------------------------
     def _resume_clean(self, first: int) -> bool:
-        """Open a log that was closed cleanly; False if its files do not match that."""
+        """Open a log after a clean shutdown. Returns False if its files do not match the
+        checkpoint."""
         if first != len(self._segments) - 1:
             return False
         active = self._segments[first]
@@ -252,8 +263,8 @@ class LogRecovery:
         return active.tail == Tail(self._recovery_point, active.store.size)
 
     def _resume(self, first: int) -> None:
-        """Open the segment that holds the recovery point, and load the producers and epochs as of
-        the recovery point. Damage below it is rot."""
+        """Open the segment that contains the recovery point, and load the producer state and leader
+        epochs as of that offset. An invalid batch below the recovery point is corruption."""
         segment = self._segments[first]
         size, point = segment.store.size, self._recovery_point
         try:
@@ -262,7 +273,7 @@ class LogRecovery:
         except DamageError as error:
             raise self._rot_error(segment.store.path, str(error)) from None
         if segment.tail.next_offset != point:
-            text = f"the log ends at {segment.tail.next_offset}, but was synced up to {point}"
+            text = f"the log ends at {segment.tail.next_offset}, below its recovery point {point}"
             raise self._rot_error(segment.store.path, text, segment.tail.next_offset)
         self._end_offset = point
         self._load_producers(first)
@@ -270,7 +281,8 @@ class LogRecovery:
 
     def _load_producers(self, first: int) -> None:
         found = self._snapshots.newest(self._recovery_point)
-        # Deleted records that are still in the files count too (invariant 21).
+        # Deleted records that are still in the files also count for duplicate detection (invariant
+        # 21).
         first_base = self._segments[0].base_offset
         start, self._producers = found if found else (first_base, ProducerTable())
         for placed in self._headers(first, start):
@@ -279,11 +291,11 @@ class LogRecovery:
     def _load_epochs(self, first: int) -> None:
         known, old = self._known_epochs, self._read_old_epochs()
         if old is not None and (known is None or (old.latest or 0) > (known.latest or 0)):
-            known = old  # an older version of the software ran last
+            known = old  # An older version of Millstream ran last.
         if known is not None:
             self._epochs = known
             return
-        # Rebuilt from the headers (invariant 15).
+        # Rebuild the epoch history from the batch headers (invariant 15).
         self._epochs = EpochHistory()
         for placed in self._headers(first, self._start_offset):
             self._note_epoch(placed)
@@ -298,7 +310,7 @@ class LogRecovery:
             return None
 
     def _headers(self, first: int, start: int) -> Iterator[PlacedBatch]:
-        """Headers of all batches from ``start`` up to the recovery point."""
+        """Yield the headers of all batches from ``start`` up to the recovery point."""
         if start >= self._recovery_point:
             return
         for segment in self._segments[: first + 1]:
@@ -342,7 +354,7 @@ class LogRecovery:
         for placed in scan_batches(file, segment.tail.position, size):
             header = placed.header
             if header.base_offset != self._end_offset:
-                text = f"offset {header.base_offset} instead of {self._end_offset}"
+                text = f"found offset {header.base_offset} instead of {self._end_offset}"
                 raise DamageError(placed.position, text)
             segment.note_placed(placed, self._config.index_interval_bytes)
             self._producers.apply(header)
@@ -358,8 +370,8 @@ class LogRecovery:
             self._unreported_bytes = 0
 
     def _handle_damage(self, number: int, position: int, text: str) -> None:
-        """Decide whether damage, found where offset ``_end_offset`` should begin, is rot or a torn
-        tail. Cuts a torn tail, raises for rot."""
+        """Handle an invalid batch at the position where ``_end_offset`` should begin. Truncates a
+        torn tail, and raises an error for corruption."""
         if self._cut_rot:
             self._cut(number, position)
             return
@@ -369,7 +381,7 @@ class LogRecovery:
                 for found in find_headers(file, begin, segment.store.size):
                     if found.synced_end_offset > self._end_offset:
                         text += f"; a batch at byte {found.position} of {segment.store.path} "
-                        text += f"was written when {found.synced_end_offset} was synced"
+                        text += f"was written after a sync up to offset {found.synced_end_offset}"
                         raise self._rot_error(damaged.store.path, text, self._end_offset)
             self._count(max(0, segment.store.size - begin))
             begin = 0
@@ -387,7 +399,7 @@ class LogRecovery:
         self._cut_bytes += store.size - position
         store.truncate(position)
 
-    # -- ready for appends -------------------------------------------------------------------------
+    # -- preparing for appends --------------------------------------------------------------------
     def _finish(self) -> None:
         for segment in self._segments[:-1]:
             if segment.store.is_open:
@@ -399,23 +411,24 @@ class LogRecovery:
         active = self._segments[-1]
         active.take_plain_name()
         active.store.open_for_writing()
-        with suppress(OSError):  # the log works without both
+        with suppress(OSError):  # The log works even if these two steps fail.
             active.store.release_reserve()
             active.flush_indexes()
         for segment in self._segments:
             segment.store.synced_size = segment.store.size
-        # An epoch may have begun beyond the new end.
+        # Drop the leader epochs that begin above the new log end offset.
         known = (one for one in self._epochs.entries if one.start_offset <= self._end_offset)
         self._epochs = EpochHistory(known)
 
     def _write_checkpoints(self) -> bool:
-        """Save the producers at the end of the log, so that the next start need not scan for them.
-        False on a full disk: the log can still be read, and the recovery point stays as it was."""
+        """Save a producer snapshot at the log end offset, so that the next start need not scan for
+        the producer state. Returns False if the disk is full. The log is then still readable, and
+        keeps its old recovery point."""
         try:
             self._snapshots.drop_above(self._end_offset)
             newest = self._snapshots.newest(self._end_offset)
             if newest is None and self._end_offset == self._segments[0].base_offset:
-                return True  # the log is empty, so it has no producers
+                return True  # The log is empty, so it has no producers.
             if newest is None or newest[0] != self._end_offset:
                 self._snapshots.write(self._end_offset, self._producers)
         except OSError as error:
@@ -430,7 +443,7 @@ class LogRecovery:
     def _rot(self, path: str, text: str, offset: int) -> LogDamagedError:
         self._end_offset = offset
         return LogDamagedError(
-            f"{path} is damaged: {text}; the log is offline and nothing was changed",
+            f"{path} is corrupt: {text}; the log is offline, and its files were not changed",
             offset=offset,
             path=path,
         )

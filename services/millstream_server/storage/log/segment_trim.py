@@ -1,8 +1,8 @@
-"""Removes the beginning of a closed segment, by copying the rest into a new segment.
+"""Trims a rolled segment: deletes its first batches by copying the rest into a new segment.
 
-Retention normally removes whole segments. After retention.bytes was lowered, one segment can be
-many times larger than the limit: keeping it would free nothing, and removing it would also remove
-the newest records.
+Retention normally deletes whole segments. After retention.bytes is lowered, one segment can be many
+times larger than the limit. Keeping it would free no space, and deleting it would also delete the
+newest records.
 """
 
 from bisect import bisect_right
@@ -16,12 +16,12 @@ from millstream_server.storage.segment.scan import PlacedBatch, read_batches, wa
 from millstream_server.storage.segment.segment import Segment
 from millstream_server.storage.segment.writer import SegmentWriter
 
-# Appends to the directory wait for each step.
+# The bytes copied per step. All appends to the log directory wait while a step runs.
 _STEP_BYTES = 2 * 1024 * 1024
 
 
 def batch_at(segment: Segment, position: int) -> PlacedBatch:
-    """The batch that holds a byte of the segment. Raises DamageError, OSError."""
+    """Return the batch that contains a byte position. Raises DamageError and OSError."""
     offsets = range(segment.base_offset, segment.tail.next_offset)
     offset = offsets[bisect_right(offsets, position, key=segment.position_of) - 1]
     start = segment.position_of(offset)
@@ -30,7 +30,7 @@ def batch_at(segment: Segment, position: int) -> PlacedBatch:
 
 
 class SegmentTrim:
-    """The copying of one segment from a batch onwards, in steps on the directory's thread."""
+    """Copies one segment from a given batch onwards, in steps on the directory thread."""
 
     def __init__(
         self,
@@ -41,8 +41,8 @@ class SegmentTrim:
         generation: int,
         retention_bytes: int,
     ) -> None:
-        """``generation`` of the log's files and ``retention_bytes`` are those of the plan, which is
-        void if one of them changes. Does not touch the disk."""
+        """Plan the trim without touching the disk. The plan becomes invalid if the log's
+        ``generation`` or its ``retention_bytes`` changes."""
         self.retention_bytes = retention_bytes
         self._files = files
         self._old = old
@@ -72,5 +72,5 @@ class SegmentTrim:
 
     def discard(self) -> None:
         """Remove the temporary file."""
-        with suppress(OSError):  # the next start removes it
+        with suppress(OSError):  # The next start removes the file.
             self._files.remove(self.replacement.temporary_path)

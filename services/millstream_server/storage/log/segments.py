@@ -1,7 +1,7 @@
 """The segments of a log in offset order: finding, rolling, syncing and removing them.
 
-The list is one tuple that is replaced as a whole, so that readers on other threads always see a
-consistent list. One thread at a time changes it (the log's append lock).
+The list is a tuple that is replaced as a whole, so readers on other threads always see a consistent
+list. The log's lock ensures that only one thread at a time changes it.
 """
 
 from bisect import bisect_right
@@ -22,12 +22,13 @@ DELETED_SUFFIX = ".deleted"
 
 
 class SegmentList:
-    """All segments of one log, at least one; appends go to the last."""
+    """The segments of one log. There is always at least one, and the last is the active segment."""
 
     def __init__(
         self, files: OpenFiles, folder: str, segments: Iterable[Segment], *, unsynced: bool = False
     ) -> None:
-        """``unsynced``: the folder and its files were just created and are not synced."""
+        """``unsynced`` means that the folder and its files were just created and are not synced
+        yet."""
         self._files = files
         self._folder = folder
         self.all: tuple[Segment, ...] = tuple(segments)
@@ -36,22 +37,23 @@ class SegmentList:
 
     @property
     def active(self) -> Segment:
-        """The segment that appends go to."""
+        """The active segment, which receives the appends."""
         return self.all[-1]
 
     @property
     def size_bytes(self) -> int:
-        """Bytes of all segment files."""
+        """The total size of the segment files."""
         return sum(segment.size for segment in self.all)
 
     def holding(self, offset: int) -> Segment:
-        """The segment that holds an offset, which must not be below the first base offset."""
+        """Return the segment that contains an offset, which must not be below the first base
+        offset."""
         segments = self.all
         return segments[max(0, bisect_right(segments, offset, key=_base) - 1)]
 
     def must_roll(self, append: StagedAppend, pending_bytes: int, config: LogConfig) -> bool:
-        """True if the append needs a new segment after ``pending_bytes`` are written to this one.
-        An append never spans two segments, so that it can be undone by truncating one file."""
+        """Return True if the append needs a new segment once ``pending_bytes`` have been written to
+        the active one. An append never spans two segments, so truncating one file can undo it."""
         active = self.active
         size = active.size + pending_bytes
         if size == 0:
@@ -61,9 +63,11 @@ class SegmentList:
         return aged or size + append.size_bytes > config.segment_bytes
 
     def roll(self) -> None:
-        """Close the open segment and begin a new one at its end. Nothing is synced here: ``sync``
-        does that before the synced end passes the new base offset (invariant 15). Raises OSError;
-        then the open segment stays in use."""
+        """Roll the active segment: begin a new one at its end offset.
+
+        Nothing is synced here. ``sync`` does that before the synced end offset passes the new base
+        offset (invariant 15). Raises OSError, in which case the old segment stays active.
+        """
         old = self.active
         new = Segment(self._files, self._folder, SegmentName(old.tail.next_offset))
         old.store.release_reserve()
@@ -78,8 +82,8 @@ class SegmentList:
         self.all = (*self.all, new)
 
     def sync(self) -> None:
-        """Sync every segment that has unsynced bytes, and the folder if files were created. Raises
-        OSError: fatal."""
+        """Sync every segment that has unsynced bytes, and the folder if files were created in it.
+        Raises OSError, which is fatal."""
         segments = self.all
         dirty = self._take_dirty()
         first = len(segments) - 1
@@ -94,23 +98,26 @@ class SegmentList:
 
     def _take_dirty(self) -> bool:
         dirty = self._entries_dirty
-        if dirty:  # do not write False otherwise: another thread may set it to True in between
+        # Reset it only if it was set: otherwise this could overwrite another thread's True.
+        if dirty:
             self._entries_dirty = False
         return dirty
 
     def sync_names(self) -> None:
-        """Sync the folder if files were created. Raises OSError: fatal."""
+        """Sync the folder if files were created in it. Raises OSError, which is fatal."""
         if self._take_dirty():
             self._files.sync_directory(self._folder)
 
     def flush_indexes(self) -> None:
-        """Write the index entries of the open segment. Raises OSError."""
+        """Write the buffered index entries of the active segment. Raises OSError."""
         self.active.flush_indexes()
 
     def boundary_below(self, offset: int) -> int:
-        """The base offset of the batch that holds an offset; the offset itself if it is below the
-        first segment. If damage makes the batch unreadable, the base offset of its segment. Raises
-        OSError."""
+        """Return the base offset of the batch that contains ``offset``.
+
+        Returns ``offset`` itself if it is below the first segment, and the segment's base offset if
+        corruption makes the batch unreadable. Raises OSError.
+        """
         if offset < self.all[0].base_offset:
             return offset
         segment = self.holding(offset)
@@ -122,8 +129,8 @@ class SegmentList:
         return segment.base_offset
 
     def remove_below(self, offset: int) -> list[str]:
-        """Remove closed segments that end at or below an offset from the list and rename their
-        files. Returns the new paths, whose files are to be removed later. Raises OSError."""
+        """Remove the rolled segments that end at or below an offset from the list, and rename their
+        files for deletion. Returns the paths that the caller must delete later. Raises OSError."""
         segments = self.all
         count = 0
         while count + 1 < len(segments) and segments[count + 1].base_offset <= offset:
@@ -147,13 +154,13 @@ class SegmentList:
         except OSError as error:
             if not is_refusal(error):
                 raise
-            return path  # a full disk may have no space for the new name: keep the old one
+            return path  # A full disk may have no space for the new name, so keep the old one.
         return aside
 
     def replace(self, done: Replacement, lock: Lock) -> list[str]:
-        """Put a compacted segment in the place of others; returns the paths of their files, which
-        are to be removed later. Appends hold the lock. Raises ValueError if these segments are no
-        longer there, OSError."""
+        """Replace old segments with a compacted or trimmed one, and return the paths that the
+        caller must delete later. ``lock`` is the lock that appends hold. Raises OSError, and
+        ValueError if the old segments are no longer in the list."""
         segments = self.all
         first = segments.index(done.replaced[0])
         end = first + len(done.replaced)
@@ -163,20 +170,22 @@ class SegmentList:
         self._files.rename(done.temporary_path, new.store.path)
         self._files.sync_directory(self._folder)
         new.finish()
-        with lock:  # an append may have begun a new segment meanwhile
+        with lock:  # An append may have rolled a segment in the meantime.
             self.all = (*segments[:first], new, *self.all[end:])
         trash = []
         for path in self._take_away(done.replaced):
             if path.endswith(DELETED_SUFFIX):
                 trash.append(path)
-            else:  # it kept its name, which another segment may get before the trash is emptied
-                with suppress(OSError):  # the next start removes it
+            # The rename failed. Delete the file now, because a new segment may reuse its name
+            # before the trash is emptied.
+            else:
+                with suppress(OSError):  # The next start removes the file.
                     self._files.remove(path)
         return trash
 
     def truncate(self, offset: int, interval: int) -> None:
-        """Cut the batch that holds an offset and everything after it, and sync the files and the
-        folder (invariant 15). Raises DamageError, OSError."""
+        """Remove the batch that contains ``offset`` and all later batches, and sync the files and
+        the folder (invariant 15). Raises DamageError and OSError."""
         kept = [segment for segment in self.all if segment.base_offset < offset] or [self.all[0]]
         gone = self.all[len(kept) :]
         self.all = tuple(kept)
@@ -192,8 +201,8 @@ class SegmentList:
         self._remove(self.all)
 
     def _remove(self, segments: Sequence[Segment]) -> None:
-        """Remove segments newest first, and sync after each one. Otherwise a power cut could keep
-        only the removal of an older one, which would leave a gap."""
+        """Remove segments newest first, with a sync after each one. Otherwise a power failure could
+        persist only the removal of an older segment, which would leave a gap in the log."""
         for segment in reversed(segments):
             segment.remove()
             self._files.sync_directory(self._folder)

@@ -1,8 +1,8 @@
-"""Deleted files and folders whose disk space is not free yet.
+"""Removes deleted files and folders in the background.
 
-The file system frees the blocks of a removed file in one transaction, and every sync of appends
-waits for it: 0.1 to 0.2 s for a file of 256 MB on ext4. So large files are truncated step by step,
-and the caller of ``free_some`` pauses between the steps.
+The file system frees the blocks of a removed file in one transaction, and the syncs of appends must
+wait for it. That takes 0.1 to 0.2 s for a file of 256 MB on ext4. Large files are therefore
+truncated in steps, and the caller of ``free_some`` pauses between the steps.
 """
 
 from collections import deque
@@ -14,25 +14,25 @@ from millstream_server.storage.log.segments import DELETED_SUFFIX
 from millstream_server.storage.model.health import DirectoryHealth
 from millstream_server.storage.model.log_key import LOG_FOLDER
 
-# Most files and bytes that one step removes: it takes about 20 ms.
+# The maximum number of files and bytes that one step removes. A step takes about 20 ms.
 _STEP_FILES = 64
 _STEP_BYTES = 32 * 1024 * 1024
 
 
 class Trash:
-    """The paths to be removed. Any thread."""
+    """A queue of paths to remove. Thread-safe."""
 
     def __init__(self, files: Files, clock: Clock, health: DirectoryHealth) -> None:
         self._files = files
         self._clock = clock
         self._health = health
         self._due: deque[str] = deque()
-        # (monotonic time after which the path may be removed, path), in the order of ``take``.
+        # Pairs of (monotonic time after which the path may be removed, path), in insertion order.
         self._kept: deque[tuple[int, str]] = deque()
         self._lock = Lock()
 
     def take(self, paths: Iterable[str], keep_ms: int = 0) -> None:
-        """Add paths, to be removed after ``keep_ms``."""
+        """Queue paths for removal after ``keep_ms``."""
         with self._lock:
             if keep_ms:
                 until_ms = self._clock.monotonic_ms() + keep_ms
@@ -42,12 +42,15 @@ class Trash:
 
     @property
     def has_due(self) -> bool:
-        """True if disk space is about to be freed."""
+        """True if paths are due for removal, so that disk space will be freed soon."""
         return bool(self._due)
 
     def free_some(self) -> bool:
-        """Remove a limited part of what is due. Returns True if more is left. Only one thread at a
-        time may call this, and never the event loop. Raises StorageError; the rest stays due."""
+        """Remove a limited amount of the data that is due, and return True if more is due.
+
+        Only one thread at a time may call this, and never the event loop. Raises StorageError, in
+        which case the remaining paths stay queued.
+        """
         bytes_left = _STEP_BYTES
         for _ in range(_STEP_FILES):
             path = self._next()
@@ -59,7 +62,7 @@ class Trash:
                 self._done()
             except OSError as error:
                 self._done()
-                self.take([path])  # at the end of the queue: the others may be removable
+                self.take([path])  # Retry it last, because the other paths may be removable.
                 raise self._health.refusal("removing a deleted file", error) from error
         return self._next() is not None
 
@@ -87,7 +90,8 @@ class Trash:
         file = self._files.open(path)
         try:
             size = file.size()
-            # Without the suffix, recovery could take a shortened file for one with a torn tail.
+            # Truncate only files with the suffix. Recovery could mistake any other truncated file
+            # for a segment with a torn tail.
             if size > bytes_left and DELETED_SUFFIX in path:
                 file.truncate(size - bytes_left)
                 return bytes_left

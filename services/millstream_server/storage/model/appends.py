@@ -11,25 +11,27 @@ from millstream_server.storage.model.producers import ProducerState
 
 
 class IncomingBatch(NamedTuple):
-    """A batch as its producer sent it. The caller has checked its format and its ``crc``."""
+    """A batch as its producer sent it. The caller has already validated its format and its
+    ``crc``."""
 
     data: bytes
     header: BatchHeader
 
 
 class StagedBatch(NamedTuple):
-    """A batch with its offsets, the bytes to write, and what the indexes need."""
+    """A batch with its assigned offsets, the bytes to write, and the fields that the indexes
+    need."""
 
     base_offset: int
     next_offset: int
-    # Size in the file, including the frame's tag and length.
+    # The size in the segment file, including the frame's tag and length.
     frame_bytes: int
     max_timestamp_ms: int
     append_timestamp_ms: int
     leader_epoch: int
     # The bytes to write, in order.
     buffers: tuple[bytes | memoryview, ...]
-    # The producer's id and its state after this batch; None without an idempotent producer.
+    # The producer id and the producer's state after this batch. None if it is not idempotent.
     producer: tuple[int, ProducerState] | None
     is_kafka: bool
 
@@ -39,18 +41,18 @@ class StagedAppend:
     """Batches of one partition that are appended together or not at all."""
 
     key: LogKey
-    # Generation of the log's files when the offsets were assigned. A truncation increments it,
-    # which makes this append invalid.
+    # The log's generation when the offsets were assigned. A truncation increments the generation,
+    # which invalidates this append.
     generation: int
     base_offset: int
-    # Offset after the last record.
+    # The offset after the last record.
     end_offset: int
     append_timestamp_ms: int
-    # Bytes in the file.
+    # The size in the segment file.
     size_bytes: int
     batches: tuple[StagedBatch, ...]
 
 
-# Called once per append on the event loop, with the log's synced end offset, and the error if the
-# append failed. Without an error the batches are written, and in fsync mode also synced.
+# Called once per append, on the event loop, with the log's synced end offset and the error, if any.
+# If there is no error, the batches are written and, in fsync mode, also synced.
 AppendDone = Callable[[int, StorageError | None], None]

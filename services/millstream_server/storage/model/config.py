@@ -4,12 +4,13 @@ from dataclasses import dataclass, field
 from enum import Enum
 
 _MIB = 1024 * 1024
-# A batch must fit into one gRPC message of 16 MiB, or followers and consumers could not get it.
+# A batch must fit into one gRPC message of 16 MiB, or followers and consumers could not receive it.
 BATCH_BYTES_MAX = 16 * _MIB - 64 * 1024
 
 
 class FlushMode(Enum):
-    """When an append counts as complete (topic config ``flush.mode``)."""
+    """Determines whether an append must be synced before it completes (topic setting
+    ``flush.mode``)."""
 
     FSYNC = "fsync"
     PAGE_CACHE = "page_cache"
@@ -17,56 +18,61 @@ class FlushMode(Enum):
 
 @dataclass(frozen=True, slots=True)
 class LogConfig:
-    """Settings of one log, from its topic. Can be replaced at run time with ``Log.configure``."""
+    """The settings of one log, taken from its topic. ``Log.configure`` replaces them at run
+    time."""
 
-    # A segment is closed when the next append would make it larger. With small segments retention
-    # works in smaller steps; large ones keep the number of files low. Index positions have 32 bits.
+    # The active segment is rolled when the next append would make it larger than this. Small
+    # segments let retention work in smaller steps, and large ones reduce the number of files. The
+    # upper limit comes from the 32-bit positions in the index.
     segment_bytes: int = 1024 * _MIB
-    # A segment is closed when its first append is older than this, so that retention also removes
-    # the records of logs with few appends.
+    # The active segment is rolled when its first append is older than this, so that retention also
+    # deletes the records of logs with little traffic.
     segment_ms: int = 7 * 24 * 3600 * 1000
-    # Closed segments whose last append is older than this are removed. None: kept forever.
+    # Rolled segments whose last append is older than this are deleted. None means no limit.
     retention_ms: int | None = 7 * 24 * 3600 * 1000
-    # The oldest closed segments are removed while the log is larger. None: no limit.
+    # The oldest rolled segments are deleted while the log is larger than this. None means no limit.
     retention_bytes: int | None = None
-    # Retention ignores timestamps further in the future than this: a clock that was set to the year
-    # 3000 for a moment must not keep a segment forever (invariant 36).
+    # Retention ignores timestamps that are further in the future than this. A clock that was
+    # briefly set to the year 3000 must not keep a segment forever (invariant 36).
     timestamp_ahead_ms_max: int = 3600 * 1000
-    # See FlushMode. Fsync by default: acknowledged means on the disk.
+    # The default is fsync, so that an acknowledged record is on disk.
     flush_mode: FlushMode = FlushMode.FSYNC
-    # In page-cache mode, the append that leaves this many records unsynced is synced. None: never.
+    # In page-cache mode, an append is synced if it would leave this many records unsynced. None
+    # means no limit.
     flush_messages: int | None = None
-    # In page-cache mode, replaces the directory's ``background_flush_interval_ms`` if it is less.
-    background_flush_interval_ms: int | None = None
-    # Bytes of the segment per index entry: smaller makes lookups faster, larger makes indexes
+    # In page-cache mode, overrides the directory's ``background_flush_interval_ms`` if it is
     # smaller.
+    background_flush_interval_ms: int | None = None
+    # The number of segment bytes per index entry. Smaller values make lookups faster and indexes
+    # larger.
     index_interval_bytes: int = 4096
-    # Largest batch that is accepted, as encoded by the producer.
+    # The size of the largest accepted batch, as encoded by the producer.
     max_message_bytes: int = 1024 * 1024 + 4096
-    # Most disk space that is reserved after the end of a segment, so that a sync need not record
-    # new blocks each time (923k instead of 788k records a second). A smaller segment reserves
-    # less. 0: none.
+    # The maximum disk space that is preallocated after the end of the active segment, so that a
+    # sync need not record new blocks each time (923k instead of 788k records per second). Smaller
+    # segments preallocate less. 0 disables preallocation.
     preallocate_bytes: int = 8 * _MIB
-    # Compaction: of the records with the same key, the newest is left.
+    # True if the log is compacted, which keeps only the newest record of each key.
     compacted: bool = False
-    # A log is compacted when this part of its closed segments is new.
+    # Compaction starts when this fraction of the bytes in rolled segments is uncompacted.
     dirty_ratio_min: float = 0.5
-    # Records stay for this long before they are compacted.
+    # The minimum time for which a record stays uncompacted.
     compaction_lag_ms: int = 0
-    # A log is compacted when a record has been uncompacted for this long. None: no limit.
+    # Compaction starts when a record has been uncompacted for this long. None means no limit.
     compaction_lag_ms_max: int | None = None
-    # How long a tombstone, the record that deletes a key, is left after that.
+    # How long a tombstone is retained after it was first compacted.
     tombstone_retention_ms: int = 24 * 3600 * 1000
-    # True if the topic's original message.timestamp.type is LogAppendTime, and true if the setting
-    # was ever changed, so that batches may have the other type. See ``timestamp_types.py``.
+    # ``log_append_time`` is true if the topic's original message.timestamp.type is LogAppendTime.
+    # ``was_retyped`` is true if that setting was ever changed, so that batches may have the other
+    # type. See ``timestamp_types.py``.
     log_append_time: bool = False
     was_retyped: bool = False
-    # A leader treats a producer that appended nothing for this long as unknown. Must be longer than
-    # twice the longest delivery timeout (invariant 22).
+    # A leader treats a producer as unknown after it has appended nothing for this long. The value
+    # must exceed twice the longest delivery timeout (invariant 22).
     producer_expiry_ms: int = 24 * 3600 * 1000
 
     def validate(self) -> None:
-        """Raises ValueError with the field that is wrong."""
+        """Raise a ValueError that names the first invalid field."""
         if not 1024 <= self.segment_bytes < 2**31:
             raise ValueError(f"segment_bytes {self.segment_bytes} is not between 1024 and 2^31 - 1")
         if self.max_message_bytes > 2**30:
@@ -86,30 +92,31 @@ class LogConfig:
 class DirectoryConfig:
     """Settings of a log directory."""
 
-    # The owner of the directory; compared with its identity file (invariant 37).
+    # The owner of the directory. It must match the identity file (invariant 37).
     cluster_id: str
     node_id: int
-    # Logs found on the disk use these settings until those of their topic are known.
+    # Logs found on disk use these settings until their topic's settings are known.
     log_defaults: LogConfig = field(default_factory=LogConfig)
-    # The recovery point of a log advances after this many synced bytes. So recovery after a kill
-    # scans at most about this much per log.
+    # A log's recovery point advances after this many synced bytes. Recovery after a crash therefore
+    # scans at most about this much of each log.
     recovery_point_bytes: int = 32 * _MIB
-    # … and after this time, if anything was appended since.
+    # The recovery point also advances after this time, if any records were appended.
     recovery_point_interval_ms: int = 30_000
-    # How often page-cache logs are synced in the background, so that a crash of the machine loses
-    # little and the recovery point advances.
+    # How often page-cache logs are synced in the background. This limits the loss if the machine
+    # crashes, and lets the recovery point advance.
     background_flush_interval_ms: int = 5_000
-    # Most bytes that may wait for the disk before appends are refused.
+    # Appends are rejected while this many bytes are waiting for the disk.
     waiting_bytes_max: int = 256 * _MIB
     # How long the log of a deleted topic is kept before its files are removed.
     deleted_log_keep_ms: int = 0
-    # Most segment files that stay open. Files not used recently are closed, and opened on demand.
+    # The maximum number of open segment files. Idle files are closed, and reopened on demand.
     open_files_max: int = 1_000
-    # Descriptors reserved for syncs and checkpoints, in case connections use all others.
+    # File descriptors that are reserved for syncs and checkpoints, in case connections use all
+    # others.
     reserved_descriptors: int = 0
 
     def validate(self) -> None:
-        """Raises ValueError with the field that is wrong."""
+        """Raise a ValueError that names the first invalid field."""
         if not self.cluster_id:
             raise ValueError("cluster_id is empty")
         if self.node_id < 1:

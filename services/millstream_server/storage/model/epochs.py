@@ -1,7 +1,7 @@
 """The leader epochs of a log, with their start offsets (KIP-101).
 
-Pure. Entries are (epoch, start offset), both strictly ascending. The last start offset is the end
-of the log while that epoch has no record.
+Each entry is an (epoch, start offset) pair, and both values are strictly ascending. While the
+latest epoch has no records, its start offset equals the log end offset.
 """
 
 import json
@@ -39,34 +39,34 @@ class EpochHistory:
 
     @property
     def latest(self) -> int | None:
-        """The newest epoch; None in a log that never had a leader."""
+        """The latest epoch, or None if the log has never had a leader."""
         return self._entries[-1].epoch if self._entries else None
 
     def assign(self, epoch: int, start_offset: int) -> bool:
-        """Begin an epoch at an offset. Returns False if it is already the newest one.
+        """Begin an epoch at an offset. Returns False if it is already the latest epoch.
 
-        Older epochs without records, which start at this offset or later, are dropped.
-        Raises ValueError if a newer epoch is known.
+        Older epochs that start at or above this offset have no records, and are dropped. Raises
+        ValueError if a later epoch is known.
         """
         if self._entries:
             last = self._entries[-1]
             if epoch == last.epoch:
                 return False
             if epoch < last.epoch:
-                raise ValueError(f"epoch {epoch} is older than {last.epoch}")
+                raise ValueError(f"leader epoch {epoch} is older than the latest, {last.epoch}")
         kept = tuple(entry for entry in self._entries if entry.start_offset < start_offset)
         self._entries = (*kept, EpochStart(epoch, start_offset))
         return True
 
     def epoch_of(self, offset: int) -> int | None:
-        """The epoch in which an offset was written; None if that is no longer known."""
+        """Return the epoch in which an offset was written, or None if that is no longer known."""
         starts = [entry.start_offset for entry in self._entries]
         index = bisect_right(starts, offset) - 1
         return self._entries[index].epoch if index >= 0 else None
 
     def end_of(self, epoch: int, log_end_offset: int) -> EpochEnd | None:
-        """The largest epoch ≤ ``epoch`` and where it ends (KIP-279, invariant 14); None if all
-        epochs are newer."""
+        """Return the largest epoch that is at most ``epoch``, with its end offset (KIP-279,
+        invariant 14). Returns None if all epochs are larger."""
         epochs = [entry.epoch for entry in self._entries]
         index = bisect_right(epochs, epoch) - 1
         if index < 0:
@@ -76,16 +76,16 @@ class EpochHistory:
         return EpochEnd(self._entries[index].epoch, end)
 
     def truncate_end(self, end_offset: int) -> bool:
-        """Drop the epochs that begin at or after the new end. Returns True if there were any
-        (KAFKA-10706)."""
+        """Drop the epochs that begin at or above the new log end offset (KAFKA-10706). Returns True
+        if there were any."""
         kept = tuple(entry for entry in self._entries if entry.start_offset < end_offset)
         changed = kept != self._entries
         self._entries = kept
         return changed
 
     def truncate_start(self, start_offset: int) -> bool:
-        """Drop the epochs that end at or below the new start offset, and move the start of the
-        epoch that holds it there. Returns True if anything changed."""
+        """Drop the epochs that end at or below the new log start offset. The epoch that contains
+        this offset then starts at it. Returns True if the history changed."""
         starts = [entry.start_offset for entry in self._entries]
         index = bisect_left(starts, start_offset)
         if index == 0:
@@ -101,18 +101,18 @@ class EpochHistory:
         return changed
 
     def copy(self) -> "EpochHistory":
-        """An independent copy."""
+        """Return an independent copy."""
         copied = EpochHistory()
         copied._entries = self._entries
         return copied
 
     def dump(self) -> bytes:
-        """The history as the payload of a checkpoint."""
+        """Encode the history as the payload of a checkpoint."""
         return json.dumps([list(entry) for entry in self._entries]).encode()
 
     @classmethod
     def load(cls, payload: bytes) -> "EpochHistory":
-        """Read what ``dump`` wrote. Raises ValueError."""
+        """Decode the payload that ``dump`` produced. Raises ValueError."""
         try:
             return cls(EpochStart(int(epoch), int(start)) for epoch, start in json.loads(payload))
         except (TypeError, KeyError) as error:

@@ -1,18 +1,18 @@
-"""The errors of storage. All are subclasses of ``StorageError``.
+"""The storage errors, with the reason that each one reports to clients.
 
 ::
 
-    StorageError                 STORAGE_ERROR        refused, nothing changed
+    StorageError                 STORAGE_ERROR        rejected; nothing changed
     ├── DiskFullError            DISK_FULL            no space; nothing changed; try again later
     ├── DiskRefusedError         STORAGE_ERROR        no permission or descriptor; nothing changed
     ├── DirectoryOfflineError    STORAGE_ERROR        the whole log directory failed (invariant 32)
-    ├── LogDamagedError          LOG_DAMAGED          rot was found in this log (invariant 34)
+    ├── LogDamagedError          LOG_DAMAGED          this log is corrupt (invariant 34)
     ├── LogGoneError             UNKNOWN_PARTITION    the log was deleted or closed
     ├── OffsetOutOfRangeError    OFFSET_OUT_OF_RANGE  below the start or beyond the end of the log
     ├── BatchTooLargeError       RECORD_TOO_LARGE     larger than max.message.bytes
-    ├── StaleEpochError          FENCED_LEADER_EPOCH  an append with an epoch that is not the newest
-    ├── MalformedAppendError     CORRUPT_BATCH        bytes that are no batch, or leave a gap
-    ├── LogChangedError          STORAGE_ERROR        records were cut or deleted during a read
+    ├── StaleEpochError          FENCED_LEADER_EPOCH  the append's leader epoch is not the latest
+    ├── MalformedAppendError     CORRUPT_BATCH        invalid batches, or a gap in the offsets
+    ├── LogChangedError          STORAGE_ERROR        truncation or deletion interrupted a read
     ├── LogBusyError             STORAGE_ERROR        appends are in flight; wait for them first
     ├── WriterOverloadedError    THROTTLED            too many bytes are waiting for the disk
     └── DirectoryMismatchError   STORAGE_ERROR        the folder cannot be used by this process
@@ -25,41 +25,42 @@
 class StorageError(Exception):
     """Base class of storage errors. The message is one plain sentence."""
 
-    # Name in `errors.proto`, without its prefix.
+    # The name of the reason in ``errors.proto``, without its prefix.
     reason = "STORAGE_ERROR"
     # True if the bytes of a failed append may still be on the disk.
     indeterminate = False
 
 
 class DiskFullError(StorageError):
-    """There was no space for a write. The torn tail was cut, so no byte of the append is readable
-    (invariant 33)."""
+    """The disk has no space for a write. Any partially written bytes were truncated, so no part of
+    the append is readable (invariant 33)."""
 
     reason = "DISK_FULL"
 
 
 class DiskRefusedError(StorageError):
-    """A write was refused although there is space: a read-only path, no permission, or too many
-    open files. No byte of the append is readable."""
+    """A write failed although the disk has space, because of a read-only path, a missing permission
+    or too many open files. No part of the append is readable."""
 
 
 class DirectoryOfflineError(StorageError):
-    """A sync failed or there was an I/O error. From then on every operation in this directory
-    fails, and nothing is retried (invariant 32)."""
+    """A sync failed, or an I/O error occurred. Every later operation in this directory fails, and
+    nothing is retried (invariant 32)."""
 
     indeterminate = True
 
 
 class LogDamagedError(StorageError):
-    """Synced bytes are missing or wrong. The log is offline, and its files are left as they are."""
+    """The log is corrupt: synced bytes are missing or wrong. The log is offline, and its files are
+    left unchanged."""
 
     reason = "LOG_DAMAGED"
 
     def __init__(self, message: str, *, offset: int, path: str) -> None:
         super().__init__(message)
-        # First offset that cannot be read.
+        # The first offset that cannot be read.
         self.offset = offset
-        # Segment file that holds the damage.
+        # The corrupt segment file.
         self.path = path
 
 
@@ -68,8 +69,7 @@ class LogChangedError(StorageError):
 
 
 class LogGoneError(StorageError):
-    """The log was closed, or its folder was set aside, for example because the topic was
-    deleted."""
+    """The log was closed or its folder was renamed, for example because the topic was deleted."""
 
     reason = "UNKNOWN_PARTITION"
 
@@ -80,7 +80,9 @@ class OffsetOutOfRangeError(StorageError):
     reason = "OFFSET_OUT_OF_RANGE"
 
     def __init__(self, offset: int, start_offset: int, end_offset: int) -> None:
-        super().__init__(f"offset {offset} is not between {start_offset} and {end_offset}")
+        super().__init__(
+            f"offset {offset} is out of range: it must be between {start_offset} and {end_offset}"
+        )
         self.offset = offset
         self.start_offset = start_offset
         self.end_offset = end_offset
@@ -93,19 +95,20 @@ class BatchTooLargeError(StorageError):
 
 
 class StaleEpochError(StorageError):
-    """The leader epoch of an append is not the newest one of this log (invariant 2)."""
+    """The leader epoch of an append is not the latest epoch of this log (invariant 2)."""
 
     reason = "FENCED_LEADER_EPOCH"
 
 
 class MalformedAppendError(StorageError):
-    """Replicated bytes are not batches, fail a checksum or do not continue the log."""
+    """Replicated bytes are not valid batches, fail a checksum, or do not begin at the log end
+    offset."""
 
     reason = "CORRUPT_BATCH"
 
 
 class LogBusyError(StorageError):
-    """The operation needs a log without appends in flight."""
+    """The operation is not allowed while appends are in flight."""
 
 
 class WriterOverloadedError(StorageError):

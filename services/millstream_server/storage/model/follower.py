@@ -1,7 +1,7 @@
-"""Checks the bytes that a follower received from its leader, before they are staged.
+"""Validates the bytes that a follower has received from its leader, before they are staged.
 
-Pure. Both checksums are verified (invariant 31). The batches must continue the log without a gap,
-and their epochs must never decrease. A new epoch must begin durably before its first append
+Both checksums are verified (invariant 31). The batches must continue the log without a gap, and
+their leader epochs must never decrease. A new epoch must be durable before its first append
 (invariant 9), so the batches are returned grouped by epoch::
 
     for run in take_frames(data, log.end_offset, log.epochs.latest):
@@ -18,14 +18,15 @@ from millstream_server.storage.model.errors import MalformedAppendError
 
 
 class EpochRun(NamedTuple):
-    """Batches of one leader epoch that follow one another."""
+    """Consecutive batches of one leader epoch."""
 
     epoch: int
     batches: list[IncomingBatch]
 
 
 def take_frames(data: bytes, end_offset: int, latest_epoch: int | None) -> list[EpochRun]:
-    """The batches in a leader's bytes, by epoch. Raises MalformedAppendError."""
+    """Validate the leader's bytes and return their batches by epoch. Raises
+    MalformedAppendError."""
     runs: list[EpochRun] = []
     epoch = -1 if latest_epoch is None else latest_epoch
     try:
@@ -35,7 +36,8 @@ def take_frames(data: bytes, end_offset: int, latest_epoch: int | None) -> list[
             verify_batch(batch, header)
             if header.base_offset != end_offset:
                 raise MalformedAppendError(
-                    f"the leader sent offset {header.base_offset}, this log ends at {end_offset}"
+                    f"the leader sent offset {header.base_offset}, "
+                    f"but this log ends at {end_offset}"
                 )
             if header.leader_epoch < epoch:
                 raise MalformedAppendError(
@@ -47,5 +49,5 @@ def take_frames(data: bytes, end_offset: int, latest_epoch: int | None) -> list[
             runs[-1].batches.append(IncomingBatch(batch, header))
             end_offset = header.next_offset
     except CorruptBatchError as error:
-        raise MalformedAppendError(f"the leader sent a damaged batch: {error}") from None
+        raise MalformedAppendError(f"the leader sent a corrupt batch: {error}") from None
     return runs

@@ -1,4 +1,4 @@
-"""Whether a log directory still works. One object, shared by its logs and its writer."""
+"""Tracks whether a log directory is online. Its logs and its writer share one instance."""
 
 import errno
 
@@ -11,44 +11,44 @@ from millstream_server.storage.model.errors import (
 )
 
 _NO_ROOM = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
-# Refusals that leave the disk as it was: too many open files, a read-only or forbidden path.
+# Errors that leave the disk unchanged: too many open files, or a read-only or forbidden path.
 _REFUSALS = frozenset({errno.EMFILE, errno.ENFILE, errno.EROFS, errno.EACCES, errno.EPERM})
 
 
 def is_refusal(error: OSError) -> bool:
-    """True if the error may pass: no space, no permission or no free descriptor."""
+    """Return True if the error may be temporary: no space, no permission or no free descriptor."""
     return error.errno in _NO_ROOM or error.errno in _REFUSALS
 
 
 class DirectoryHealth:
-    """Keeps the first fatal failure of a directory, which lasts until the process ends, and detects
-    a hanging disk, which may recover."""
+    """Records a directory's first fatal failure, which lasts until the process exits. Also detects
+    a stalled disk, which may recover."""
 
     def __init__(self, path: str, clock: Clock) -> None:
         self._path = path
         self._clock = clock
-        # When the current operation began, monotonic. Written by the directory's thread, read by
-        # the event loop.
+        # The monotonic time at which the current operation began. The directory thread writes it,
+        # and the event loop reads it.
         self._operation_since_ms: int | None = None
         self.failure: DirectoryOfflineError | None = None
 
     def begin_operation(self) -> None:
-        """A disk operation begins. This also ends the previous one."""
+        """Record that a disk operation begins, and that the previous one has finished."""
         self._operation_since_ms = self._clock.monotonic_ms()
 
     def end_operations(self) -> None:
-        """No disk operation is running."""
+        """Record that no disk operation is running."""
         self._operation_since_ms = None
 
     def stuck_ms(self) -> int:
-        """How long the current operation has been running; 0 if there is none. A hanging disk
-        returns no errors, so the node checks this to give up leadership (see
-        ``NodeRegistration``)."""
+        """Return how long the current operation has been running, or 0 if there is none. A stalled
+        disk returns no errors, so the node uses this value to decide when to resign its leaderships
+        (see ``NodeRegistration``)."""
         since_ms = self._operation_since_ms
         return 0 if since_ms is None else self._clock.monotonic_ms() - since_ms
 
     def check(self) -> None:
-        """Raises DirectoryOfflineError once the directory has failed."""
+        """Raise DirectoryOfflineError if the directory has failed."""
         if self.failure is not None:
             raise self.failure
 
@@ -61,8 +61,8 @@ class DirectoryHealth:
         return self.failure
 
     def refusal(self, action: str, error: OSError) -> StorageError:
-        """The error for a failed step that changed nothing. An I/O error takes the directory
-        offline."""
+        """Return the error to raise for a failed step that changed nothing. An I/O error also takes
+        the directory offline."""
         if error.errno in _NO_ROOM:
             return DiskFullError(f"{action} failed: no space in {self._path}: {error.strerror}")
         if error.errno in _REFUSALS:

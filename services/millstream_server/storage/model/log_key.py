@@ -1,4 +1,4 @@
-"""Which partition a log belongs to, and the name of its folder."""
+"""The partition that a log belongs to, and the name of the log's folder."""
 
 import re
 from typing import NamedTuple
@@ -7,18 +7,18 @@ LOG_FOLDER = re.compile(r"([0-9a-f]{32})-(0|[1-9][0-9]{0,9})")
 
 
 class LogKey(NamedTuple):
-    """A partition. Equal to the plain tuple."""
+    """Identifies a partition. It compares equal to the plain tuple."""
 
     topic_id: bytes
     partition: int
 
     @property
     def folder_name(self) -> str:
-        """Name of the log's folder."""
+        """The name of the log's folder."""
         return f"{self.topic_id.hex()}-{self.partition}"
 
     @staticmethod
     def of_folder(name: str) -> "LogKey | None":
-        """The partition whose log a folder of this name holds; None for other names."""
+        """Parse the name of a log folder. Returns None for any other name."""
         match = LOG_FOLDER.fullmatch(name)
         return LogKey(bytes.fromhex(match[1]), int(match[2])) if match else None

@@ -1,8 +1,8 @@
 """The state of idempotent producers in a log, and the decision about their next batch.
 
-Pure. The state depends only on the appended batches (invariant 22): every batch of a producer goes
-through ``apply``, on the leader, on followers and during recovery. ``check`` changes nothing
-(invariant 21)::
+The state depends only on the appended batches (invariant 22). Every batch of a producer goes
+through ``apply``: on the leader, on followers and during recovery. ``check`` does not change the
+state, and decides as follows (invariant 21)::
 
     exact (first, last) sequence of one of the last five batches  → DUPLICATE_HIT with its offset
     follows the last batch, modulo 2^31                           → APPEND
@@ -12,10 +12,11 @@ through ``apply``, on the leader, on followers and during recovery. ``check`` ch
     higher epoch: sequence 0 → APPEND, other                      → OUT_OF_ORDER
     anything else                                                 → OUT_OF_ORDER
 
-Sequences wrap at 2^31. "Below" means nearer to the oldest batch of the five than to the newest.
+Sequence numbers wrap at 2^31. "Below" means closer to the oldest of the five batches than to the
+newest.
 
-Kafka's batches follow Kafka's rules. An unknown producer may begin at any sequence. So what lies
-below its last five batches may never have been stored, and is OUT_OF_ORDER.
+Batches from Kafka producers follow Kafka's rules: an unknown producer may begin at any sequence
+number. A batch below the last five may therefore never have been stored, and is OUT_OF_ORDER.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -29,7 +30,7 @@ BATCHES_KEPT = 5
 
 
 class Decision(Enum):
-    """What to do with a batch."""
+    """The outcome of checking a batch's producer epoch and sequence numbers."""
 
     APPEND = "append"
     DUPLICATE_HIT = "duplicate hit"
@@ -40,8 +41,8 @@ class Decision(Enum):
 
 
 class Verdict(NamedTuple):
-    """The decision about a batch. For a DUPLICATE_HIT, the offsets and the time are those of the
-    first append; for every other decision they are None."""
+    """The decision about a batch. For a DUPLICATE_HIT, the offsets and the timestamp are those of
+    the original append. For every other decision they are None."""
 
     decision: Decision
     base_offset: int | None = None
@@ -50,7 +51,7 @@ class Verdict(NamedTuple):
 
 
 class AppendedBatch(NamedTuple):
-    """One of the last batches of a producer."""
+    """One of a producer's most recent batches."""
 
     first_sequence: int
     last_sequence: int
@@ -60,14 +61,14 @@ class AppendedBatch(NamedTuple):
 
 
 class ProducerState(NamedTuple):
-    """One producer: its epoch and its last batches, oldest first, at least one."""
+    """A producer's epoch and its most recent batches, oldest first. There is at least one batch."""
 
     epoch: int
     batches: tuple[AppendedBatch, ...]
 
     @property
     def last_offset(self) -> int:
-        """Offset of its last record."""
+        """The offset of the producer's last record."""
         return self.batches[-1].last_offset
 
 
@@ -83,8 +84,8 @@ def _follows(state: ProducerState, first_sequence: int) -> bool:
 
 
 def decide(state: ProducerState | None, header: BatchHeader, *, expired: bool = False) -> Verdict:
-    """The verdict on a batch of a producer in this state. If ``expired``, only the epoch of the
-    state counts."""
+    """Check a batch against its producer's state. If ``expired`` is set, only the state's epoch is
+    used."""
     if not header.is_kafka:
         return _by_sequence(state, header, expired)
     verdict = _by_sequence(state, header, False)
@@ -107,12 +108,15 @@ def _by_sequence(state: ProducerState | None, header: BatchHeader, expired: bool
     for batch in state.batches:
         if batch.first_sequence == sequence and batch.last_sequence == last:
             return Verdict(Decision.DUPLICATE_HIT, *batch[2:])
-    # Sequences wrap, so the batch is before or after the known ones, whichever is nearer.
+    # Sequence numbers wrap, so the shorter distance decides whether the batch is before or after
+    # the known batches.
     behind = (state.batches[0].first_sequence - last) % SEQUENCE_MODULUS
     ahead = (sequence - state.batches[-1].last_sequence) % SEQUENCE_MODULUS
-    ahead = min(ahead, SEQUENCE_MODULUS // 2)  # one that overlaps them is not before them
+    # A batch that overlaps the known batches is not before them.
+    ahead = min(ahead, SEQUENCE_MODULUS // 2)
     complete = len(state.batches) < BATCHES_KEPT and state.batches[0].first_sequence == 0
-    if 0 < behind < ahead and not complete:  # if all batches are known, none is before the first
+    # If all of the producer's batches are known, no batch can be before the first.
+    if 0 < behind < ahead and not complete:
         return _DUPLICATE
     return _OUT_OF_ORDER
 
@@ -123,12 +127,13 @@ def advance(
     base_offset: int,
     append_timestamp_ms: int,
 ) -> ProducerState:
-    """The state after a batch was appended at ``base_offset``.
+    """Return the producer's state after a batch was appended at ``base_offset``.
 
-    If the batch does not follow the last one, the earlier batches are forgotten: the state must
-    match the log.
+    If the batch's sequence number does not follow the last batch, the earlier batches are dropped,
+    because the state must match the log.
     """
-    sequence = header.base_sequence % SEQUENCE_MODULUS  # without the mark of ``timestamp_types``
+    # The modulus clears the flag bit of ``timestamp_types.py``.
+    sequence = header.base_sequence % SEQUENCE_MODULUS
     batch = AppendedBatch(
         sequence,
         header.last_sequence,
@@ -159,15 +164,15 @@ class ProducerTable:
     __hash__ = None  # type: ignore[assignment]
 
     def get(self, producer_id: int) -> ProducerState | None:
-        """The state of a producer; None if it is unknown."""
+        """Return the state of a producer, or None if it is unknown."""
         return self._states.get(producer_id)
 
     def put(self, producer_id: int, state: ProducerState) -> None:
-        """Replace the state of a producer by one that ``advance`` made."""
+        """Replace the state of a producer with a result of ``advance``."""
         self._states[producer_id] = state
 
     def check(self, header: BatchHeader, *, expired: bool = False) -> Verdict:
-        """The verdict on one batch; APPEND for a producer that is not idempotent (id 0)."""
+        """Check one batch. The result is always APPEND for a non-idempotent producer (id 0)."""
         if header.producer_id == 0:
             return _APPEND
         return decide(self._states.get(header.producer_id), header, expired=expired)
@@ -175,7 +180,7 @@ class ProducerTable:
     def check_all(
         self, headers: Sequence[BatchHeader], expired: Iterable[int] = ()
     ) -> list[Verdict]:
-        """The verdicts on batches that would be appended one after another. Changes nothing."""
+        """Check batches as if they were appended in order, without changing the state."""
         expired_ids = set(expired)
         ahead: dict[int, ProducerState] = {}
         verdicts = []
@@ -194,7 +199,8 @@ class ProducerTable:
         return verdicts
 
     def apply(self, header: BatchHeader) -> None:
-        """Update the state for a batch of the log, with offsets and append time in its header."""
+        """Update the state for a stored batch, whose header contains its offsets and append
+        time."""
         if header.producer_id:
             self._states[header.producer_id] = advance(
                 self._states.get(header.producer_id),
@@ -204,7 +210,8 @@ class ProducerTable:
             )
 
     def before(self, offset: int) -> "ProducerTable":
-        """The states as of an offset, as far as the last batches reach back."""
+        """Return the producer state as of an offset, as far as the remembered batches reach
+        back."""
         states = {}
         for producer_id, state in self._states.items():
             batches = tuple(batch for batch in state.batches if batch.last_offset < offset)
@@ -213,18 +220,20 @@ class ProducerTable:
         return ProducerTable(states)
 
     def newest(self, count: int) -> "ProducerTable":
-        """Those that appended last, at most so many."""
+        """Return the ``count`` producers that appended most recently."""
         if len(self._states) <= count:
             return self
         found = sorted(self._states.items(), key=lambda one: one[1].batches[-1].append_timestamp_ms)
         return ProducerTable(dict(found[-count:]))
 
     def forget_below(self, start_offset: int, silence_ms: int) -> list[int]:
-        """Drop producers whose last record was deleted and whose last append is more than
-        ``silence_ms`` older than the newest append of any producer; return their ids. A producer
-        that was active more recently may still retry deleted records (KIP-360). Replicas may call
-        this at different times, which does no harm: every leader treats such a silent producer as
-        unknown anyway."""
+        """Remove inactive producers whose records were all deleted, and return their ids.
+
+        A producer is inactive if its last append is more than ``silence_ms`` older than the latest
+        append of any producer. A producer that was active more recently may still retry deleted
+        records (KIP-360). Replicas may call this at different times. That is safe, because every
+        leader treats an inactive producer as unknown anyway.
+        """
         newest_ms = max(
             (one.batches[-1].append_timestamp_ms for one in self._states.values()), default=0
         )
@@ -239,5 +248,5 @@ class ProducerTable:
         return gone
 
     def copy(self) -> "ProducerTable":
-        """An independent copy."""
+        """Return an independent copy."""
         return ProducerTable(self._states)

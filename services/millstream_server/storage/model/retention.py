@@ -1,41 +1,43 @@
-"""Decides which segments retention removes. Pure; wall time is an argument (invariant 36)."""
+"""Decides which segments retention deletes. The wall-clock time is an argument (invariant 36)."""
 
 from collections.abc import Iterable
 from typing import NamedTuple
 
 from millstream_server.storage.model.config import LogConfig
 
-# Retention works in segments, so they must be small against retention.bytes. Not too small: each
-# costs three files and some syncs.
+# Retention deletes whole segments, so they must be small compared to retention.bytes. They must not
+# be too small either, because each segment costs three files and several syncs.
 _SEGMENTS_KEPT = 4
 _SEGMENT_BYTES_MIN = 1024 * 1024
 
 
 class SegmentFacts(NamedTuple):
-    """What retention needs to know of a closed segment."""
+    """The properties of a rolled segment that retention uses."""
 
-    # Offset after its last record.
+    # The offset after the segment's last record.
     end_offset: int
     size_bytes: int
-    # Largest producer's timestamp and largest append timestamp in it, milliseconds since 1970.
+    # The largest producer timestamp and the largest append time, in milliseconds since 1970.
     max_timestamp_ms: int
     append_timestamp_ms: int
 
 
 def excess_bytes_max(retention_bytes: int) -> int:
-    """By how much a log may exceed retention.bytes, and so the largest size for its segments."""
+    """Return by how much a log may exceed retention.bytes. This is also its maximum segment
+    size."""
     return max(retention_bytes // _SEGMENTS_KEPT, _SEGMENT_BYTES_MIN)
 
 
 def last_append_ms(
     append_timestamp_ms: int, max_timestamp_ms: int, config: LogConfig, now_ms: int
 ) -> int:
-    """When the last record of a segment was appended. Retention counts from then and not from the
-    producer's timestamps: acknowledged records are kept for the full retention time, however old
-    their timestamps are.
+    """Return the time at which the last record of a segment was appended.
 
-    A leader's clock may have been wrong for a while. If it was behind, a later producer's timestamp
-    is used instead. Timestamps too far in the future are ignored.
+    Retention counts from this time rather than from the producer's timestamps. Acknowledged records
+    are therefore kept for the full retention time, however old their timestamps are.
+
+    A leader's clock may have been wrong for a while. In case it was behind, the producer's
+    timestamp is used if it is later. Timestamps too far in the future are ignored.
     """
     latest_ms = now_ms + config.timestamp_ahead_ms_max
     times = (append_timestamp_ms, max_timestamp_ms)
@@ -51,10 +53,10 @@ def start_after_retention(
     end_offset: int,
     now_ms: int,
 ) -> int:
-    """The new start of the log: the end of the last closed segment to remove.
+    """Return the new log start offset, which is the end offset of the last segment to delete.
 
-    Segments are removed from the oldest onwards, by time or by size, but none that ends beyond
-    ``end_offset``. ``closed`` is read only up to the first segment that stays.
+    Segments are deleted oldest first, by time or by size. A segment that ends above ``end_offset``
+    is never deleted. ``rolled`` is consumed only up to the first segment that is retained.
     """
     excess = 0 if config.retention_bytes is None else log_bytes - config.retention_bytes
     for segment in closed:

@@ -1,7 +1,6 @@
-"""Prepares checked batches for writing: assigns offsets and fills in the broker's fields.
+"""Prepares validated batches for writing: assigns offsets and fills in the broker's fields.
 
-Pure. Only the first 42 bytes of a batch are rewritten; the other bytes stay as the producer sent
-them.
+Only the first 42 bytes of a batch are rewritten. The other bytes stay as the producer sent them.
 """
 
 from collections.abc import Iterator, Sequence
@@ -41,7 +40,8 @@ def stage_as_leader(
 def stage_as_follower(
     batches: Sequence[IncomingBatch], producers: ProducerTable, *, synced_end_offset: int
 ) -> Iterator[StagedBatch]:
-    """Keep the leader's offsets; rewrite only the fields that each replica has for itself."""
+    """Keep the leader's offsets, and rewrite only the header fields that differ between
+    replicas."""
     for data, header in batches:
         head = replica_head(data, synced_end_offset)
         yield _staged(

@@ -1,8 +1,9 @@
-"""A file of fixed-width entries, each with its own checksum, ascending by their first number.
+"""An index file: fixed-width entries that are sorted by their first field and have a checksum each.
 
-Indexes are hints (invariant 35). An entry with a wrong checksum raises ``IndexDamagedError``, and
-the index is rebuilt from the log. If a file ends early, searches only take longer. The checksum is
-seeded with the segment's base offset, so that the index of another segment is not accepted.
+Indexes are only hints (invariant 35). An entry with a wrong checksum raises ``IndexDamagedError``,
+and the index is then rebuilt from the segment. If a file lacks its last entries, searches only take
+longer. The checksum is seeded with the segment's base offset, so that the index of another segment
+is rejected.
 """
 
 import struct
@@ -20,16 +21,16 @@ _CRC = struct.Struct("<I")
 
 
 class IndexDamagedError(Exception):
-    """The index cannot be used: an entry is wrong."""
+    """The index is missing or has an invalid entry."""
 
 
 Entry = TypeVar("Entry", bound=NamedTuple)
 
 
 class IndexFile(Generic[Entry]):
-    """One index. Its last entries may only be in memory, not in the file yet.
+    """One index. Its latest entries may be buffered in memory.
 
-    One thread at a time writes; ``last_at_or_below`` may run on any thread at the same time.
+    Only one thread at a time may write. ``last_at_or_below`` may run concurrently on any thread.
     """
 
     def __init__(
@@ -41,10 +42,11 @@ class IndexFile(Generic[Entry]):
         self._width = self._layout.size + _CRC.size
         self._make = make
         self._seed = google_crc32c.value(base_offset.to_bytes(8, "little"))
-        # Number of entries in the file, and the later ones that are only in memory. One tuple, so
-        # that readers see both change at once. None until the size of the file is read.
+        # The number of entries in the file, and the later entries that are buffered in memory. They
+        # share one tuple so that readers see both change atomically. None until the file's size is
+        # read.
         self._loaded: tuple[int, list[Entry]] | None = None
-        # In page-cache mode entries come from the event loop while a background job flushes.
+        # In page-cache mode the event loop adds entries while a background job flushes them.
         self._lock = Lock()
 
     @property
@@ -61,12 +63,12 @@ class IndexFile(Generic[Entry]):
         try:
             with self._reading() as file:
                 return file.size() // self._width
-        except IndexDamagedError:  # no file yet, or retention has just removed it
+        except IndexDamagedError:  # The file does not exist yet, or retention has just deleted it.
             return 0
 
     @property
     def entry_count(self) -> int:
-        """Number of entries, in the file and in memory."""
+        """The number of entries, in the file and in memory."""
         in_file, pending = self._state
         return in_file + len(pending)
 
@@ -79,7 +81,8 @@ class IndexFile(Generic[Entry]):
         return self._read(in_file - 1, 1)[0] if in_file else None
 
     def open(self) -> None:
-        """Read the file again when it is needed next. A missing file counts as empty."""
+        """Discard the cached state, so that the next access reads the file. A missing file counts
+        as empty."""
         self._loaded = None
 
     def clear(self) -> None:
@@ -89,7 +92,7 @@ class IndexFile(Generic[Entry]):
         self._loaded = (0, [])
 
     def pending(self) -> list[Entry]:
-        """Entries that are only in memory."""
+        """Return the entries that are buffered in memory."""
         return list(self._state[1])
 
     def add(self, entry: Entry) -> None:
@@ -98,7 +101,7 @@ class IndexFile(Generic[Entry]):
             self._state[1].append(entry)
 
     def flush(self) -> None:
-        """Write the entries in memory to the file, without a sync. Raises OSError."""
+        """Write the buffered entries to the file, without a sync. Raises OSError."""
         with self._lock:
             in_file, pending = self._state
             if pending:
@@ -114,7 +117,7 @@ class IndexFile(Generic[Entry]):
             self._state = (len(items), [])
 
     def truncate(self, key_end: int) -> None:
-        """Drop the entries whose first number is ``key_end`` or larger. Raises IndexDamagedError,
+        """Drop the entries whose first field is at least ``key_end``. Raises IndexDamagedError and
         OSError."""
         with self._lock:
             in_file, pending = self._state
@@ -127,7 +130,7 @@ class IndexFile(Generic[Entry]):
             self._state = (in_file, keep)
 
     def last_at_or_below(self, key: int) -> Entry | None:
-        """The last entry whose first number is at most ``key``. Raises IndexDamagedError."""
+        """Return the last entry whose first field is at most ``key``. Raises IndexDamagedError."""
         in_file, pending = self._state
         if pending and pending[0][0] <= key:
             return pending[bisect_right(pending, key, key=_first) - 1]
@@ -135,7 +138,7 @@ class IndexFile(Generic[Entry]):
         return self._read(count - 1, 1)[0] if count else None
 
     def entries(self) -> list[Entry]:
-        """All entries. Raises IndexDamagedError."""
+        """Return all entries. Raises IndexDamagedError."""
         in_file, pending = self._state
         return [*(self._read(0, in_file) if in_file else []), *pending]
 
@@ -168,13 +171,13 @@ class IndexFile(Generic[Entry]):
     def _decode(self, file: File, first: int, count: int) -> list[Entry]:
         data = file.read(first * self._width, count * self._width)
         if len(data) != count * self._width:
-            raise IndexDamagedError(f"{self.path} ends early")
+            raise IndexDamagedError(f"{self.path} is truncated")
         out = []
         for start in range(0, len(data), self._width):
             body = data[start : start + self._layout.size]
             (crc,) = _CRC.unpack_from(data, start + self._layout.size)
             if google_crc32c.extend(self._seed, body) != crc:
-                raise IndexDamagedError(f"{self.path} has a wrong entry")
+                raise IndexDamagedError(f"{self.path} has an entry with a wrong checksum")
             out.append(self._make(*self._layout.unpack(body)))
         return out
 

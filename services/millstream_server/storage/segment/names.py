@@ -1,13 +1,13 @@
-"""Names of segments, and which of them count.
+"""Segment file names, and the rule that decides which segments belong to the log.
 
 ::
 
-    <base offset>                       as it was appended
-    <base offset>-<end offset>-<round>  compacted, from all segments in that range
+    <base offset>                       a segment that was written by appends
+    <base offset>-<end offset>-<round>  the result of compacting all segments in that range
 
-A compacted segment has a name of its own, so that one rename puts it in place of several others:
-from then on these no longer count, even if a crash comes before they are removed. Rounds tell apart
-the results of several compactions.
+A compacted segment has its own kind of name, so that a single rename replaces several segments.
+From then on the old segments are obsolete, even if a crash prevents their deletion. The round
+number distinguishes the results of successive compactions.
 """
 
 from collections.abc import Iterable
@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 
 class SegmentName(NamedTuple):
-    """The name of a segment without suffix. ``end_offset`` and ``round`` are 0 unless it was
+    """A segment's name without its suffix. ``end_offset`` and ``round`` are 0 unless the segment is
     compacted."""
 
     base_offset: int
@@ -29,14 +29,15 @@ class SegmentName(NamedTuple):
 
     @property
     def stem(self) -> str:
-        """As it is in file names: offsets with 20 digits, so that names sort by offset."""
+        """The file name without its suffix. Offsets have 20 digits, so that names sort by
+        offset."""
         if not self.round:
             return f"{self.base_offset:020d}"
         return f"{self.base_offset:020d}-{self.end_offset:020d}-{self.round}"
 
     @classmethod
     def parse(cls, stem: str) -> "SegmentName | None":
-        """The name that ``stem`` stands for; None if it is no segment's."""
+        """Parse a file name without its suffix. Returns None if it is not the name of a segment."""
         parts = stem.split("-")
         if len(parts) not in (1, 3) or not all(map(str.isdecimal, parts)):
             return None
@@ -44,11 +45,12 @@ class SegmentName(NamedTuple):
 
 
 def in_use(names: Iterable[SegmentName]) -> tuple[list[SegmentName], list[SegmentName]]:
-    """(the segments of a log in offset order, those that were replaced by compaction)."""
+    """Return the log's current segments in offset order, and the segments that compaction
+    replaced."""
     current: list[SegmentName] = []
     replaced: list[SegmentName] = []
     end_offset = -1
-    # Compaction replaces whole segments, so what replaces one begins at its base or before it.
+    # Compaction replaces whole segments, so a replacement begins at or below their base offsets.
     for name in sorted(names, key=lambda one: (one.base_offset, -one.round)):
         if name.base_offset < end_offset:
             replaced.append(name)

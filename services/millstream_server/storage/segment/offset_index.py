@@ -1,4 +1,5 @@
-"""The offset index of a segment: the positions of some of its batches. Only a hint (invariant 35).
+"""The sparse offset index of a segment, which maps offsets to positions. It is only a hint
+(invariant 35).
 
 ::
 
@@ -15,14 +16,14 @@ from millstream_server.storage.segment.index_file import IndexFile
 
 
 class OffsetEntry(NamedTuple):
-    """A batch and where it begins."""
+    """The base offset of a batch and its position in the segment file."""
 
     offset: int
     position: int
 
 
 class OffsetIndex(IndexFile[OffsetEntry]):
-    """Offset index of one segment."""
+    """The offset index of one segment."""
 
     def __init__(self, files: Files, path: str, base_offset: int) -> None:
         super().__init__(files, path, base_offset, "<QI", OffsetEntry)

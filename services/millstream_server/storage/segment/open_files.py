@@ -1,11 +1,11 @@
-"""The file system as a log directory uses it, with a limit on open file descriptors.
+"""File system access for a log directory, with a limit on open file descriptors.
 
-A log keeps the file open that it appends to. With thousands of logs most of them are idle, so files
-that were not used recently are closed, and opened again on demand. A file with unsynced bytes stays
-open, because the kernel reports writeback errors only to descriptors that are open at that time.
+A log keeps its active segment open. With thousands of logs most are idle, so files that were not
+used recently are closed, and reopened on demand. A file with unsynced bytes stays open, because the
+kernel reports write-back errors only to descriptors that are open at that time.
 
-Connections may use up all remaining descriptors. So some are reserved for syncs of folders: a sync
-that cannot open its folder would take the directory offline (invariant 32).
+Connections may use up all remaining descriptors. Some are therefore reserved for syncing folders,
+because a sync that cannot open its folder would take the directory offline (invariant 32).
 """
 
 import errno
@@ -22,9 +22,10 @@ _EXHAUSTED = frozenset({errno.EMFILE, errno.ENFILE})
 
 
 class KeptFile(Protocol):
-    """Something that keeps a file open until descriptors are needed elsewhere."""
+    """An object that keeps a file open until the descriptor is needed elsewhere."""
 
-    # Set to True by every use. ``OpenFiles`` resets it, to find files not used recently.
+    # Every use sets this to True. ``OpenFiles`` resets it to find files that were not used
+    # recently.
     used: bool
 
     def close_if_quiet(self) -> bool:
@@ -33,8 +34,8 @@ class KeptFile(Protocol):
 
 
 class OpenFiles:
-    """``Files`` with a limit on how many stay open. Any thread; callers must not hold a lock that
-    ``close_if_quiet`` takes."""
+    """A wrapper around ``Files`` that limits how many files stay open. It is thread-safe, but
+    callers must not hold a lock that ``close_if_quiet`` acquires."""
 
     def __init__(self, files: Files, kept_max: int) -> None:
         self._kept_max = kept_max
@@ -44,7 +45,7 @@ class OpenFiles:
         self._reserve: list[File] = []
         self._kept: dict[KeptFile, None] = {}
         self._lock = Lock()
-        # If no descriptor is free, these close another file and try again.
+        # If no descriptor is free, these operations close another file and retry.
         self.open = self._with_room(files.open)
         self.sync_directory = self._with_room(files.sync_directory, from_reserve=True)
         self.list_directory = self._with_room(files.list_directory)
@@ -104,11 +105,11 @@ class OpenFiles:
 
     @property
     def kept(self) -> int:
-        """Number of files that are kept open."""
+        """The number of files that are kept open."""
         return len(self._kept)
 
     def keeps_open(self, file: KeptFile) -> None:
-        """Register a file that stays open. May close others to stay within the limit."""
+        """Register a file that stays open. This may close other files to stay within the limit."""
         with self._lock:
             self._kept[file] = None
         if len(self._kept) > self._kept_max:

@@ -1,8 +1,8 @@
-"""Reads a segment file from front to back.
+"""Reads a segment file sequentially.
 
-``walk_headers`` reads only the batch headers, ``scan_batches`` verifies both checksums of every
-batch, and ``find_headers`` searches for headers with a correct ``header_crc`` after damage
-(invariant 34). None of them changes the file.
+``walk_headers`` reads only the batch headers. ``scan_batches`` verifies both checksums of every
+batch. ``find_headers`` searches the bytes after an invalid batch for headers with a correct
+``header_crc`` (invariant 34). None of these functions changes the file.
 """
 
 import re
@@ -14,13 +14,13 @@ from millstream.record import BatchHeader, CorruptBatchError, parse_header, veri
 from millstream.record.batch import BROKER_BYTES, HEADER_BYTES, read_frame, verify_header_crc
 from millstream_server.runtime.system.interfaces import File
 
-# Frame tag, varint, header, payload tag, varint: the most bytes needed to parse a header.
+# The most bytes needed to parse a header: frame tag, varint, header, payload tag and varint.
 _HEAD_BYTES = 1 + 5 + HEADER_BYTES + 1 + 5
 _NEAR_WINDOW_BYTES = 64 * 1024
 _SMALL_FRAME_BYTES = 4096
 CHUNK_BYTES = 4 * 1024 * 1024
 
-# The tags of a header are at fixed positions in it, so a header can be found anywhere in a file.
+# The field tags have fixed positions in a header, so a pattern can find headers anywhere in a file.
 _HEADER_PATTERN = re.compile(
     rb"(?=\x0d.{4}\x11.{8}\x19.{8}\x25.{4}\x29.{8}\x35.{4}\x3d.{4}\x45.{4}\x4d)", re.DOTALL
 )
@@ -38,9 +38,9 @@ class PlacedBatch(NamedTuple):
     """A batch header, and the position of its frame in the segment file."""
 
     header: BatchHeader
-    # First byte of the frame.
+    # The position of the frame's first byte.
     position: int
-    # Byte after the frame.
+    # The position after the frame's last byte.
     end: int
 
 
@@ -58,7 +58,7 @@ def walk_headers(file: File, start: int, end: int) -> Iterator[PlacedBatch]:
             buffer, buffer_start = file.read(position, min(window, end - position)), position
             inside = 0
             if len(buffer) < needed:
-                raise DamageError(position, "the file ends early")
+                raise DamageError(position, "unexpected end of file")
         try:
             frame = read_frame(buffer, inside, end - buffer_start)
             header = parse_header(buffer, frame.batch_start, frame.end)
@@ -70,16 +70,17 @@ def walk_headers(file: File, start: int, end: int) -> Iterator[PlacedBatch]:
         placed = PlacedBatch(header, position, buffer_start + frame.end)
         yield placed
         position = placed.end
-        # After a large batch read only a header: the rest of a large window would not be used.
+        # After a large batch, read only the next header. The rest of a large window would be
+        # wasted.
         small = frame.end - inside <= _SMALL_FRAME_BYTES
         window = _NEAR_WINDOW_BYTES if small else _HEAD_BYTES
 
 
 def _check_follows(position: int, header: BatchHeader, next_offset: int | None) -> None:
-    """Offsets must be contiguous. Checksums do not detect a missing or misplaced batch (invariant
-    20)."""
+    """Check that offsets are contiguous (invariant 20). Checksums do not detect a missing or
+    misplaced batch."""
     if next_offset is not None and header.base_offset != next_offset:
-        raise DamageError(position, f"offset {header.base_offset} instead of {next_offset}")
+        raise DamageError(position, f"found offset {header.base_offset} instead of {next_offset}")
 
 
 def scan_batches(file: File, start: int, end: int) -> Iterator[PlacedBatch]:
@@ -89,22 +90,22 @@ def scan_batches(file: File, start: int, end: int) -> Iterator[PlacedBatch]:
 
 
 def read_batches(file: File, start: int, end: int) -> Iterator[tuple[PlacedBatch, bytes]]:
-    """As ``scan_batches``, with the bytes of each batch."""
+    """Like ``scan_batches``, but also yield the bytes of each batch."""
     position = start
     wanted = CHUNK_BYTES
     while position < end:
         chunk = file.read(position, min(wanted, end - position))
         if len(chunk) < min(wanted, end - position):
-            raise DamageError(position, "the file ends early")
+            raise DamageError(position, "unexpected end of file")
         used = 0
         for placed in scan_buffer(chunk, position):
             used = placed.end - position
             yield placed, chunk[used - placed.header.size : used]
         if used == 0:
-            # Either a batch larger than a chunk, or damage: the length of the frame shows which.
+            # The batch is either larger than a chunk or corrupt. The frame's length shows which.
             wanted = _frame_bytes(chunk, position, end)
             if len(chunk) >= wanted:
-                raise DamageError(position, "batch is damaged")
+                raise DamageError(position, "the batch is corrupt")
             continue
         position += used
         wanted = CHUNK_BYTES
@@ -113,7 +114,7 @@ def read_batches(file: File, start: int, end: int) -> Iterator[tuple[PlacedBatch
 def _frame_bytes(chunk: bytes, position: int, end: int) -> int:
     try:
         found = read_frame(chunk, 0, end - position)
-        parse_header(chunk, found.batch_start, found.end)  # fails if the length is wrong
+        parse_header(chunk, found.batch_start, found.end)  # This fails if the length is wrong.
     except (CorruptBatchError, IndexError, struct.error) as error:
         raise DamageError(position, str(error)) from None
     return found.end
@@ -122,16 +123,16 @@ def _frame_bytes(chunk: bytes, position: int, end: int) -> int:
 def scan_buffer(
     data: bytes, position: int, verify_below: int | None = None
 ) -> Iterator[PlacedBatch]:
-    """Yield the complete batches in a buffer that was read at ``position``. Stops before a frame
-    that is cut off by the end of the buffer. Verifies all batches, or only those that begin below
-    the offset ``verify_below``. Raises DamageError."""
+    """Yield the complete batches in a buffer that was read at ``position``, and stop before a frame
+    that extends beyond the buffer. If ``verify_below`` is given, only batches that begin below that
+    offset are verified. Raises DamageError."""
     start = 0
     next_offset = None
     while start < len(data):
         try:
             frame = read_frame(data, start, len(data))
         except CorruptBatchError:
-            return  # cut off or damaged: the caller finds out which
+            return  # The frame is incomplete or corrupt. The caller determines which.
         try:
             header = parse_header(data, frame.batch_start, frame.end)
             if verify_below is None or header.base_offset < verify_below:
@@ -145,7 +146,8 @@ def scan_buffer(
 
 
 class FoundHeader(NamedTuple):
-    """A header found after damage, with the synced end of this replica when it was written."""
+    """A header found after an invalid batch, with this replica's synced end offset when it was
+    written."""
 
     position: int
     base_offset: int
@@ -170,7 +172,8 @@ def find_headers(file: File, start: int, end: int) -> Iterator[FoundHeader]:
 
 
 def _header_at(chunk: bytes, start: int) -> tuple[int, int] | None:
-    """(base offset, synced end) of the header at ``start``; None if its checksum is wrong."""
+    """Return the base offset and synced end offset of the header at ``start``, or None if it is
+    invalid."""
     if len(chunk) - start < HEADER_BYTES:
         return None
     head = chunk[start : start + HEADER_BYTES] + b"\x7a\x00"
@@ -180,5 +183,5 @@ def _header_at(chunk: bytes, start: int) -> tuple[int, int] | None:
     except CorruptBatchError:
         return None
     if header.synced_end_offset > header.base_offset:
-        return None  # no replica wrote this
+        return None  # No replica writes such a header.
     return header.base_offset, header.synced_end_offset

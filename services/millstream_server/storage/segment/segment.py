@@ -1,9 +1,9 @@
-"""A segment of a log: one store with its two indexes.
+"""A segment of a log: a file of batches with its offset index and time index.
 
-The open segment also keeps the positions of its latest batches in memory, so that a read at the
-tail is one ``pread`` without a search. One thread at a time appends; reads may run on any thread at
-the same time. That is safe because ``tail`` is one tuple, replaced only after everything below it
-is in place.
+The active segment also keeps the positions of its latest batches in memory, so a read at the end of
+the log is one ``pread`` without an index search. Only one thread at a time appends, but any thread
+may read concurrently. That is safe because ``tail`` is a single tuple, which is replaced only after
+all data below it has been written.
 """
 
 from bisect import bisect_right
@@ -31,7 +31,7 @@ LOG_SUFFIX = ".log"
 INDEX_SUFFIX = ".index"
 TIME_INDEX_SUFFIX = ".timeindex"
 _RECENT_BATCHES_MAX = 4096
-# If a search reads more headers than this, the index is of no use and is rebuilt.
+# If a search reads more headers than this, the index is ineffective and is rebuilt.
 _HOPS_MAX = 512
 _REBUILT_INTERVAL_BYTES = 4096
 
@@ -57,23 +57,23 @@ class Segment:
         self.offset_index = OffsetIndex(files, stem + INDEX_SUFFIX, base_offset)
         self.time_index = TimeIndex(files, stem + TIME_INDEX_SUFFIX, base_offset)
         self.tail = Tail(base_offset, 0)
-        # Largest timestamps so far; an empty segment has a value below every timestamp.
+        # The largest timestamps so far. In an empty segment they are below every valid timestamp.
         self.max_timestamp_ms = NO_TIMESTAMP_MS
         self.append_timestamp_ms = NO_TIMESTAMP_MS
-        # Append time of the first batch; None in an empty segment.
+        # The append time of the first batch, or None if the segment is empty.
         self.first_append_ms: int | None = None
-        # (positions, base offsets) of the latest batches, both ascending.
+        # The positions and the base offsets of the latest batches, both ascending.
         self._recent: tuple[list[int], list[int]] = ([], [])
         self._indexed_position = 0
 
     @property
     def paths(self) -> tuple[str, str, str]:
-        """The segment's files, the store first."""
+        """The paths of the segment's files, starting with the log file."""
         return self.store.path, self.offset_index.path, self.time_index.path
 
     @property
     def size(self) -> int:
-        """Size of the complete frames that readers may see, in bytes."""
+        """The size in bytes of the complete frames that readers may see."""
         return self.tail.position
 
     def create(self) -> None:
@@ -90,9 +90,12 @@ class Segment:
                 self._files.remove(path)
 
     def take_plain_name(self) -> None:
-        """Give a compacted segment the name of an appended one, durably, because appends may follow
-        in it now: under its own name it would replace segments that begin before its old end.
-        Raises OSError."""
+        """Durably rename a compacted segment to a plain name, because it is becoming the active
+        segment.
+
+        Its compacted name would make recovery discard later segments that begin below the end
+        offset in that name. Raises OSError.
+        """
         if not self.name.is_compacted:
             return
         self.name = SegmentName(self.base_offset)
@@ -101,7 +104,7 @@ class Segment:
             (self.offset_index, INDEX_SUFFIX),
             (self.time_index, TIME_INDEX_SUFFIX),
         ):
-            index.clear()  # it is rebuilt when it is needed
+            index.clear()  # The index is rebuilt when it is needed.
             index.path = stem + suffix
         self._files.rename(self.store.path, stem + LOG_SUFFIX)
         self.store.path = stem + LOG_SUFFIX
@@ -109,7 +112,7 @@ class Segment:
 
     # -- writing -----------------------------------------------------------------------------
     def append(self, batches: Sequence[StagedBatch], index_interval: int) -> None:
-        """Write batches at the end. After an OSError none of them is readable; call
+        """Append batches. After an OSError none of them is readable, and the caller must call
         ``store.cut_torn_tail``."""
         buffers = [buffer for batch in batches for buffer in batch.buffers]
         self.store.append(buffers, sum(batch.frame_bytes for batch in batches))
@@ -133,7 +136,7 @@ class Segment:
     def note(
         self, entry: OffsetEntry, max_timestamp_ms: int, append_timestamp_ms: int, interval: int
     ) -> None:
-        """Update the indexes and timestamps for a batch that is at ``entry``."""
+        """Update the indexes and timestamps for the batch at ``entry``."""
         if entry.position and entry.position - self._indexed_position >= interval:
             self.offset_index.add(entry)
             self.time_index.add(
@@ -161,27 +164,29 @@ class Segment:
         self.tail = Tail(header.next_offset, placed.end)
 
     def finish(self) -> None:
-        """Write the indexes of a segment that gets no more appends."""
+        """Write the indexes of a segment that will receive no more appends."""
         self.time_index.add(
             TimeEntry(self.tail.next_offset, self.max_timestamp_ms, self.append_timestamp_ms)
         )
-        with suppress(OSError):  # indexes are hints: missing entries are rebuilt from the headers
+        # Indexes are only hints. Missing entries are rebuilt from the batch headers.
+        with suppress(OSError):
             self.flush_indexes()
         self._recent = ([], [])
 
     def flush_indexes(self) -> None:
-        """Write the index entries that are only in memory. Raises OSError."""
+        """Write the buffered index entries. Raises OSError."""
         self.offset_index.flush()
         self.time_index.flush()
 
-    # -- finding -----------------------------------------------------------------------------
+    # -- lookups and reads ------------------------------------------------------------------------
     def knows_position(self, offset: int) -> bool:
-        """True if the batch that holds the offset is among the latest ones."""
+        """Return True if the position of the batch that contains ``offset`` is in memory."""
         bases = self._recent[1]
         return bool(bases) and bases[0] <= offset
 
     def position_of(self, offset: int) -> int:
-        """Position of the frame that holds an offset below the tail. Raises DamageError."""
+        """Return the position of the frame that contains an offset below the tail. Raises
+        DamageError."""
         positions, bases = self._recent
         if bases and bases[0] <= offset:
             return positions[bisect_right(bases, offset) - 1]
@@ -198,13 +203,15 @@ class Segment:
         raise DamageError(self.size, f"offset {offset} is not at its expected position")
 
     def _walk_to(self, file: File, offset: int) -> Iterator[PlacedBatch]:
-        """Batches from the last index entry at or below the offset onwards. Raises DamageError."""
+        """Yield the batches from the last index entry at or below ``offset``. Raises
+        DamageError."""
         position = 0
         try:
             position = self._indexed_position_of(file, offset)
         except IndexDamagedError:
             self._rebuild_indexes(file)
-            with suppress(IndexDamagedError):  # damaged again: the walk only takes longer
+            # If the index is still corrupt, the search only takes longer.
+            with suppress(IndexDamagedError):
                 position = self._indexed_position_of(file, offset)
         return walk_headers(file, position, self.size)
 
@@ -213,13 +220,13 @@ class Segment:
         if entry is None:
             return 0
         if entry.offset > offset:
-            raise IndexDamagedError("the entries are not in order")
+            raise IndexDamagedError("the index entries are not in order")
         self._check_entry(file, entry, self.size)
         return entry.position
 
     def _rebuild_indexes(self, file: File) -> None:
-        """Rebuild both indexes of a closed segment from its batch headers (invariant 35). Does
-        nothing for the open segment, whose entries are in memory. Raises DamageError."""
+        """Rebuild both indexes of a rolled segment from its batch headers (invariant 35). Does
+        nothing for the active segment, whose entries are in memory. Raises DamageError."""
         if self.store.is_open:
             return
         with self._rebuild_lock:
@@ -229,10 +236,11 @@ class Segment:
             copy.time_index.add(
                 TimeEntry(copy.tail.next_offset, copy.max_timestamp_ms, copy.append_timestamp_ms)
             )
-            with suppress(OSError):  # then the entries stay in memory
+            with suppress(OSError):  # If the write fails, the entries stay in memory.
                 self.offset_index.replace(copy.offset_index.pending())
                 self.time_index.replace(copy.time_index.pending())
-                if not self._files.exists(self.store.path):  # the segment was removed meanwhile
+                # The segment was deleted in the meantime.
+                if not self._files.exists(self.store.path):
                     self.offset_index.clear()
                     self.time_index.clear()
 
@@ -242,12 +250,12 @@ class Segment:
         except DamageError:
             first = None
         if first is None or first.header.base_offset != entry.offset:
-            raise IndexDamagedError(f"no batch {entry.offset} at {entry.position}")
+            raise IndexDamagedError(f"no batch with offset {entry.offset} at byte {entry.position}")
 
     def read(self, offset: int, bytes_max: int, end_offset: int, verified_end: int) -> bytes:
-        """Complete frames, starting with the batch that holds ``offset``; see ``Log.read``. Both
-        checksums are verified for batches below ``verified_end``. Raises DamageError,
-        FileNotFoundError."""
+        """Read complete frames, starting with the batch that contains ``offset``. The limits are
+        those of ``Log.read``. Both checksums are verified for batches below ``verified_end``.
+        Raises DamageError and FileNotFoundError."""
         tail = self.tail
         positions, bases = self._recent
         if bases and bases[0] <= offset:
@@ -269,7 +277,8 @@ class Segment:
             if offset >= verified_end:
                 with self.store.reading() as file:
                     return file.read(start, end - start)
-            bytes_max = end - start  # so nothing is read in vain, and nothing has to be cut off
+            # Read exactly these frames, so that no bytes have to be discarded.
+            bytes_max = end - start
         return self._read_cold(offset, bytes_max, end_offset, verified_end)
 
     def _read_cold(self, offset: int, bytes_max: int, end_offset: int, verified_end: int) -> bytes:
@@ -279,22 +288,23 @@ class Segment:
             while True:
                 length = min(wanted, self.size - start)
                 data = file.read(start, length)
-                if len(data) < length:  # something else truncated the file
-                    raise DamageError(start + len(data), "the file ends early")
+                if len(data) < length:  # Something else truncated the file.
+                    raise DamageError(start + len(data), "unexpected end of file")
                 used, cut_off = self._usable(data, offset, start, end_offset, verified_end)
                 if used or not cut_off:
                     return data if used == len(data) else data[:used]
                 # The first batch is larger than the requested size.
                 first = next(walk_headers(file, start, self.size))
                 if first.end - start <= len(data):
-                    raise DamageError(start, "batch is damaged")
+                    raise DamageError(start, "the batch is corrupt")
                 wanted = first.end - start
 
     def _usable(
         self, data: bytes, offset: int, start: int, end_offset: int, verified_end: int
     ) -> tuple[int, bool]:
-        """(size of the complete frames that end at or below end_offset, true if the data ends
-        within a frame). Raises DamageError unless the first frame holds ``offset``."""
+        """Return the size of the complete frames that end at or below ``end_offset``, and whether
+        the data ends within a frame. Raises DamageError if the first frame does not contain
+        ``offset``."""
         used = 0
         for placed in scan_buffer(data, start, verify_below=verified_end):
             if used == 0 and not placed.header.base_offset <= offset < placed.header.next_offset:
@@ -306,9 +316,12 @@ class Segment:
 
     # -- loading and rebuilding ----------------------------------------------------------------
     def resume_indexes(self, file: File, end_offset: int, end: int, interval: int) -> None:
-        """Load a segment whose frames below ``end_offset`` can be trusted: keep the index entries
-        that are correct, and read the headers after the last of them. Afterwards ``tail`` is at
-        ``end_offset``, or at the last batch boundary before it. Raises DamageError, OSError."""
+        """Load a segment whose frames below ``end_offset`` are trusted.
+
+        This keeps the valid index entries and reads the batch headers after the last of them.
+        Afterwards ``tail`` is at ``end_offset``, or at the last batch boundary before it. Raises
+        DamageError and OSError.
+        """
         self._forget()
         self.offset_index.open()
         self.time_index.open()
@@ -321,7 +334,7 @@ class Segment:
                 self._check_entry(file, last, end)
                 times = self.time_index.last
                 if times is None or times.offset != last.offset:
-                    raise IndexDamagedError("the indexes do not end together")
+                    raise IndexDamagedError("the two indexes end at different offsets")
                 start = last.position
                 self.max_timestamp_ms = times.max_timestamp_ms
                 self.append_timestamp_ms = times.append_timestamp_ms
@@ -339,7 +352,7 @@ class Segment:
                 return
             self.note_placed(placed, interval)
             if placed.header.next_offset == end_offset:
-                return  # do not even read what follows: it cannot be trusted
+                return  # Do not read the following bytes, because they are not trusted.
 
     def _forget(self, *, clear_files: bool = False) -> None:
         self.tail = Tail(self.base_offset, 0)
@@ -352,8 +365,8 @@ class Segment:
             self.time_index.clear()
 
     def load_times(self, end_offset: int) -> None:
-        """Load the largest timestamps of a closed segment that ends at ``end_offset`` from its time
-        index, or from its batch headers. Raises DamageError, FileNotFoundError."""
+        """Load the largest timestamps of a rolled segment that ends at ``end_offset``, from its
+        time index or else from its batch headers. Raises DamageError and FileNotFoundError."""
         if self.append_timestamp_ms != NO_TIMESTAMP_MS:
             return
         last = self._closing_entry()
@@ -366,7 +379,7 @@ class Segment:
             self.append_timestamp_ms = last.append_timestamp_ms
 
     def load_first_append_ms(self) -> int:
-        """The append time of the first batch of a segment that is not empty. Raises DamageError,
+        """Return the append time of the first batch of a non-empty segment. Raises DamageError and
         OSError."""
         if self.first_append_ms is None:
             with self.store.reading() as file:
@@ -381,14 +394,14 @@ class Segment:
             return None
 
     def truncate(self, offset: int, interval: int) -> None:
-        """Cut everything from ``offset`` onwards and sync. The segment must be open for writing.
-        Raises DamageError, OSError."""
+        """Truncate the segment at ``offset`` and sync it. The segment must be open for writing.
+        Raises DamageError and OSError."""
         with self.store.writable() as file:
             self.resume_indexes(file, offset, self.store.size, interval)
         self.store.truncate(self.tail.position)
 
     def position_before_time(self, timestamp_ms: int, *, by_append_time: bool) -> int:
-        """A position before all batches that have this timestamp or a later one. Raises
+        """Return a position that precedes every batch with this timestamp or a later one. Raises
         DamageError."""
         with suppress(IndexDamagedError):
             entry = self.time_index.last_below_time(timestamp_ms, by_append_time=by_append_time)
@@ -398,5 +411,5 @@ class Segment:
         return 0
 
     def newest_ms(self, *, by_append_time: bool) -> int:
-        """The largest append time, or the largest timestamp from a producer."""
+        """Return the largest append time, or the largest producer timestamp."""
         return self.append_timestamp_ms if by_append_time else self.max_timestamp_ms

@@ -1,9 +1,9 @@
-"""The bytes of a segment: a file of frames, written at the end and read anywhere.
+"""The log file of a segment: frames that are appended at the end and can be read at any position.
 
-The open segment keeps one descriptor for writing and reading. It may be closed when the segment is
-idle and others need a descriptor (``open_files.py``). A closed segment opens its file for each
-read, so that thousands of segments need no descriptors, and a file can be removed while it is being
-read. Opening takes about 10 µs; a read that is not cached takes milliseconds.
+The active segment keeps one descriptor for writing and reading. That descriptor may be closed while
+the segment is idle and descriptors are scarce (see ``open_files.py``). A rolled segment opens its
+file for each read. Thousands of segments therefore need no descriptors, and a file can be deleted
+while it is being read. Opening takes about 10 µs, whereas an uncached read takes milliseconds.
 """
 
 import errno
@@ -14,29 +14,29 @@ from threading import Lock
 from millstream_server.runtime.system.interfaces import File
 from millstream_server.storage.segment.open_files import OpenFiles
 
-# Smaller files get no reserved blocks: most partitions stay small.
+# Files smaller than this get no preallocated blocks, because most partitions stay small.
 _RESERVE_FROM_BYTES = 64 * 1024
 
 
 class Store:
-    """One segment file. One thread at a time writes; any thread may read."""
+    """One segment file. Only one thread at a time may write, but any thread may read."""
 
     def __init__(self, files: OpenFiles, path: str) -> None:
         self._files = files
         self.path = path
-        # Size of the complete frames in the file. Readers use the segment's ``tail`` instead.
+        # The size of the complete frames in the file. Readers use the segment's ``tail`` instead.
         self.size = 0
-        # How much of that is known to be on the disk.
+        # The number of bytes that are known to be synced.
         self.synced_size = 0
         # True from ``create`` or ``open_for_writing`` until ``retire``.
         self.is_open = False
-        # See ``KeptFile``.
+        # True if the file was used recently (see ``KeptFile``).
         self.used = True
         self._file: File | None = None
         self._allocated = 0
         # True while the file may end with part of a failed write.
         self._torn = False
-        # Number of current users of the descriptor. After ``retire`` the last one closes it.
+        # The number of current users of the descriptor. After ``retire``, the last user closes it.
         self._users = 0
         self._lock = Lock()
 
@@ -49,11 +49,12 @@ class Store:
         self._files.keeps_open(self)
 
     def open_for_writing(self) -> None:
-        """Open an existing file, and take over its size."""
+        """Open an existing file for appends, and read its size."""
         self.is_open = True
         with self.writable() as file:
             self.size = file.size()
-            self._allocated = self.size + file.reserved()  # from an earlier process
+            # An earlier process may have preallocated space.
+            self._allocated = self.size + file.reserved()
 
     def measure(self) -> None:
         """Read the size of a file without keeping it open."""
@@ -62,8 +63,8 @@ class Store:
 
     @contextmanager
     def writable(self) -> Iterator[File]:
-        """The file, opened if necessary, which stays open during this context. Raises OSError, with
-        EBADF for a closed segment."""
+        """Provide the file for writing. It is reopened if necessary, and stays open during this
+        context. Raises OSError, with EBADF after ``retire``."""
         with self._lock:
             kept = self._file
         opened = self._files.open(self.path) if kept is None and self.is_open else None
@@ -74,7 +75,7 @@ class Store:
                 raise OSError(errno.EBADF, f"{self.path} is closed")
             if self._file is None:
                 self._file = opened
-            elif opened is not None:  # another thread has just opened it
+            elif opened is not None:  # Another thread has just opened the file.
                 opened.close()
                 opened = None
             file = self._file
@@ -89,7 +90,7 @@ class Store:
             self._leave(file)
 
     def append(self, buffers: Sequence[bytes | memoryview], size: int) -> None:
-        """Write ``size`` bytes at the end. After an OSError call ``cut_torn_tail``."""
+        """Append ``size`` bytes. After an OSError, the caller must call ``cut_torn_tail``."""
         with self.writable() as file:
             self._torn = True
             file.write(self.size, buffers)
@@ -98,12 +99,12 @@ class Store:
 
     @property
     def reserved_bytes(self) -> int:
-        """Disk space that is reserved after the end of the file for future appends."""
+        """The disk space that is preallocated after the end of the file."""
         return max(0, self._allocated - self.size)
 
     def reserve(self, ahead_max: int) -> None:
-        """Reserve as many bytes after the end as the file has, up to ``ahead_max``. Does nothing
-        while at least half of that is reserved."""
+        """Preallocate as many bytes as the file already has, up to ``ahead_max``. Does nothing
+        while at least half of that amount is still preallocated."""
         ahead = min(ahead_max, self.size)
         if ahead >= _RESERVE_FROM_BYTES and self.reserved_bytes < ahead // 2:
             begin, end = self.size + self.reserved_bytes, self.size + ahead
@@ -112,9 +113,9 @@ class Store:
             self._allocated = end
 
     def cut_torn_tail(self) -> None:
-        """Cut what a failed write left after the last complete append (invariant 33). Raises
-        OSError; then the file is unusable."""
-        if not self._torn:  # nothing was written
+        """Truncate the bytes that a failed write left after the last complete append (invariant
+        33). Raises OSError, in which case the file is unusable."""
+        if not self._torn:  # Nothing was written.
             return
         with self.writable() as file:
             if file.size() != self.size:
@@ -123,7 +124,7 @@ class Store:
             self._torn = False
 
     def truncate(self, size: int) -> None:
-        """Cut the file to ``size`` bytes and sync it."""
+        """Truncate the file to ``size`` bytes and sync it."""
         with self.writable() as file:
             file.truncate(size)
             self.size = size
@@ -132,7 +133,7 @@ class Store:
             self.synced_size = size
 
     def sync(self) -> None:
-        """Sync everything written so far, with fdatasync. Raises OSError: fatal (invariant 32)."""
+        """Sync all written bytes with fdatasync. Raises OSError, which is fatal (invariant 32)."""
         target = self.size
         if self.synced_size < target:
             with self.writable() as file:
@@ -140,7 +141,7 @@ class Store:
             self.synced_size = target
 
     def release_reserve(self) -> None:
-        """Free the blocks reserved after the end."""
+        """Free the preallocated blocks."""
         if self.reserved_bytes:
             with self.writable() as file:
                 file.truncate(self.size)
@@ -148,8 +149,8 @@ class Store:
 
     @contextmanager
     def reading(self) -> Iterator[File]:
-        """The file for reading. It stays readable if it is retired or removed in this context.
-        Raises FileNotFoundError if it was removed before."""
+        """Provide the file for reading. It stays readable even if it is retired or deleted during
+        this context. Raises FileNotFoundError if it was deleted earlier."""
         with self._lock:
             file = self._file if self.is_open else None
             if file is not None:
@@ -177,14 +178,15 @@ class Store:
             self._files.closed(self)
 
     def close_if_quiet(self) -> bool:
-        """See ``KeptFile``."""
+        """Close the file unless it is in use or has unsynced bytes. Returns True if it is
+        closed."""
         with self._lock:
             if self._file is None:
                 return True
             if self._users or self._torn or self.synced_size < self.size:
                 return False
             if self.reserved_bytes:
-                with suppress(OSError):  # harmless: it only uses disk space
+                with suppress(OSError):  # A failure only wastes disk space.
                     self._file.truncate(self.size)
                     self._allocated = 0
             self._close(self._file)
