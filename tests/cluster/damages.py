@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from millstream_server.runtime.system.production import SystemFiles
-from millstream_server.storage.segment.scan import DamageError, scan_batches
+from millstream_server.storage.segment.scan import CorruptSegmentError, scan_batches
 
 BLOCK_BYTES = 4096
 Change = Callable[[bytearray, random.Random], None]
@@ -119,7 +119,7 @@ def is_sound(folder: Path) -> bool:
                 if next_offset not in (None, base_offset):
                     return False
                 next_offset = end_offset
-    except (DamageError, FileNotFoundError):
+    except (CorruptSegmentError, FileNotFoundError):
         return False
     return bool(paths)
 

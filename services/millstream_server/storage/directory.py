@@ -22,19 +22,22 @@ from threading import Lock
 from millstream_server.runtime.system.checkpoint import TEMPORARY_SUFFIX
 from millstream_server.runtime.system.folders import make_durable_folder
 from millstream_server.runtime.system.interfaces import Clock, Files, RunAll, run_in_turn
+from millstream_server.storage.checkpoints.epoch_checkpoint import EpochCheckpoint
 from millstream_server.storage.checkpoints.folder_checkpoints import (
     DirectoryIdentity,
     FolderCheckpoints,
     check_identity,
 )
-from millstream_server.storage.checkpoints.log_epochs import LogEpochs
-from millstream_server.storage.checkpoints.log_mark import (
-    mark_cut,
-    mark_rot,
-    read_mark,
-    remove_mark,
+from millstream_server.storage.checkpoints.offset_checkpoint import (
+    CheckpointedOffsets,
+    OffsetCheckpoint,
 )
-from millstream_server.storage.checkpoints.recovery_points import LogPoints, Points
+from millstream_server.storage.checkpoints.recovery_marker import (
+    mark_corrupt,
+    mark_truncated,
+    read_marker,
+    remove_marker,
+)
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.log.log_files import DirectoryParts, LogFiles, LogState
 from millstream_server.storage.log.new_folders import NewFolders
@@ -48,7 +51,7 @@ from millstream_server.storage.model.errors import (
     LogDamagedError,
     StorageError,
 )
-from millstream_server.storage.model.health import DirectoryHealth, is_refusal
+from millstream_server.storage.model.health import DirectoryHealth, is_temporary
 from millstream_server.storage.model.log_key import LogKey
 from millstream_server.storage.model.producers import ProducerTable
 from millstream_server.storage.segment.names import SegmentName
@@ -105,7 +108,7 @@ class LogDirectory:
         # True if ``close`` finished under ``previous_node_epoch``, or the directory is new.
         self.clean_shutdown = False
         # True once the controller knows whether the last shutdown was clean.
-        self._stop_reported = False
+        self._shutdown_reported = False
         # The progress and result of recovery.
         self.recovery = RecoveryProgress()
         # Other threads add and remove logs. Use this for lookups, and ``all_logs()`` to iterate.
@@ -117,10 +120,10 @@ class LogDirectory:
         self._clock = clock
         self._random = random
         self._checkpoints = FolderCheckpoints(files, path)
-        self._epochs = LogEpochs(files, path)
+        self._epochs = EpochCheckpoint(files, path)
         # Epochs are saved first, because recovery does not scan for epochs below a saved recovery
         # point.
-        self._points = LogPoints(files, path, before_save=self._epochs.save)
+        self._offsets = OffsetCheckpoint(files, path, before_save=self._epochs.save)
         self._node_epoch = 0
         # Deleted files and folders whose disk space is not free yet.
         self.trash = Trash(files, clock, self.health)
@@ -131,18 +134,18 @@ class LogDirectory:
         self._parts = DirectoryParts(
             files,
             self.health,
-            self._points,
+            self._offsets,
             self._epochs,
             self._new_folders,
             self.trash,
             self.retention_due,
             config.recovery_point_bytes,
-            self._need_format,
+            self._require_format,
         )
         # Guards format upgrades. In page-cache mode the event loop writes too.
-        self._noting_format = Lock()
+        self._format_lock = Lock()
         # Protects shared state while several logs are recovered in parallel.
-        self._recovering = Lock()
+        self._recovery_lock = Lock()
         # The epoch files of an older version, whose content is now in ``_epochs``.
         self._old_epochs: list[str] = []
 
@@ -163,8 +166,8 @@ class LogDirectory:
             self.previous_node_epoch = recorded
             self._node_epoch = recorded or 0
             self.clean_shutdown = is_new or marker == self._node_epoch
-            self._stop_reported = self.clean_shutdown
-            self._points.load()
+            self._shutdown_reported = self.clean_shutdown
+            self._offsets.load()
             self._epochs.load()
             self._new_folders.sync()  # Folders that an earlier process created may not be synced.
             self._collect_leftovers(names)
@@ -173,7 +176,7 @@ class LogDirectory:
                 [partial(self._recover_log, name, key, progress) for name, key in keys.items()]
             )
             self.cut_logs.sort()
-            self.save_points()
+            self.save_checkpoints()
             self._remove_old_epochs()
             self._files.keep_reserve(self.path, self.config.reserved_descriptors)
         except OSError as error:
@@ -198,17 +201,17 @@ class LogDirectory:
         self.directory_id = bytes.fromhex(identity.directory_id)
         return is_new
 
-    def _need_format(self, version: int) -> None:
+    def _require_format(self, version: int) -> None:
         """Durably raise the directory's format version, so that older versions of Millstream no
         longer open it. Raises StorageError."""
-        with self._noting_format:
+        with self._format_lock:
             if self._identity.format_version >= version:
                 return
             newer = replace(self._identity, format_version=version)
             try:
                 self._checkpoints.write_identity(newer)
             except OSError as error:
-                raise self.health.refusal("updating the format version", error) from error
+                raise self.health.error_for("updating the format version", error) from error
             self._identity = newer
 
     def _collect_leftovers(self, names: Iterable[str]) -> None:
@@ -236,7 +239,7 @@ class LogDirectory:
         self, name: str, key: LogKey, progress: Callable[[RecoveryProgress], None] | None
     ) -> None:
         def report(scanned_bytes: int) -> None:
-            with self._recovering:
+            with self._recovery_lock:
                 now = self.recovery
                 self.recovery = replace(now, scanned_bytes=now.scanned_bytes + scanned_bytes)
                 if progress is not None:
@@ -246,45 +249,45 @@ class LogDirectory:
             self._files,
             f"{self.path}/{name}",
             self.config.log_defaults,
-            self._points.get(name),
+            self._offsets.get(name),
             self._epochs.get(name),
             clean=self.clean_shutdown,
             report=report,
-            before_cut=partial(self._mark_cut, f"{self.path}/{name}"),
+            before_truncate=partial(self._mark_truncated, f"{self.path}/{name}"),
         ).run()
-        with self._recovering:
+        with self._recovery_lock:
             now = self.recovery
             self.recovery = replace(
                 now,
                 logs_done=now.logs_done + 1,
-                cut_bytes=now.cut_bytes + recovered.cut_bytes,
-                damaged_logs=now.damaged_logs + (recovered.state.damage is not None),
+                cut_bytes=now.cut_bytes + recovered.truncated_bytes,
+                damaged_logs=now.damaged_logs + (recovered.state.corruption is not None),
             )
-            if recovered.lost_tail or recovered.state.damage is not None:
+            if recovered.lost_tail or recovered.state.corruption is not None:
                 self.cut_logs.append(key)
             self._adopt(key, self.config.log_defaults, recovered)
             if progress is not None:
                 progress(self.recovery)
 
-    def _mark_cut(self, folder: str) -> None:
+    def _mark_truncated(self, folder: str) -> None:
         # The next start will find nothing to truncate. The marker lets it report the truncation if
         # this process exits before it has reported it to the controller.
         try:
-            mark_cut(self._files, folder)
+            mark_truncated(self._files, folder)
         except OSError as error:
-            if not is_refusal(error):
+            if not is_temporary(error):
                 raise
             # There is no space for the marker. Without a node epoch, no log of this directory
             # counts as in sync.
-            with self._recovering:
+            with self._recovery_lock:
                 self._checkpoints.forget_node_epoch()
 
     def _adopt(self, key: LogKey, config: LogConfig, recovered: RecoveredLog) -> Log:
         path = f"{self.path}/{key.folder_name}"
         log = Log(LogFiles(key, path, config, recovered.state, self._parts))
-        if recovered.state.damage is None:
+        if recovered.state.corruption is None:
             self._epochs.put(key.folder_name, log.epochs)
-            log.files.put_points()
+            log.files.update_checkpoint()
             if recovered.old_epochs_path is not None:
                 self._old_epochs.append(recovered.old_epochs_path)
         self.logs[key] = log
@@ -325,33 +328,33 @@ class LogDirectory:
             self.logs[key].configure(config)
             return self.logs[key]
         name = key.folder_name
-        self._points.expect(name)
+        self._offsets.expect(name)
         self._epochs.expect(name)
         try:
             if self._files.exists(f"{self.path}/{name}"):
                 return self._adopt(key, config, self._recover_existing(name, config))
-            return self._make_log(key, config)
+            return self._create_empty_log(key, config)
         except OSError as error:
-            half_made = self.logs.pop(key, None)
-            if half_made is not None:
-                half_made.files.retire()
-            raise self.health.refusal("creating a log", error) from error
+            incomplete = self.logs.pop(key, None)
+            if incomplete is not None:
+                incomplete.files.retire()
+            raise self.health.error_for("creating a log", error) from error
 
     def _recover_existing(self, name: str, config: LogConfig) -> RecoveredLog:
         """Recover a log that an earlier, failed attempt to create it left incomplete."""
         self._new_folders.add()
-        known = self._points.get(name), self._epochs.get(name)
+        known = self._offsets.get(name), self._epochs.get(name)
         return LogRecovery(self._files, f"{self.path}/{name}", config, *known, clean=False).run()
 
-    def _make_log(self, key: LogKey, config: LogConfig) -> Log:
+    def _create_empty_log(self, key: LogKey, config: LogConfig) -> Log:
         """Create an empty log. Its files become durable with the first sync of its records."""
         name = key.folder_name
-        points = self._points.get(name) or Points(0, 0)
+        offsets = self._offsets.get(name) or CheckpointedOffsets(0, 0)
         # The log had synced records, which are now missing.
-        if points.recovery_point > points.start_offset:
+        if offsets.recovery_point > offsets.start_offset:
             self._files.make_directory(f"{self.path}/{name}")
             return self._adopt(key, config, self._recover_existing(name, config))
-        folder, start = f"{self.path}/{name}", points.start_offset
+        folder, start = f"{self.path}/{name}", offsets.start_offset
         self._files.make_directory(folder)
         self._new_folders.add()
         segment = Segment(self._files, folder, SegmentName(start))
@@ -383,19 +386,19 @@ class LogDirectory:
         except OSError as error:
             # The folder was not renamed. The log stays registered, so a corrupt log stays offline.
             log.files.is_moving = False
-            raise self.health.refusal("renaming a log's folder", error) from error
+            raise self.health.error_for("renaming a log's folder", error) from error
         del self.logs[log.key]
         log.files.retire()
-        self._points.drop(name)
+        self._offsets.drop(name)
         self._epochs.drop(name)
         if not damaged:
             self.trash.take([aside], self.config.deleted_log_keep_ms)
         try:
             self._files.sync_directory(self.path)
         except OSError as error:
-            raise self.health.refusal("renaming a log's folder", error) from error
+            raise self.health.error_for("renaming a log's folder", error) from error
         # On a full disk this does nothing. Checkpoint entries without a log are harmless.
-        self.save_points()
+        self.save_checkpoints()
         return True
 
     def cut_damaged_log(self, topic_id: bytes, partition: int) -> Log:
@@ -408,12 +411,12 @@ class LogDirectory:
         self.health.check()
         old = self.logs[topic_id, partition]
         name = old.key.folder_name
-        known = self._points.get(name)
+        known = self._offsets.get(name)
         try:
             # Lower the recovery point first, because it asserts that the bytes below it are valid.
             if known is not None:
-                self._points.put(name, Points(known.start_offset, known.start_offset))
-                self._points.save()
+                self._offsets.put(name, CheckpointedOffsets(known.start_offset, known.start_offset))
+                self._offsets.save()
             recovered = LogRecovery(
                 self._files,
                 old.path,
@@ -421,13 +424,13 @@ class LogDirectory:
                 known,
                 self._epochs.get(name),
                 clean=False,
-                cut_rot=True,
+                truncate_corrupt=True,
             ).run()
         except OSError as error:
-            raise self.health.refusal("truncating a corrupt log", error) from error
+            raise self.health.error_for("truncating a corrupt log", error) from error
         old.files.retire()
         log = self._adopt(old.key, old.config, recovered)
-        self.save_points()
+        self.save_checkpoints()
         return log
 
     # -- epochs, checkpoints and shutdown ---------------------------------------------------------
@@ -443,11 +446,11 @@ class LogDirectory:
             for key in self.cut_logs:
                 log = self.logs.get(key)
                 if log is not None and not isinstance(log.failure, LogDamagedError):
-                    remove_mark(self._files, log.path)
+                    remove_marker(self._files, log.path)
         except OSError as error:
-            raise self.health.refusal("recording the node epoch", error) from error
+            raise self.health.error_for("recording the node epoch", error) from error
         self._node_epoch = epoch
-        self._stop_reported = True
+        self._shutdown_reported = True
 
     def mark_damaged_log(self, topic_id: bytes, partition: int) -> None:
         """Record durably that a log is corrupt, in case the process exits before ``set_aside_log``
@@ -457,11 +460,11 @@ class LogDirectory:
         if not isinstance(log.failure, LogDamagedError):
             return
         try:
-            mark = read_mark(self._files, log.path)
-            if mark is None or mark.rot is None:
-                mark_rot(self._files, log.path, log.failure)
+            marker = read_marker(self._files, log.path)
+            if marker is None or marker.corruption is None:
+                mark_corrupt(self._files, log.path, log.failure)
         except OSError as error:
-            raise self.health.refusal("marking a log as corrupt", error) from error
+            raise self.health.error_for("marking a log as corrupt", error) from error
 
     def begin_epochs(self, histories: Mapping[Log, EpochHistory]) -> None:
         """Durably save the histories from ``LogFiles.epochs_with``, all in one write (invariant 9).
@@ -473,20 +476,20 @@ class LogDirectory:
         try:
             self._epochs.save({log.key.folder_name: new for log, new in changed.items()})
         except OSError as error:
-            raise self.health.refusal("beginning a leader epoch", error) from error
+            raise self.health.error_for("beginning a leader epoch", error) from error
         for log, history in changed.items():
             log.epoch_begun(history)
 
-    def save_points(self) -> None:
+    def save_checkpoints(self) -> None:
         """Save the epoch and offset checkpoints. ``DirectoryWriter`` calls this after each job.
         Raises DirectoryOfflineError."""
         try:
             self._epochs.save()
-            self._points.save()
+            self._offsets.save()
         except OSError as error:
-            refusal = self.health.refusal("writing recovery points", error)
-            if refusal is self.health.failure:
-                raise refusal from error
+            failure = self.health.error_for("writing recovery points", error)
+            if failure is self.health.failure:
+                raise failure from error
 
     def close(self) -> None:
         """Sync all logs, write the producer snapshots, the checkpoints and the clean-shutdown
@@ -503,7 +506,7 @@ class LogDirectory:
                     self.mark_damaged_log(*log.key)
                 elif log.failure is None:
                     log.files.flush(save=False)
-                    log.files.put_points()
+                    log.files.update_checkpoint()
                     if log.recovery_point != log.written_end_offset:
                         unclean.append(log.key)
                     with suppress(OSError):  # A failure only wastes disk space.
@@ -516,8 +519,8 @@ class LogDirectory:
         self._files.close()
         if not unclean and self.health.failure is None:
             try:
-                self._points.save()
-                if self._stop_reported:
+                self._offsets.save()
+                if self._shutdown_reported:
                     self._checkpoints.write_clean_shutdown(self._node_epoch)
             except OSError as error:
-                self.health.refusal("writing the clean-shutdown marker", error)
+                self.health.error_for("writing the clean-shutdown marker", error)

@@ -198,7 +198,7 @@ class DirectoryWriter:
             if log.failure is not None or log.written_end_offset == log.recovery_point:
                 continue
             since = behind[log] = self._behind_since_ms.get(log, now_ms)
-            if now_ms - since >= self._patience_ms(log):
+            if now_ms - since >= self._flush_delay_ms(log):
                 due.append(log)
         self._behind_since_ms = behind
         if due and not self._maintaining:
@@ -224,7 +224,7 @@ class DirectoryWriter:
         jobs = [partial(flush, log) for log in logs]
         self.run(logs[0], lambda: self._directory.run_all(jobs), flushed)
 
-    def _patience_ms(self, log: Log) -> int:
+    def _flush_delay_ms(self, log: Log) -> int:
         if log.config.flush_mode is FlushMode.FSYNC:
             return self._config.recovery_point_interval_ms
         if log.files.unflushed_bytes >= self._config.recovery_point_bytes:
@@ -307,7 +307,7 @@ class DirectoryWriter:
         self._begin_epochs(beginning)
         self._directory.health.begin_operation()
         try:
-            self._directory.save_points()
+            self._directory.save_checkpoints()
         except StorageError:
             # The appends are safe without the checkpoint. Later operations will find the directory
             # offline.

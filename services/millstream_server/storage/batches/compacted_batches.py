@@ -27,10 +27,10 @@ from millstream_server.storage.model.config import BATCH_BYTES_MAX
 
 # The producer epoch that identifies a merged batch. A merged batch has no producer id, and no other
 # batch without a producer id has a producer epoch.
-_JOINED = 1
+_MERGED = 1
 # Batches are merged up to this size, because many small batches take more space and are slower to
 # read.
-_JOINED_BYTES = 256 * 1024
+_MERGED_BYTES = 256 * 1024
 # An allowance for the batch header, and for the overhead of compressing an incompressible payload.
 _FRAMING_BYTES = 64 * 1024
 _ROW_BYTES = 16
@@ -51,7 +51,7 @@ class _Row(NamedTuple):
 
 
 @dataclass(slots=True)
-class _Joined:
+class _Merged:
     """A new batch that is being filled."""
 
     # The header from which the new batch takes all fields that are not listed below.
@@ -77,7 +77,7 @@ class BatchCompactor:
         self._keeps = keeps
         self._keeps_header = keeps_header
         self._log_append_time = log_append_time
-        self._joined: _Joined | None = None
+        self._merged: _Merged | None = None
 
     def add(self, batch: bytes, header: BatchHeader) -> list[bytes]:
         """Process the next batch, and return the new batches that are complete."""
@@ -88,33 +88,33 @@ class BatchCompactor:
             return [*self.finish(), batch]
         whole = len(rows) == header.record_count or header.is_control
         if self._keeps_header(header.base_offset):
-            kept = batch if whole else _thinned(header, rows)
+            kept = batch if whole else _with_only(header, rows)
             if kept is not None:
                 return [*self.finish(), kept]
             if header.is_kafka:
                 return self._split(header, rows)
             # The records are kept without the producer id and sequence numbers. If the producer
             # still retries the batch, it receives an error.
-        elif has_records and whole and header.size >= _JOINED_BYTES:
+        elif has_records and whole and header.size >= _MERGED_BYTES:
             return [*self.finish(), batch]
         done = [] if self._fits(header, has_rows=bool(rows)) else self.finish()
-        return done + self._join(header, rows)
+        return done + self._merge(header, rows)
 
     def skip(self, header: BatchHeader) -> list[bytes]:
         """Like ``add``, for a batch whose records are all removed."""
         done = [] if self._fits(header, has_rows=False) else self.finish()
-        return done + self._join(header, ())
+        return done + self._merge(header, ())
 
     def finish(self) -> list[bytes]:
         """Complete and return the batch that is being filled, if there is one."""
-        joined, self._joined = self._joined, None
-        if joined is None:
+        merged, self._merged = self._merged, None
+        if merged is None:
             return []
-        like = joined.like
-        if joined.rows:
-            like = like._replace(base_timestamp_ms=joined.rows[0].timestamp_ms)
-        payload = _payload(joined.rows, like, joined.next_offset)
-        return [_build(payload, joined.rows, like, joined.next_offset)]
+        like = merged.like
+        if merged.rows:
+            like = like._replace(base_timestamp_ms=merged.rows[0].timestamp_ms)
+        payload = _payload(merged.rows, like, merged.next_offset)
+        return [_build(payload, merged.rows, like, merged.next_offset)]
 
     def _split(self, header: BatchHeader, rows: Sequence[_Row]) -> list[bytes]:
         """Split one batch into several. The batch for the last offset keeps the producer id and
@@ -123,7 +123,7 @@ class BatchCompactor:
         before = [row for row in rows if row.offset < header.last_offset]
         last = rows[len(before) :]
         done = self.finish()
-        done += self._join(header._replace(last_offset_delta=header.last_offset_delta - 1), before)
+        done += self._merge(header._replace(last_offset_delta=header.last_offset_delta - 1), before)
         like = header._replace(
             base_offset=header.last_offset,
             base_sequence=header.last_sequence | header.base_sequence & RETYPED,
@@ -133,11 +133,11 @@ class BatchCompactor:
         return [*done, *self.finish(), _build(payload, last, like, header.next_offset)]
 
     def _fits(self, header: BatchHeader, *, has_rows: bool) -> bool:
-        joined = self._joined
-        if joined is None:
+        merged = self._merged
+        if merged is None:
             return True
-        like = joined.like
-        if joined.rows and (
+        like = merged.like
+        if merged.rows and (
             has_append_time(like, self._log_append_time)
             or is_retyped(header) != is_retyped(like)
             or (has_rows and header.codec != like.attributes)
@@ -146,33 +146,33 @@ class BatchCompactor:
         span = header.next_offset - like.base_offset
         return header.leader_epoch == like.leader_epoch and span <= _OFFSETS_MAX
 
-    def _join(self, header: BatchHeader, rows: Sequence[_Row]) -> list[bytes]:
+    def _merge(self, header: BatchHeader, rows: Sequence[_Row]) -> list[bytes]:
         done: list[bytes] = []
-        joined = self._joined or self._begin(header, header.base_offset)
-        if rows and not joined.rows:  # So far the merged batch covers offsets but has no records.
-            joined.like = joined.like._replace(
+        merged = self._merged or self._begin(header, header.base_offset)
+        if rows and not merged.rows:  # So far the merged batch covers offsets but has no records.
+            merged.like = merged.like._replace(
                 attributes=header.codec,
                 append_timestamp_ms=header.append_timestamp_ms,
                 base_sequence=header.base_sequence & RETYPED,
             )
         for row in rows:
-            if joined.rows and (
-                joined.size >= _JOINED_BYTES
-                or abs(row.timestamp_ms - joined.rows[0].timestamp_ms) > _TIME_DELTA_MAX
+            if merged.rows and (
+                merged.size >= _MERGED_BYTES
+                or abs(row.timestamp_ms - merged.rows[0].timestamp_ms) > _TIME_DELTA_MAX
             ):
-                joined.next_offset = row.offset
+                merged.next_offset = row.offset
                 done += self.finish()
-                joined = self._begin(header, row.offset)
-            joined.rows.append(row)
-            joined.size += column_bytes(row.key, row.value, row.headers)
-        joined.next_offset = header.next_offset
-        if header.append_timestamp_ms > joined.like.append_timestamp_ms:
-            joined.like = joined.like._replace(append_timestamp_ms=header.append_timestamp_ms)
+                merged = self._begin(header, row.offset)
+            merged.rows.append(row)
+            merged.size += column_bytes(row.key, row.value, row.headers)
+        merged.next_offset = header.next_offset
+        if header.append_timestamp_ms > merged.like.append_timestamp_ms:
+            merged.like = merged.like._replace(append_timestamp_ms=header.append_timestamp_ms)
         return done
 
-    def _begin(self, header: BatchHeader, base_offset: int) -> _Joined:
-        self._joined = _Joined(_without_producer(header, base_offset), header.next_offset)
-        return self._joined
+    def _begin(self, header: BatchHeader, base_offset: int) -> _Merged:
+        self._merged = _Merged(_without_producer(header, base_offset), header.next_offset)
+        return self._merged
 
 
 def column_bytes(key: bytes | None, value: bytes | None, headers: RecordHeaders) -> int:
@@ -183,7 +183,7 @@ def column_bytes(key: bytes | None, value: bytes | None, headers: RecordHeaders)
     return size
 
 
-def _thinned(header: BatchHeader, rows: Sequence[_Row]) -> bytes | None:
+def _with_only(header: BatchHeader, rows: Sequence[_Row]) -> bytes | None:
     """Rebuild a batch with only these records, or return None if consumers would reject the result.
     The batch can grow, because offsets with gaps must be stored explicitly, and the timestamps in a
     Kafka batch can be far apart."""
@@ -199,7 +199,7 @@ def _thinned(header: BatchHeader, rows: Sequence[_Row]) -> bytes | None:
 def is_joined(header: BatchHeader) -> bool:
     """Return True if compaction merged this batch from several. Another replica's log may end
     inside it, where one of the original batches ended."""
-    return not header.producer_id and header.producer_epoch == _JOINED
+    return not header.producer_id and header.producer_epoch == _MERGED
 
 
 def from_offset(batch: bytes, header: BatchHeader, offset: int) -> bytes:
@@ -215,7 +215,7 @@ def _without_producer(header: BatchHeader, base_offset: int) -> BatchHeader:
         base_offset=base_offset,
         attributes=header.codec,
         producer_id=0,
-        producer_epoch=_JOINED,
+        producer_epoch=_MERGED,
         base_sequence=header.base_sequence & RETYPED,
     )
 

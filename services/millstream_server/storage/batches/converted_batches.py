@@ -47,13 +47,13 @@ def to_columnar(batch: bytes, header: BatchHeader) -> list[Part]:
 
 
 def _part_starts(header: BatchHeader, columns: Columns) -> Iterator[int]:
-    room = first_ms = 0
+    bytes_left = first_ms = 0
     for time_ms, index, key, value, headers in _records(header, columns):
         size = column_bytes(key, value, headers)
-        if size > room or abs(time_ms - first_ms) > TIMESTAMP_DELTA_MS_MAX:
+        if size > bytes_left or abs(time_ms - first_ms) > TIMESTAMP_DELTA_MS_MAX:
             yield index
-            room, first_ms = _PART_BYTES, time_ms
-        room -= size
+            bytes_left, first_ms = _PART_BYTES, time_ms
+        bytes_left -= size
 
 
 def _columnar(header: BatchHeader, columns: Columns, start: int, end: int) -> Part:

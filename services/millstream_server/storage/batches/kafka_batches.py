@@ -45,8 +45,8 @@ _PLACE = struct.Struct(">qii")
 # and attributes.
 _STORED = struct.Struct("<xI10xQxIxQ6xI")
 # The framing of snappy-java: a magic number and two versions, followed by length-prefixed blocks.
-_XERIAL_MARK = b"\x82SNAPPY\0"
-_XERIAL_HEAD = _XERIAL_MARK + struct.pack(">ii", 1, 1)
+_XERIAL_MAGIC = b"\x82SNAPPY\0"
+_XERIAL_HEAD = _XERIAL_MAGIC + struct.pack(">ii", 1, 1)
 _XERIAL_BLOCK_BYTES = 32 * 1024
 
 
@@ -95,7 +95,7 @@ def records_of(batch: bytes, header: BatchHeader, bytes_max: int = UNCOMPRESSED_
     of ``decompress``."""
     body = batch[header.payload_start + RECORDS_AT :]
     codec = header.attributes & CODEC_MASK
-    if codec != SNAPPY or not body.startswith(_XERIAL_MARK):
+    if codec != SNAPPY or not body.startswith(_XERIAL_MAGIC):
         return decompress(codec, body, bytes_max)
     records = bytearray()
     position = len(_XERIAL_HEAD)
@@ -130,7 +130,7 @@ def unwrap(run_data: bytes, log_append_time: bool) -> list[bytes | memoryview] |
                 return None
             place = _PLACE.pack(offset, end - payload - UNCOUNTED_BYTES, epoch)
             if log_append_time:
-                dated = _dated(view[payload:end], append_ms)
+                dated = _with_append_time(view[payload:end], append_ms)
                 pieces += (place + dated, view[payload + RECORDS_AT : end])
             else:
                 pieces += (place, view[payload + MAGIC_AT : end])
@@ -150,7 +150,7 @@ def _after_tag(data: bytes, position: int) -> tuple[int, int]:
     return position + 1, position + 1 + (length | byte << shift)
 
 
-def _dated(batch: memoryview, append_ms: int) -> bytes:
+def _with_append_time(batch: memoryview, append_ms: int) -> bytes:
     """Return the header from the magic byte onwards, changed to LogAppendTime with this
     timestamp."""
     old = read_header(batch, 0)

@@ -30,7 +30,7 @@ def has_append_time(header: BatchHeader, original_log_append_time: bool) -> bool
 def retyped(batch: IncomingBatch) -> IncomingBatch:
     """Return a validated batch from a producer with the retyped flag set."""
     data, header = batch
-    marked = build_batch(
+    flagged = build_batch(
         data[header.payload_start :],
         record_count=header.record_count,
         base_timestamp_ms=header.base_timestamp_ms,
@@ -40,4 +40,4 @@ def retyped(batch: IncomingBatch) -> IncomingBatch:
         producer_epoch=header.producer_epoch,
         base_sequence=header.base_sequence | RETYPED,
     )
-    return IncomingBatch(marked, parse_header(marked))
+    return IncomingBatch(flagged, parse_header(flagged))

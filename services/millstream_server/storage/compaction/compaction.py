@@ -19,7 +19,7 @@ from millstream_server.runtime.system.checkpoint import TEMPORARY_SUFFIX
 from millstream_server.runtime.system.interfaces import File
 from millstream_server.storage.batches.compacted_batches import BatchCompactor
 from millstream_server.storage.batches.payloads import keys_of, uncompressed
-from millstream_server.storage.checkpoints.compacted_mark import CompactedMark
+from millstream_server.storage.checkpoints.compaction_checkpoint import CompactionCheckpoint
 from millstream_server.storage.compaction.newest_keys import NewestKeys
 from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.producers import ProducerTable
@@ -50,7 +50,7 @@ class CompactionPlan:
     """The segments of a log that are due for compaction."""
 
     segments: Sequence[Segment]
-    mark: CompactedMark
+    checkpoint: CompactionCheckpoint
     # Tombstones below this offset are removed.
     tombstones_end: int
     # The fraction of the bytes that is not compacted yet.
@@ -61,7 +61,7 @@ class CompactionPlan:
 
 def plan_compaction(
     segments: Sequence[Segment],
-    mark: CompactedMark,
+    checkpoint: CompactionCheckpoint,
     config: LogConfig,
     *,
     now_ms: int,
@@ -77,20 +77,24 @@ def plan_compaction(
     """
     bytes_all = sum(segment.size for segment in segments)
     bytes_dirty = sum(
-        segment.size for segment in segments if segment.tail.next_offset > mark.end_offset
+        segment.size for segment in segments if segment.tail.next_offset > checkpoint.end_offset
     )
     retention_ms = config.tombstone_retention_ms
-    tombstones_end = mark.tombstones_end(now_ms, retention_ms) if all_in_sync else 0
+    tombstones_end = checkpoint.tombstones_end(now_ms, retention_ms) if all_in_sync else 0
     ratio = bytes_dirty / bytes_all if bytes_all else 0.0
     # Wait until the tombstones of the latest round have expired. Compacting whenever any tombstone
     # expires would rewrite the whole log repeatedly.
-    aged = mark.has_tombstones and tombstones_end and mark.rounds[-1][1] <= now_ms - retention_ms
+    aged = (
+        checkpoint.has_tombstones
+        and tombstones_end
+        and checkpoint.rounds[-1][1] <= now_ms - retention_ms
+    )
     # If a round ran while the clock was ahead, compact again to replace its timestamp.
-    misdated = mark.has_tombstones and mark.rounds and mark.rounds[-1][1] > now_ms
+    misdated = checkpoint.has_tombstones and checkpoint.rounds and checkpoint.rounds[-1][1] > now_ms
     is_dirty = bytes_dirty and (is_overdue or ratio >= config.dirty_ratio_min)
     if not segments or not (aged or misdated or is_dirty):
         return None
-    return CompactionPlan(tuple(segments), mark, tombstones_end, ratio, generation)
+    return CompactionPlan(tuple(segments), checkpoint, tombstones_end, ratio, generation)
 
 
 class Compaction:
@@ -128,7 +132,7 @@ class Compaction:
         self._producers = ProducerTable()
         self._producer_batches: Set[int] = frozenset()
         # When the compaction finishes, the log is compacted below this offset.
-        self._end_offset = plan.mark.end_offset
+        self._end_offset = plan.checkpoint.end_offset
         self._has_tombstones = False
         self._removed_records = 0
         self._written_bytes = 0
@@ -146,9 +150,9 @@ class Compaction:
         return self._plan.generation
 
     @property
-    def mark(self) -> CompactedMark:
+    def checkpoint(self) -> CompactionCheckpoint:
         """The checkpoint to save when the compaction has finished."""
-        return self._plan.mark.after(
+        return self._plan.checkpoint.after(
             self._end_offset,
             self._now_ms,
             self._config.tombstone_retention_ms,
@@ -157,7 +161,7 @@ class Compaction:
 
     def step(self) -> Replacement | None:
         """Work for a few milliseconds. If a replacement is returned, it must be swapped in before
-        the next step. Raises DamageError and OSError."""
+        the next step. Raises CorruptSegmentError and OSError."""
         self._step_bytes = 0
         try:
             return next(self._steps)
@@ -166,7 +170,7 @@ class Compaction:
             return None
 
     def _work(self) -> Iterator[Replacement | None]:
-        yield from self._survey()
+        yield from self._build_key_map()
         self._producer_batches = self._last_batches()
         self._newest_offsets = self._newest.offsets()
         for group in self._groups():
@@ -179,8 +183,8 @@ class Compaction:
         return self._step_bytes >= _STEP_BYTES
 
     # -- first pass ------------------------------------------------------------------------------
-    def _survey(self) -> Iterator[None]:
-        compacted_end = self._plan.mark.end_offset
+    def _build_key_map(self) -> Iterator[None]:
+        compacted_end = self._plan.checkpoint.end_offset
         for segment in self._plan.segments:
             if segment.tail.next_offset <= self._start_offset():
                 continue
@@ -304,7 +308,7 @@ class Compaction:
         first pass has seen every key, and applies to most batches of a busy log."""
         if (
             self.segment in self._has_others
-            or header.base_offset < self._plan.mark.end_offset
+            or header.base_offset < self._plan.checkpoint.end_offset
             or header.next_offset > self._end_offset
             or self._keeps_header(header.base_offset)
         ):

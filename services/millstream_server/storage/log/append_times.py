@@ -22,7 +22,7 @@ class AppendTimes:
     """The effective append times of one log's segments.
 
     The directory thread and the compaction thread both use this class. Its methods return
-    wall-clock times that are never later than ``now_ms``. They raise DamageError and OSError.
+    wall-clock times that are never later than ``now_ms``. They raise CorruptSegmentError and OSError.
     """
 
     def __init__(self, path: str, log_offsets: Callable[[], range]) -> None:
@@ -47,17 +47,17 @@ class AppendTimes:
         return self._seen_ms(segment.base_offset, stored_ms, config, now_ms)
 
     def last_ms(
-        self, closed: Sequence[Segment], number: int, config: LogConfig, now_ms: int
+        self, rolled: Sequence[Segment], number: int, config: LogConfig, now_ms: int
     ) -> int:
         """Return the time of the last append to a rolled segment, and load that segment's
         timestamps."""
-        segment = closed[number]
+        segment = rolled[number]
         segment.load_times(segment.tail.next_offset)
         stored_ms = segment.append_timestamp_ms
         if stored_ms <= now_ms:
             return stored_ms
         seen_ms = self._seen_ms(segment.tail.next_offset - 1, stored_ms, config, now_ms)
-        for later in closed[number + 1 : number + 1 + _LOOK_AHEAD]:
+        for later in rolled[number + 1 : number + 1 + _LOOK_AHEAD]:
             later.load_times(later.tail.next_offset)
             if later.size and later.append_timestamp_ms <= now_ms:
                 times = (later.append_timestamp_ms, later.max_timestamp_ms)

@@ -389,7 +389,7 @@ class Log:
     def truncate_to(self, offset: int) -> int:
         """Durably truncate the log to the batch boundary at or below ``offset`` (invariant 15).
         Returns the new log end offset. Raises LogBusyError while appends are in flight."""
-        return self._cut(self.files.truncate_to, offset)
+        return self._truncate(self.files.truncate_to, offset)
 
     def producers_before(self, offset: int) -> bytes:
         """Encode a snapshot of the producer state as of an offset. The result is empty if there
@@ -406,9 +406,9 @@ class Log:
         offset. Raises LogBusyError while appends are in flight.
         """
         table = decode_snapshot(producers) if producers else ProducerTable()
-        return self._cut(partial(self.files.restart, producers=table), offset)
+        return self._truncate(partial(self.files.restart, producers=table), offset)
 
-    def _cut(self, cut: Callable[[int], int], offset: int) -> int:
+    def _truncate(self, cut: Callable[[int], int], offset: int) -> int:
         self.files.check()
         if self.in_flight:
             raise LogBusyError(f"{self.in_flight} appends are in flight")

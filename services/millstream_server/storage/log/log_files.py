@@ -23,16 +23,19 @@ from millstream.record import (
 from millstream_server.runtime.system.interfaces import File
 from millstream_server.storage.batches.payloads import times_of, uncompressed
 from millstream_server.storage.batches.timestamp_types import has_append_time
-from millstream_server.storage.checkpoints.compacted_mark import (
+from millstream_server.storage.checkpoints.compaction_checkpoint import (
     NOT_COMPACTED,
-    CompactedMark,
-    forget_compacted,
+    CompactionCheckpoint,
+    remove_compacted,
     write_compacted,
 )
+from millstream_server.storage.checkpoints.epoch_checkpoint import EpochCheckpoint
 from millstream_server.storage.checkpoints.folder_checkpoints import COMPACTED_FORMAT, KAFKA_FORMAT
-from millstream_server.storage.checkpoints.log_epochs import LogEpochs
+from millstream_server.storage.checkpoints.offset_checkpoint import (
+    CheckpointedOffsets,
+    OffsetCheckpoint,
+)
 from millstream_server.storage.checkpoints.producer_snapshot import ProducerSnapshots
-from millstream_server.storage.checkpoints.recovery_points import LogPoints, Points
 from millstream_server.storage.compaction.compaction import (
     Compaction,
     CompactionPlan,
@@ -68,7 +71,7 @@ from millstream_server.storage.model.retention import (
     start_after_retention,
 )
 from millstream_server.storage.segment.open_files import OpenFiles
-from millstream_server.storage.segment.scan import DamageError, PlacedBatch, walk_headers
+from millstream_server.storage.segment.scan import CorruptSegmentError, PlacedBatch, walk_headers
 from millstream_server.storage.segment.segment import Segment
 
 _log = structlog.get_logger()
@@ -84,15 +87,15 @@ class DirectoryParts:
 
     files: OpenFiles
     health: DirectoryHealth
-    points: LogPoints
-    epochs: LogEpochs
+    offsets: OffsetCheckpoint
+    epochs: EpochCheckpoint
     new_folders: NewFolders
     trash: Trash
     # See ``LogDirectory``.
     retention_due: set[LogKey]
     recovery_point_bytes: int
     # Called with a format version before a log gets something of it. Raises StorageError.
-    need_format: Callable[[int], None]
+    require_format: Callable[[int], None]
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,8 +108,8 @@ class LogState:
     recovery_point: int
     epochs: EpochHistory
     producers: ProducerTable
-    damage: LogDamagedError | None = None
-    compacted: CompactedMark = NOT_COMPACTED
+    corruption: LogDamagedError | None = None
+    compacted: CompactionCheckpoint = NOT_COMPACTED
 
 
 class FoundOffset(NamedTuple):
@@ -158,7 +161,7 @@ class LogFiles:
         # As of written_end_offset; changes under the lock.
         self._producers = state.producers
         self._snapshots = ProducerSnapshots(parts.files, path)
-        self._own_failure: StorageError | None = state.damage
+        self._own_failure: StorageError | None = state.corruption
         self._gone = LogGoneError(f"the log of partition {key.partition} was deleted or closed")
         # True while a truncation changes the files.
         self._being_cut = False
@@ -200,7 +203,7 @@ class LogFiles:
         """The error for a failed step that changed nothing. Raises DirectoryOfflineError for an I/O
         error, and LogGoneError if the files were closed or moved during the step."""
         self._check_gone()
-        refusal = self._parts.health.refusal(action, error)
+        refusal = self._parts.health.error_for(action, error)
         if isinstance(refusal, DirectoryOfflineError):
             raise refusal
         return refusal
@@ -256,7 +259,7 @@ class LogFiles:
         if any(batch.is_kafka for append in appends for batch in append.batches):
             self.check()
             try:
-                self._parts.need_format(KAFKA_FORMAT)
+                self._parts.require_format(KAFKA_FORMAT)
             except (DiskFullError, DiskRefusedError) as refusal:
                 return refusal
             self._takes_kafka = True
@@ -293,7 +296,7 @@ class LogFiles:
         cut."""
         self._refused("appending", error)
         try:
-            self.segments.active.store.cut_torn_tail()
+            self.segments.active.store.truncate_torn_tail()
         except OSError as cut_error:
             raise self._parts.health.fail("cutting a torn tail", cut_error) from cut_error
 
@@ -320,7 +323,7 @@ class LogFiles:
         try:
             self._parts.epochs.save({self.key.folder_name: history})
         except OSError as error:
-            raise self._parts.health.refusal("writing the epoch history", error) from error
+            raise self._parts.health.error_for("writing the epoch history", error) from error
         self.epochs = history
 
     # -- syncing ---------------------------------------------------------------------------------
@@ -369,22 +372,24 @@ class LogFiles:
                 self._snapshots.write(target, producers, first=self.start_offset)
                 self.unflushed_bytes = 0
                 self.recovery_point = target
-                self.put_points()
+                self.update_checkpoint()
             except OSError as error:
                 # No space for a snapshot: the recovery point stays, and the next sync tries again.
                 self._refused("writing a producer snapshot", error)
 
-    def put_points(self, start_offset: int | None = None) -> None:
+    def update_checkpoint(self, start_offset: int | None = None) -> None:
         """Put the recovery point and start offset into the directory's checkpoint, which is saved
         later."""
         start = self.start_offset if start_offset is None else start_offset
-        self._parts.points.put(self.key.folder_name, Points(self.recovery_point, start))
+        self._parts.offsets.put(
+            self.key.folder_name, CheckpointedOffsets(self.recovery_point, start)
+        )
 
     def _save_points(self) -> None:
         """Make the recovery point and start offset durable. On a full disk the old, lower ones stay
         in the file. Raises DirectoryOfflineError."""
         try:
-            self._parts.points.save()
+            self._parts.offsets.save()
         except OSError as error:
             self._refused("writing recovery points", error)
 
@@ -429,11 +434,11 @@ class LogFiles:
         generation = self.generation
         try:
             return action()
-        except (DamageError, OSError) as error:
+        except (CorruptSegmentError, OSError) as error:
             self._explain(segment, offset, generation, error)
 
     def _explain(
-        self, segment: Segment, offset: int, generation: int, error: DamageError | OSError
+        self, segment: Segment, offset: int, generation: int, error: CorruptSegmentError | OSError
     ) -> NoReturn:
         """Raise the reason for an error of a read: the segment was removed, replaced or truncated
         since ``generation``, it is damaged, or the disk failed."""
@@ -442,7 +447,7 @@ class LogFiles:
         elif isinstance(error, OSError):
             if error.errno == errno.EBADF and self.failure is not None:
                 raise self.failure from None
-            raise self._parts.health.refusal("reading", error) from error
+            raise self._parts.health.error_for("reading", error) from error
         self.check()
         if self._being_cut or generation != self.generation:
             raise LogChangedError("the log was truncated during the read") from None
@@ -588,7 +593,7 @@ class LogFiles:
     def _read_for_retention(self, segment: Segment, action: Callable[[], T]) -> T:
         try:
             return action()
-        except (DamageError, FileNotFoundError) as error:
+        except (CorruptSegmentError, FileNotFoundError) as error:
             self._check_gone()
             raise self._damaged(segment, segment.base_offset, str(error)) from error
         except OSError as error:
@@ -622,7 +627,7 @@ class LogFiles:
 
     def _plan_trim(self, end_offset: int) -> SegmentTrim | None:
         """The trim that is due for the oldest segment; None if there is none. If the disk is too
-        full to copy any batch, this may remove the whole segment instead. Raises DamageError,
+        full to copy any batch, this may remove the whole segment instead. Raises CorruptSegmentError,
         OSError, StorageError."""
         oldest, limit = self.segments.all[0], self.config.retention_bytes
         if limit is None or oldest is self.segments.active:
@@ -712,11 +717,11 @@ class LogFiles:
         except OSError as error:
             self._check_gone()
             raise self._parts.health.fail("syncing a log's folder", error) from error
-        self.put_points(start_offset=offset)
+        self.update_checkpoint(start_offset=offset)
         try:
-            self._parts.points.save()
+            self._parts.offsets.save()
         except OSError as error:
-            self.put_points()
+            self.update_checkpoint()
             raise self._refused("writing the log's start", error) from error
         # Only now that it is durable here: followers copy this value and make it durable.
         self.start_offset = offset
@@ -742,7 +747,7 @@ class LogFiles:
                     if appended_ms > now_ms - config.compaction_lag_ms:
                         break
                 is_overdue = is_overdue or self._is_overdue(segment, now_ms)
-            except (DamageError, OSError) as error:
+            except (CorruptSegmentError, OSError) as error:
                 try:
                     self._explain(segment, segment.base_offset, generation, error)
                 except (OffsetOutOfRangeError, _SegmentReplacedError):
@@ -760,7 +765,7 @@ class LogFiles:
 
     def _is_overdue(self, segment: Segment, now_ms: int) -> bool:
         """True if a record of a closed segment has been uncompacted for max.compaction.lag.ms.
-        Raises DamageError, OSError."""
+        Raises CorruptSegmentError, OSError."""
         lag_ms = self.config.compaction_lag_ms_max
         if (
             lag_ms is None
@@ -787,7 +792,7 @@ class LogFiles:
         self.check()
         try:
             return compaction.step()
-        except (DamageError, OSError) as error:
+        except (CorruptSegmentError, OSError) as error:
             segment = compaction.segment
             try:
                 self._explain(segment, segment.base_offset, compaction.generation, error)
@@ -800,8 +805,8 @@ class LogFiles:
         files, place = self._parts.files, done.segment.store.path
         try:
             if done.segment.name.is_compacted:
-                self._parts.need_format(COMPACTED_FORMAT)
-            self._parts.points.save()  # recovery must not begin within a joined batch
+                self._parts.require_format(COMPACTED_FORMAT)
+            self._parts.offsets.save()  # recovery must not begin within a joined batch
             if done.generation == self.generation:
                 self._parts.trash.take(self.segments.replace(done, self._lock))
                 return True
@@ -837,16 +842,16 @@ class LogFiles:
         """Other records may follow at an offset, so they do not count as compacted. Raises
         OSError."""
         if offset < self.compacted.end_offset:
-            forget_compacted(self._parts.files, self.path)
+            remove_compacted(self._parts.files, self.path)
             self.compacted = NOT_COMPACTED
 
     # -- removing the newest records ---------------------------------------------------------------
     def truncate_to(self, offset: int) -> int:
         """See ``Log.truncate_to``."""
         if offset < self.written_end_offset:
-            self._cut(offset)
+            self._truncate(offset)
         try:
-            self._parts.points.save()  # if no record is left, the start has changed too
+            self._parts.offsets.save()  # if no record is left, the start has changed too
         except OSError as error:
             raise self._refused("writing the log's start", error) from error
         end = self.written_end_offset
@@ -855,7 +860,7 @@ class LogFiles:
             self._save_epochs(history)
         return end
 
-    def _cut(self, offset: int) -> None:
+    def _truncate(self, offset: int) -> None:
         self._lower_recovery_point(offset)
         try:
             with self._cutting():
@@ -867,13 +872,13 @@ class LogFiles:
                     self.segments.restart(self.start_offset)
                 end = self.segments.active.tail.next_offset
                 self._reset_end(end, self._replay_producers(end))
-        except DamageError as error:
+        except CorruptSegmentError as error:
             raise self._damaged(self.segments.active, offset, str(error)) from error
         except OSError as error:
             self._check_gone()
             # The cut may be half done; only recovery at the next start can tell.
             raise self._parts.health.fail("truncating a log", error) from error
-        self.put_points()
+        self.update_checkpoint()
 
     def restart(self, offset: int, producers: ProducerTable) -> int:
         """See ``Log.restart``.
@@ -892,8 +897,8 @@ class LogFiles:
             with self._cutting():
                 self.segments.remove_all()
                 self.start_offset = self.recovery_point = offset
-                self.put_points()
-                self._parts.points.save()
+                self.update_checkpoint()
+                self._parts.offsets.save()
                 self.segments.restart(offset)
                 self._reset_end(offset, producers)
                 self.synced_end_offset = offset
@@ -923,8 +928,8 @@ class LogFiles:
         try:
             if offset < self.recovery_point:  # recovery must start at a batch boundary
                 self.recovery_point = self.segments.boundary_below(offset)
-            self.put_points()
-            self._parts.points.save()
+            self.update_checkpoint()
+            self._parts.offsets.save()
             self._snapshots.drop_above(offset)
             self._forget_compacted(offset)
         except OSError as error:
@@ -940,7 +945,7 @@ class LogFiles:
     def _replay_producers(self, end_offset: int) -> ProducerTable:
         """The producers as of an offset, from the newest snapshot and the batch headers after it.
         Includes records below the start offset that are still in the files (invariant 21). Raises
-        DamageError, OSError."""
+        CorruptSegmentError, OSError."""
         found = self._snapshots.newest(end_offset)
         first = self.segments.all[0].base_offset
         start, table = found if found is not None else (first, ProducerTable())
@@ -962,7 +967,7 @@ class _SegmentReplacedError(Exception):
 def _find_in_batch(
     file: File, placed: PlacedBatch, timestamp_ms: int, start_offset: int
 ) -> FoundOffset | None:
-    """The first record of the batch with this timestamp or a later one. Raises DamageError."""
+    """The first record of the batch with this timestamp or a later one. Raises CorruptSegmentError."""
     header = placed.header
     batch = file.read(placed.end - header.size, header.size)
     try:
@@ -971,7 +976,7 @@ def _find_in_batch(
     except UnsupportedCodecError:
         return FoundOffset(max(start_offset, header.base_offset), header.base_timestamp_ms)
     except (ValueError, CorruptRecordsError, DecompressionError) as error:
-        raise DamageError(placed.position, str(error)) from None
+        raise CorruptSegmentError(placed.position, str(error)) from None
     for index in range(header.record_count):
         timestamp = header.base_timestamp_ms + (deltas[index] if deltas else 0)
         offset = header.base_offset + (offsets[index] if offsets else index)

@@ -24,26 +24,30 @@ from dataclasses import dataclass
 
 from millstream_server.runtime.system.checkpoint import CorruptCheckpointError, read_checkpoint
 from millstream_server.runtime.system.interfaces import File
-from millstream_server.storage.checkpoints.compacted_mark import (
+from millstream_server.storage.checkpoints.compaction_checkpoint import (
     COMPACTED_FILE,
     NOT_COMPACTED,
-    forget_compacted,
     read_compacted,
+    remove_compacted,
 )
-from millstream_server.storage.checkpoints.log_mark import MARK_FILE, read_mark, remove_mark
+from millstream_server.storage.checkpoints.offset_checkpoint import CheckpointedOffsets
 from millstream_server.storage.checkpoints.producer_snapshot import ProducerSnapshots
-from millstream_server.storage.checkpoints.recovery_points import Points
+from millstream_server.storage.checkpoints.recovery_marker import (
+    MARKER_FILE,
+    read_marker,
+    remove_marker,
+)
 from millstream_server.storage.log.log_files import LogState
 from millstream_server.storage.log.segments import SegmentList
 from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.epochs import EpochHistory
 from millstream_server.storage.model.errors import LogDamagedError
-from millstream_server.storage.model.health import is_refusal
+from millstream_server.storage.model.health import is_temporary
 from millstream_server.storage.model.producers import ProducerTable
 from millstream_server.storage.segment.names import SegmentName, in_use
 from millstream_server.storage.segment.open_files import OpenFiles
 from millstream_server.storage.segment.scan import (
-    DamageError,
+    CorruptSegmentError,
     PlacedBatch,
     find_headers,
     scan_batches,
@@ -64,7 +68,7 @@ class RecoveredLog:
     # The number of segment bytes that were read and verified.
     scanned_bytes: int = 0
     # The size of the torn tail that was truncated.
-    cut_bytes: int = 0
+    truncated_bytes: int = 0
     # True if the tail was truncated, now or in an earlier recovery that was not reported to the
     # controller.
     lost_tail: bool = False
@@ -81,13 +85,13 @@ class LogRecovery:
         files: OpenFiles,
         folder: str,
         config: LogConfig,
-        points: Points | None,
+        offsets: CheckpointedOffsets | None,
         epochs: EpochHistory | None,
         *,
         clean: bool,
-        cut_rot: bool = False,
+        truncate_corrupt: bool = False,
         report: Callable[[int], None] = lambda _: None,
-        before_cut: Callable[[], None] = lambda: None,
+        before_truncate: Callable[[], None] = lambda: None,
     ) -> None:
         """Prepare the recovery.
 
@@ -99,42 +103,42 @@ class LogRecovery:
         self._files = files
         self._folder = folder
         self._config = config
-        self._points = points
-        self._clean = clean and points is not None
-        self._cut_rot = cut_rot
+        self._offsets = offsets
+        self._clean = clean and offsets is not None
+        self._truncate_corrupt = truncate_corrupt
         self._report = report
-        self._before_cut = before_cut
+        self._before_truncate = before_truncate
         self._snapshots = ProducerSnapshots(files, folder)
         self._segments: list[Segment] = []
-        self._start_offset = points.start_offset if points else 0
-        self._recovery_point = points.recovery_point if points else 0
+        self._start_offset = offsets.start_offset if offsets else 0
+        self._recovery_point = offsets.recovery_point if offsets else 0
         self._producers = ProducerTable()
         self._known_epochs = epochs
         self._old_epochs_path: str | None = None
         self._epochs = EpochHistory()
         self._end_offset = 0
-        self._scanned_bytes = self._unreported_bytes = self._cut_bytes = 0
+        self._scanned_bytes = self._unreported_bytes = self._truncated_bytes = 0
         self._lost_tail = False
         self._compacted = NOT_COMPACTED
 
     def run(self) -> RecoveredLog:
         """Recover the log. It is ready for appends unless the result reports corruption."""
-        damage: LogDamagedError | None = None
+        corruption: LogDamagedError | None = None
         try:
             self._load()
-        except DamageError as error:
+        except CorruptSegmentError as error:
             path = self._segments[0].store.path if self._segments else self._folder
-            damage = self._rot(path, str(error), self._end_offset)
-        except _RotFoundError as error:
-            damage = error.damage
+            corruption = self._corruption_error(path, str(error), self._end_offset)
+        except _CorruptionFoundError as error:
+            corruption = error.corruption
         self._report(self._unreported_bytes)
         recovery_point = self._recovery_point
-        if damage is None:
+        if corruption is None:
             self._finish()
             if self._write_checkpoints():
                 recovery_point = self._end_offset
-            if self._cut_rot:
-                remove_mark(self._files, self._folder)
+            if self._truncate_corrupt:
+                remove_marker(self._files, self._folder)
         else:
             for segment in self._segments:
                 segment.store.retire()
@@ -146,11 +150,15 @@ class LogRecovery:
             recovery_point,
             self._epochs,
             self._producers,
-            damage,
+            corruption,
             self._compacted,
         )
         return RecoveredLog(
-            state, self._scanned_bytes, self._cut_bytes, self._lost_tail, self._old_epochs_path
+            state,
+            self._scanned_bytes,
+            self._truncated_bytes,
+            self._lost_tail,
+            self._old_epochs_path,
         )
 
     # -- loading the files ------------------------------------------------------------------------
@@ -164,26 +172,26 @@ class LogRecovery:
             self._old_epochs_path = f"{self._folder}/{_OLD_EPOCHS_FILE}"
         if COMPACTED_FILE in names:
             self._compacted = read_compacted(self._files, self._folder)
-        mark = read_mark(self._files, self._folder) if MARK_FILE in names else None
-        self._lost_tail = mark is not None
-        if mark is not None and mark.rot is not None and not self._cut_rot:
-            self._end_offset = max(mark.rot.offset, self._start_offset)
-            raise _RotFoundError(mark.rot)
+        marker = read_marker(self._files, self._folder) if MARKER_FILE in names else None
+        self._lost_tail = marker is not None
+        if marker is not None and marker.corruption is not None and not self._truncate_corrupt:
+            self._end_offset = max(marker.corruption.offset, self._start_offset)
+            raise _CorruptionFoundError(marker.corruption)
         if not segments:
-            if self._recovery_point > self._start_offset and not self._cut_rot:
-                raise self._rot_error(self._folder, "all segment files are missing")
+            if self._recovery_point > self._start_offset and not self._truncate_corrupt:
+                raise self._corruption_found(self._folder, "all segment files are missing")
             self._load_epochs(0)
             self._begin_new(self._start_offset)
             return
         segments = self._remove_deleted(segments)
         bases = [name.base_offset for name in segments]
         self._segments = [Segment(self._files, self._folder, name) for name in segments]
-        if self._points is None or self._cut_rot:
+        if self._offsets is None or self._truncate_corrupt:
             self._start_offset = max(self._start_offset, bases[0])
             self._recovery_point = self._end_offset = bases[0]
         if bases[0] > self._start_offset:
             path = self._segments[0].store.path
-            raise self._rot_error(path, f"segments below offset {bases[0]} are missing")
+            raise self._corruption_found(path, f"segments below offset {bases[0]} are missing")
         self._recovery_point = max(self._recovery_point, bases[0])
         first = max(i for i, base in enumerate(bases) if base <= self._recovery_point)
         for number, segment in enumerate(self._segments[:first]):
@@ -233,10 +241,10 @@ class LogRecovery:
         The remaining records all end below the log start offset, because that offset became durable
         before the records around it did. Deleted records must not reappear (KAFKA-9491).
         """
-        if not self._cut_rot:
-            self._before_cut()
+        if not self._truncate_corrupt:
+            self._before_truncate()
             self._lost_tail = True
-        self._cut_bytes += sum(segment.store.size for segment in self._segments)
+        self._truncated_bytes += sum(segment.store.size for segment in self._segments)
         SegmentList(self._files, self._folder, self._segments).remove_all()
         self._begin_new(self._start_offset)
 
@@ -258,7 +266,7 @@ class LogRecovery:
         active.store.open_for_writing()
         try:
             self._resume(first)
-        except (DamageError, _RotFoundError):
+        except (CorruptSegmentError, _CorruptionFoundError):
             return False
         return active.tail == Tail(self._recovery_point, active.store.size)
 
@@ -270,11 +278,11 @@ class LogRecovery:
         try:
             with segment.store.writable() as file:
                 segment.resume_indexes(file, point, size, self._config.index_interval_bytes)
-        except DamageError as error:
-            raise self._rot_error(segment.store.path, str(error)) from None
+        except CorruptSegmentError as error:
+            raise self._corruption_found(segment.store.path, str(error)) from None
         if segment.tail.next_offset != point:
             text = f"the log ends at {segment.tail.next_offset}, below its recovery point {point}"
-            raise self._rot_error(segment.store.path, text, segment.tail.next_offset)
+            raise self._corruption_found(segment.store.path, text, segment.tail.next_offset)
         self._end_offset = point
         self._load_producers(first)
         self._load_epochs(first)
@@ -322,8 +330,8 @@ class LogRecovery:
                     for placed in walk_headers(file, position, segment.size):
                         if placed.header.base_offset >= start:
                             yield placed
-            except DamageError as error:
-                raise self._rot_error(segment.store.path, str(error)) from None
+            except CorruptSegmentError as error:
+                raise self._corruption_found(segment.store.path, str(error)) from None
 
     def _note_epoch(self, placed: PlacedBatch) -> None:
         latest = self._epochs.latest
@@ -336,7 +344,7 @@ class LogRecovery:
             segment = self._segments[number]
             if number > first and segment.base_offset != self._end_offset:
                 previous = self._segments[number - 1]
-                self._handle_damage(
+                self._handle_invalid_batch(
                     number - 1, previous.tail.position, "the next segment is missing"
                 )
                 return
@@ -346,8 +354,8 @@ class LogRecovery:
                         interval = self._config.index_interval_bytes
                         segment.resume_indexes(file, self._end_offset, 0, interval)
                     self._scan_segment(segment, file, segment.store.size)
-            except DamageError as error:
-                self._handle_damage(number, segment.tail.position, str(error))
+            except CorruptSegmentError as error:
+                self._handle_invalid_batch(number, segment.tail.position, str(error))
                 return
 
     def _scan_segment(self, segment: Segment, file: File, size: int) -> None:
@@ -355,7 +363,7 @@ class LogRecovery:
             header = placed.header
             if header.base_offset != self._end_offset:
                 text = f"found offset {header.base_offset} instead of {self._end_offset}"
-                raise DamageError(placed.position, text)
+                raise CorruptSegmentError(placed.position, text)
             segment.note_placed(placed, self._config.index_interval_bytes)
             self._producers.apply(header)
             self._note_epoch(placed)
@@ -369,34 +377,34 @@ class LogRecovery:
             self._report(self._unreported_bytes)
             self._unreported_bytes = 0
 
-    def _handle_damage(self, number: int, position: int, text: str) -> None:
+    def _handle_invalid_batch(self, number: int, position: int, text: str) -> None:
         """Handle an invalid batch at the position where ``_end_offset`` should begin. Truncates a
         torn tail, and raises an error for corruption."""
-        if self._cut_rot:
-            self._cut(number, position)
+        if self._truncate_corrupt:
+            self._truncate(number, position)
             return
-        damaged, begin = self._segments[number], position
+        invalid, begin = self._segments[number], position
         for segment in self._segments[number:]:
             with segment.store.writable() as file:
                 for found in find_headers(file, begin, segment.store.size):
                     if found.synced_end_offset > self._end_offset:
                         text += f"; a batch at byte {found.position} of {segment.store.path} "
                         text += f"was written after a sync up to offset {found.synced_end_offset}"
-                        raise self._rot_error(damaged.store.path, text, self._end_offset)
+                        raise self._corruption_found(invalid.store.path, text, self._end_offset)
             self._count(max(0, segment.store.size - begin))
             begin = 0
-        self._before_cut()
+        self._before_truncate()
         self._lost_tail = True
-        self._cut(number, position)
+        self._truncate(number, position)
 
-    def _cut(self, number: int, position: int) -> None:
+    def _truncate(self, number: int, position: int) -> None:
         for segment in reversed(self._segments[number + 1 :]):
-            self._cut_bytes += segment.store.size
+            self._truncated_bytes += segment.store.size
             segment.remove()
         del self._segments[number + 1 :]
         self._files.sync_directory(self._folder)
         store = self._segments[number].store
-        self._cut_bytes += store.size - position
+        self._truncated_bytes += store.size - position
         store.truncate(position)
 
     # -- preparing for appends --------------------------------------------------------------------
@@ -406,7 +414,7 @@ class LogRecovery:
                 segment.finish()
                 segment.store.retire()
         if self._compacted.end_offset > self._end_offset:
-            forget_compacted(self._files, self._folder)
+            remove_compacted(self._files, self._folder)
             self._compacted = NOT_COMPACTED
         active = self._segments[-1]
         active.take_plain_name()
@@ -432,15 +440,19 @@ class LogRecovery:
             if newest is None or newest[0] != self._end_offset:
                 self._snapshots.write(self._end_offset, self._producers)
         except OSError as error:
-            if not is_refusal(error):
+            if not is_temporary(error):
                 raise
             return False
         return True
 
-    def _rot_error(self, path: str, text: str, offset: int | None = None) -> "_RotFoundError":
-        return _RotFoundError(self._rot(path, text, self._end_offset if offset is None else offset))
+    def _corruption_found(
+        self, path: str, text: str, offset: int | None = None
+    ) -> "_CorruptionFoundError":
+        return _CorruptionFoundError(
+            self._corruption_error(path, text, self._end_offset if offset is None else offset)
+        )
 
-    def _rot(self, path: str, text: str, offset: int) -> LogDamagedError:
+    def _corruption_error(self, path: str, text: str, offset: int) -> LogDamagedError:
         self._end_offset = offset
         return LogDamagedError(
             f"{path} is corrupt: {text}; the log is offline, and its files were not changed",
@@ -449,7 +461,7 @@ class LogRecovery:
         )
 
 
-class _RotFoundError(Exception):
-    def __init__(self, damage: LogDamagedError) -> None:
-        super().__init__(str(damage))
-        self.damage = damage
+class _CorruptionFoundError(Exception):
+    def __init__(self, corruption: LogDamagedError) -> None:
+        super().__init__(str(corruption))
+        self.corruption = corruption

@@ -21,7 +21,7 @@ _STEP_BYTES = 2 * 1024 * 1024
 
 
 def batch_at(segment: Segment, position: int) -> PlacedBatch:
-    """Return the batch that contains a byte position. Raises DamageError and OSError."""
+    """Return the batch that contains a byte position. Raises CorruptSegmentError and OSError."""
     offsets = range(segment.base_offset, segment.tail.next_offset)
     offset = offsets[bisect_right(offsets, position, key=segment.position_of) - 1]
     start = segment.position_of(offset)
@@ -52,7 +52,7 @@ class SegmentTrim:
 
     def step(self, index_interval: int) -> bool:
         """Copy and sync the next batches. Returns True when ``replacement`` is complete. Raises
-        DamageError, OSError."""
+        CorruptSegmentError, OSError."""
         old, new = self._old, self.replacement.segment
         file = self._files.open(self.replacement.temporary_path, create=True)
         try:

@@ -12,10 +12,10 @@ from threading import Lock
 from millstream_server.storage.compaction.compaction import Replacement
 from millstream_server.storage.model.appends import StagedAppend
 from millstream_server.storage.model.config import LogConfig
-from millstream_server.storage.model.health import is_refusal
+from millstream_server.storage.model.health import is_temporary
 from millstream_server.storage.segment.names import SegmentName
 from millstream_server.storage.segment.open_files import OpenFiles
-from millstream_server.storage.segment.scan import DamageError, walk_headers
+from millstream_server.storage.segment.scan import CorruptSegmentError, walk_headers
 from millstream_server.storage.segment.segment import Segment
 
 DELETED_SUFFIX = ".deleted"
@@ -123,7 +123,7 @@ class SegmentList:
         segment = self.holding(offset)
         if offset >= segment.tail.next_offset:
             return segment.tail.next_offset
-        with suppress(DamageError), segment.store.reading() as file:
+        with suppress(CorruptSegmentError), segment.store.reading() as file:
             position = segment.position_of(offset)
             return next(walk_headers(file, position, segment.size)).header.base_offset
         return segment.base_offset
@@ -136,23 +136,23 @@ class SegmentList:
         while count + 1 < len(segments) and segments[count + 1].base_offset <= offset:
             count += 1
         self.all = segments[count:]
-        return self._take_away(segments[:count])
+        return self._retire(segments[:count])
 
-    def _take_away(self, segments: Iterable[Segment]) -> list[str]:
+    def _retire(self, segments: Iterable[Segment]) -> list[str]:
         trash: list[str] = []
         for segment in segments:
             segment.store.retire()
             for path in segment.paths:
                 with suppress(FileNotFoundError):  # indexes may be missing
-                    trash.append(self._set_aside(path))
+                    trash.append(self._rename_for_deletion(path))
         return trash
 
-    def _set_aside(self, path: str) -> str:
+    def _rename_for_deletion(self, path: str) -> str:
         aside = path + DELETED_SUFFIX
         try:
             self._files.rename(path, aside)
         except OSError as error:
-            if not is_refusal(error):
+            if not is_temporary(error):
                 raise
             return path  # A full disk may have no space for the new name, so keep the old one.
         return aside
@@ -173,7 +173,7 @@ class SegmentList:
         with lock:  # An append may have rolled a segment in the meantime.
             self.all = (*segments[:first], new, *self.all[end:])
         trash = []
-        for path in self._take_away(done.replaced):
+        for path in self._retire(done.replaced):
             if path.endswith(DELETED_SUFFIX):
                 trash.append(path)
             # The rename failed. Delete the file now, because a new segment may reuse its name
@@ -185,7 +185,7 @@ class SegmentList:
 
     def truncate(self, offset: int, interval: int) -> None:
         """Remove the batch that contains ``offset`` and all later batches, and sync the files and
-        the folder (invariant 15). Raises DamageError and OSError."""
+        the folder (invariant 15). Raises CorruptSegmentError and OSError."""
         kept = [segment for segment in self.all if segment.base_offset < offset] or [self.all[0]]
         gone = self.all[len(kept) :]
         self.all = tuple(kept)

@@ -63,7 +63,7 @@ class Trash:
             except OSError as error:
                 self._done()
                 self.take([path])  # Retry it last, because the other paths may be removable.
-                raise self._health.refusal("removing a deleted file", error) from error
+                raise self._health.error_for("removing a deleted file", error) from error
         return self._next() is not None
 
     def _next(self) -> str | None:

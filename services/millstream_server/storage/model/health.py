@@ -10,14 +10,14 @@ from millstream_server.storage.model.errors import (
     StorageError,
 )
 
-_NO_ROOM = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
+_NO_SPACE = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
 # Errors that leave the disk unchanged: too many open files, or a read-only or forbidden path.
-_REFUSALS = frozenset({errno.EMFILE, errno.ENFILE, errno.EROFS, errno.EACCES, errno.EPERM})
+_DENIED = frozenset({errno.EMFILE, errno.ENFILE, errno.EROFS, errno.EACCES, errno.EPERM})
 
 
-def is_refusal(error: OSError) -> bool:
+def is_temporary(error: OSError) -> bool:
     """Return True if the error may be temporary: no space, no permission or no free descriptor."""
-    return error.errno in _NO_ROOM or error.errno in _REFUSALS
+    return error.errno in _NO_SPACE or error.errno in _DENIED
 
 
 class DirectoryHealth:
@@ -60,11 +60,11 @@ class DirectoryHealth:
             )
         return self.failure
 
-    def refusal(self, action: str, error: OSError) -> StorageError:
+    def error_for(self, action: str, error: OSError) -> StorageError:
         """Return the error to raise for a failed step that changed nothing. An I/O error also takes
         the directory offline."""
-        if error.errno in _NO_ROOM:
+        if error.errno in _NO_SPACE:
             return DiskFullError(f"{action} failed: no space in {self._path}: {error.strerror}")
-        if error.errno in _REFUSALS:
+        if error.errno in _DENIED:
             return DiskRefusedError(f"{action} failed in {self._path}: {error.strerror}")
         return self.fail(action, error)

@@ -45,7 +45,7 @@ def last_append_ms(
 
 
 def start_after_retention(
-    closed: Iterable[SegmentFacts],
+    rolled: Iterable[SegmentFacts],
     log_bytes: int,
     config: LogConfig,
     *,
@@ -59,7 +59,7 @@ def start_after_retention(
     is never deleted. ``rolled`` is consumed only up to the first segment that is retained.
     """
     excess = 0 if config.retention_bytes is None else log_bytes - config.retention_bytes
-    for segment in closed:
+    for segment in rolled:
         if segment.end_offset > end_offset:
             break
         appended_ms = last_append_ms(

@@ -1,6 +1,6 @@
 """An index file: fixed-width entries that are sorted by their first field and have a checksum each.
 
-Indexes are only hints (invariant 35). An entry with a wrong checksum raises ``IndexDamagedError``,
+Indexes are only hints (invariant 35). An entry with a wrong checksum raises ``CorruptIndexError``,
 and the index is then rebuilt from the segment. If a file lacks its last entries, searches only take
 longer. The checksum is seeded with the segment's base offset, so that the index of another segment
 is rejected.
@@ -20,7 +20,7 @@ from millstream_server.runtime.system.interfaces import File, Files
 _CRC = struct.Struct("<I")
 
 
-class IndexDamagedError(Exception):
+class CorruptIndexError(Exception):
     """The index is missing or has an invalid entry."""
 
 
@@ -63,7 +63,7 @@ class IndexFile(Generic[Entry]):
         try:
             with self._reading() as file:
                 return file.size() // self._width
-        except IndexDamagedError:  # The file does not exist yet, or retention has just deleted it.
+        except CorruptIndexError:  # The file does not exist yet, or retention has just deleted it.
             return 0
 
     @property
@@ -74,7 +74,7 @@ class IndexFile(Generic[Entry]):
 
     @property
     def last(self) -> Entry | None:
-        """The last entry. Raises IndexDamagedError."""
+        """The last entry. Raises CorruptIndexError."""
         in_file, pending = self._state
         if pending:
             return pending[-1]
@@ -113,11 +113,11 @@ class IndexFile(Generic[Entry]):
         items = list(entries)
         with self._lock:
             self._state = (0, items)
-            self._write(0, items, cut=True)
+            self._write(0, items, truncate=True)
             self._state = (len(items), [])
 
     def truncate(self, key_end: int) -> None:
-        """Drop the entries whose first field is at least ``key_end``. Raises IndexDamagedError and
+        """Drop the entries whose first field is at least ``key_end``. Raises CorruptIndexError and
         OSError."""
         with self._lock:
             in_file, pending = self._state
@@ -125,12 +125,12 @@ class IndexFile(Generic[Entry]):
             if in_file:
                 count = self._count_below(key_end, in_file)
                 if count < in_file:
-                    self._write(count, [], cut=True)
+                    self._write(count, [], truncate=True)
                     in_file = count
             self._state = (in_file, keep)
 
     def last_at_or_below(self, key: int) -> Entry | None:
-        """Return the last entry whose first field is at most ``key``. Raises IndexDamagedError."""
+        """Return the last entry whose first field is at most ``key``. Raises CorruptIndexError."""
         in_file, pending = self._state
         if pending and pending[0][0] <= key:
             return pending[bisect_right(pending, key, key=_first) - 1]
@@ -138,7 +138,7 @@ class IndexFile(Generic[Entry]):
         return self._read(count - 1, 1)[0] if count else None
 
     def entries(self) -> list[Entry]:
-        """Return all entries. Raises IndexDamagedError."""
+        """Return all entries. Raises CorruptIndexError."""
         in_file, pending = self._state
         return [*(self._read(0, in_file) if in_file else []), *pending]
 
@@ -162,7 +162,7 @@ class IndexFile(Generic[Entry]):
         try:
             file = self._files.open(self.path, read_only=True)
         except FileNotFoundError:
-            raise IndexDamagedError(f"{self.path} is missing") from None
+            raise CorruptIndexError(f"{self.path} is missing") from None
         try:
             yield file
         finally:
@@ -171,17 +171,17 @@ class IndexFile(Generic[Entry]):
     def _decode(self, file: File, first: int, count: int) -> list[Entry]:
         data = file.read(first * self._width, count * self._width)
         if len(data) != count * self._width:
-            raise IndexDamagedError(f"{self.path} is truncated")
+            raise CorruptIndexError(f"{self.path} is truncated")
         out = []
         for start in range(0, len(data), self._width):
             body = data[start : start + self._layout.size]
             (crc,) = _CRC.unpack_from(data, start + self._layout.size)
             if google_crc32c.extend(self._seed, body) != crc:
-                raise IndexDamagedError(f"{self.path} has an entry with a wrong checksum")
+                raise CorruptIndexError(f"{self.path} has an entry with a wrong checksum")
             out.append(self._make(*self._layout.unpack(body)))
         return out
 
-    def _write(self, first: int, entries: list[Entry], *, cut: bool = False) -> None:
+    def _write(self, first: int, entries: list[Entry], *, truncate: bool = False) -> None:
         data = bytearray()
         for entry in entries:
             body = self._layout.pack(*entry)
@@ -189,7 +189,7 @@ class IndexFile(Generic[Entry]):
         file = self._files.open(self.path, create=True)
         try:
             file.write(first * self._width, [bytes(data)])
-            if cut:
+            if truncate:
                 file.truncate(first * self._width + len(data))
         finally:
             file.close()

@@ -28,14 +28,14 @@ class KeptFile(Protocol):
     # recently.
     used: bool
 
-    def close_if_quiet(self) -> bool:
+    def close_if_idle(self) -> bool:
         """Close the file unless it is in use or has unsynced bytes. Returns True if it is
         closed."""
 
 
 class OpenFiles:
     """A wrapper around ``Files`` that limits how many files stay open. It is thread-safe, but
-    callers must not hold a lock that ``close_if_quiet`` acquires."""
+    callers must not hold a lock that ``close_if_idle`` acquires."""
 
     def __init__(self, files: Files, kept_max: int) -> None:
         self._kept_max = kept_max
@@ -46,10 +46,10 @@ class OpenFiles:
         self._kept: dict[KeptFile, None] = {}
         self._lock = Lock()
         # If no descriptor is free, these operations close another file and retry.
-        self.open = self._with_room(files.open)
-        self.sync_directory = self._with_room(files.sync_directory, from_reserve=True)
-        self.list_directory = self._with_room(files.list_directory)
-        self.remove_tree = self._with_room(files.remove_tree)
+        self.open = self._with_retry(files.open)
+        self.sync_directory = self._with_retry(files.sync_directory, from_reserve=True)
+        self.list_directory = self._with_retry(files.list_directory)
+        self.remove_tree = self._with_retry(files.remove_tree)
         self.lock_directory = files.lock_directory
         self.exists = files.exists
         self.make_directory = files.make_directory
@@ -57,11 +57,11 @@ class OpenFiles:
         self.remove = files.remove
         self.disk_usage = files.disk_usage
 
-    def _with_room(
+    def _with_retry(
         self, operation: Callable[P, T], *, from_reserve: bool = False
     ) -> Callable[P, T]:
         def run(*args: P.args, **kwargs: P.kwargs) -> T:
-            given_up = False
+            released = False
             try:
                 while True:
                     try:
@@ -70,12 +70,12 @@ class OpenFiles:
                         if error.errno not in _EXHAUSTED:
                             raise
                         # Loop, because another thread may take the descriptor that becomes free.
-                        if from_reserve and self._give_up_one():
-                            given_up = True
+                        if from_reserve and self._release_one():
+                            released = True
                         elif not self._close_some(0):
                             raise
             finally:
-                if given_up:
+                if released:
                     self._fill_reserve()
 
         return run
@@ -90,7 +90,7 @@ class OpenFiles:
             while len(self._reserve) < self._reserve_size:
                 self._reserve.append(self._files.open(self._reserve_path, read_only=True))
 
-    def _give_up_one(self) -> bool:
+    def _release_one(self) -> bool:
         with self._lock:
             if self._reserve:
                 self._reserve.pop().close()
@@ -100,7 +100,7 @@ class OpenFiles:
     def close(self) -> None:
         """Close the reserved descriptors."""
         self._reserve_size = 0
-        while self._give_up_one():
+        while self._release_one():
             pass
 
     @property
@@ -131,6 +131,6 @@ class OpenFiles:
                         break
                     if unused_only and file.used:
                         file.used = False
-                    elif file.close_if_quiet():
+                    elif file.close_if_idle():
                         del self._kept[file]
             return len(self._kept) < before

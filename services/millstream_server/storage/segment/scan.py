@@ -26,7 +26,7 @@ _HEADER_PATTERN = re.compile(
 )
 
 
-class DamageError(Exception):
+class CorruptSegmentError(Exception):
     """The bytes at a position are not a complete batch in canonical form with correct checksums."""
 
     def __init__(self, position: int, text: str) -> None:
@@ -46,7 +46,7 @@ class PlacedBatch(NamedTuple):
 
 def walk_headers(file: File, start: int, end: int) -> Iterator[PlacedBatch]:
     """Yield the batches whose frames fill [start, end) of the file. Verifies ``header_crc`` and
-    that no offsets are missing between batches, but does not read payloads. Raises DamageError."""
+    that no offsets are missing between batches, but does not read payloads. Raises CorruptSegmentError."""
     position = start
     next_offset = None
     buffer, buffer_start = b"", start
@@ -58,13 +58,13 @@ def walk_headers(file: File, start: int, end: int) -> Iterator[PlacedBatch]:
             buffer, buffer_start = file.read(position, min(window, end - position)), position
             inside = 0
             if len(buffer) < needed:
-                raise DamageError(position, "unexpected end of file")
+                raise CorruptSegmentError(position, "unexpected end of file")
         try:
             frame = read_frame(buffer, inside, end - buffer_start)
             header = parse_header(buffer, frame.batch_start, frame.end)
             verify_header_crc(buffer[frame.batch_start : frame.batch_start + BROKER_BYTES], header)
         except CorruptBatchError as error:
-            raise DamageError(position, str(error)) from None
+            raise CorruptSegmentError(position, str(error)) from None
         _check_follows(position, header, next_offset)
         next_offset = header.next_offset
         placed = PlacedBatch(header, position, buffer_start + frame.end)
@@ -80,12 +80,14 @@ def _check_follows(position: int, header: BatchHeader, next_offset: int | None) 
     """Check that offsets are contiguous (invariant 20). Checksums do not detect a missing or
     misplaced batch."""
     if next_offset is not None and header.base_offset != next_offset:
-        raise DamageError(position, f"found offset {header.base_offset} instead of {next_offset}")
+        raise CorruptSegmentError(
+            position, f"found offset {header.base_offset} instead of {next_offset}"
+        )
 
 
 def scan_batches(file: File, start: int, end: int) -> Iterator[PlacedBatch]:
     """Yield the batches whose frames fill [start, end) of the file, and verify every byte. Raises
-    DamageError."""
+    CorruptSegmentError."""
     return (placed for placed, _ in read_batches(file, start, end))
 
 
@@ -96,7 +98,7 @@ def read_batches(file: File, start: int, end: int) -> Iterator[tuple[PlacedBatch
     while position < end:
         chunk = file.read(position, min(wanted, end - position))
         if len(chunk) < min(wanted, end - position):
-            raise DamageError(position, "unexpected end of file")
+            raise CorruptSegmentError(position, "unexpected end of file")
         used = 0
         for placed in scan_buffer(chunk, position):
             used = placed.end - position
@@ -105,7 +107,7 @@ def read_batches(file: File, start: int, end: int) -> Iterator[tuple[PlacedBatch
             # The batch is either larger than a chunk or corrupt. The frame's length shows which.
             wanted = _frame_bytes(chunk, position, end)
             if len(chunk) >= wanted:
-                raise DamageError(position, "the batch is corrupt")
+                raise CorruptSegmentError(position, "the batch is corrupt")
             continue
         position += used
         wanted = CHUNK_BYTES
@@ -116,7 +118,7 @@ def _frame_bytes(chunk: bytes, position: int, end: int) -> int:
         found = read_frame(chunk, 0, end - position)
         parse_header(chunk, found.batch_start, found.end)  # This fails if the length is wrong.
     except (CorruptBatchError, IndexError, struct.error) as error:
-        raise DamageError(position, str(error)) from None
+        raise CorruptSegmentError(position, str(error)) from None
     return found.end
 
 
@@ -125,7 +127,7 @@ def scan_buffer(
 ) -> Iterator[PlacedBatch]:
     """Yield the complete batches in a buffer that was read at ``position``, and stop before a frame
     that extends beyond the buffer. If ``verify_below`` is given, only batches that begin below that
-    offset are verified. Raises DamageError."""
+    offset are verified. Raises CorruptSegmentError."""
     start = 0
     next_offset = None
     while start < len(data):
@@ -138,7 +140,7 @@ def scan_buffer(
             if verify_below is None or header.base_offset < verify_below:
                 verify_batch(memoryview(data)[frame.batch_start : frame.end], header)
         except CorruptBatchError as error:
-            raise DamageError(position + start, str(error)) from None
+            raise CorruptSegmentError(position + start, str(error)) from None
         _check_follows(position + start, header, next_offset)
         next_offset = header.next_offset
         yield PlacedBatch(header, position + start, position + frame.end)

@@ -14,12 +14,12 @@ from typing import NamedTuple
 
 from millstream_server.runtime.system.interfaces import File
 from millstream_server.storage.model.appends import StagedBatch
-from millstream_server.storage.segment.index_file import IndexDamagedError
+from millstream_server.storage.segment.index_file import CorruptIndexError
 from millstream_server.storage.segment.names import SegmentName
 from millstream_server.storage.segment.offset_index import OffsetEntry, OffsetIndex
 from millstream_server.storage.segment.open_files import OpenFiles
 from millstream_server.storage.segment.scan import (
-    DamageError,
+    CorruptSegmentError,
     PlacedBatch,
     scan_buffer,
     walk_headers,
@@ -113,7 +113,7 @@ class Segment:
     # -- writing -----------------------------------------------------------------------------
     def append(self, batches: Sequence[StagedBatch], index_interval: int) -> None:
         """Append batches. After an OSError none of them is readable, and the caller must call
-        ``store.cut_torn_tail``."""
+        ``store.truncate_torn_tail``."""
         buffers = [buffer for batch in batches for buffer in batch.buffers]
         self.store.append(buffers, sum(batch.frame_bytes for batch in batches))
         tail = self.tail
@@ -186,7 +186,7 @@ class Segment:
 
     def position_of(self, offset: int) -> int:
         """Return the position of the frame that contains an offset below the tail. Raises
-        DamageError."""
+        CorruptSegmentError."""
         positions, bases = self._recent
         if bases and bases[0] <= offset:
             return positions[bisect_right(bases, offset) - 1]
@@ -200,18 +200,18 @@ class Segment:
                         self._rebuild_indexes(file)
                     return placed.position
                 walked += 1
-        raise DamageError(self.size, f"offset {offset} is not at its expected position")
+        raise CorruptSegmentError(self.size, f"offset {offset} is not at its expected position")
 
     def _walk_to(self, file: File, offset: int) -> Iterator[PlacedBatch]:
         """Yield the batches from the last index entry at or below ``offset``. Raises
-        DamageError."""
+        CorruptSegmentError."""
         position = 0
         try:
             position = self._indexed_position_of(file, offset)
-        except IndexDamagedError:
+        except CorruptIndexError:
             self._rebuild_indexes(file)
             # If the index is still corrupt, the search only takes longer.
-            with suppress(IndexDamagedError):
+            with suppress(CorruptIndexError):
                 position = self._indexed_position_of(file, offset)
         return walk_headers(file, position, self.size)
 
@@ -220,13 +220,13 @@ class Segment:
         if entry is None:
             return 0
         if entry.offset > offset:
-            raise IndexDamagedError("the index entries are not in order")
+            raise CorruptIndexError("the index entries are not in order")
         self._check_entry(file, entry, self.size)
         return entry.position
 
     def _rebuild_indexes(self, file: File) -> None:
         """Rebuild both indexes of a rolled segment from its batch headers (invariant 35). Does
-        nothing for the active segment, whose entries are in memory. Raises DamageError."""
+        nothing for the active segment, whose entries are in memory. Raises CorruptSegmentError."""
         if self.store.is_open:
             return
         with self._rebuild_lock:
@@ -247,15 +247,15 @@ class Segment:
     def _check_entry(self, file: File, entry: OffsetEntry, end: int) -> None:
         try:
             first = next(walk_headers(file, entry.position, end), None)
-        except DamageError:
+        except CorruptSegmentError:
             first = None
         if first is None or first.header.base_offset != entry.offset:
-            raise IndexDamagedError(f"no batch with offset {entry.offset} at byte {entry.position}")
+            raise CorruptIndexError(f"no batch with offset {entry.offset} at byte {entry.position}")
 
     def read(self, offset: int, bytes_max: int, end_offset: int, verified_end: int) -> bytes:
         """Read complete frames, starting with the batch that contains ``offset``. The limits are
         those of ``Log.read``. Both checksums are verified for batches below ``verified_end``.
-        Raises DamageError and FileNotFoundError."""
+        Raises CorruptSegmentError and FileNotFoundError."""
         tail = self.tail
         positions, bases = self._recent
         if bases and bases[0] <= offset:
@@ -289,26 +289,26 @@ class Segment:
                 length = min(wanted, self.size - start)
                 data = file.read(start, length)
                 if len(data) < length:  # Something else truncated the file.
-                    raise DamageError(start + len(data), "unexpected end of file")
-                used, cut_off = self._usable(data, offset, start, end_offset, verified_end)
-                if used or not cut_off:
+                    raise CorruptSegmentError(start + len(data), "unexpected end of file")
+                used, incomplete = self._usable(data, offset, start, end_offset, verified_end)
+                if used or not incomplete:
                     return data if used == len(data) else data[:used]
                 # The first batch is larger than the requested size.
                 first = next(walk_headers(file, start, self.size))
                 if first.end - start <= len(data):
-                    raise DamageError(start, "the batch is corrupt")
+                    raise CorruptSegmentError(start, "the batch is corrupt")
                 wanted = first.end - start
 
     def _usable(
         self, data: bytes, offset: int, start: int, end_offset: int, verified_end: int
     ) -> tuple[int, bool]:
         """Return the size of the complete frames that end at or below ``end_offset``, and whether
-        the data ends within a frame. Raises DamageError if the first frame does not contain
+        the data ends within a frame. Raises CorruptSegmentError if the first frame does not contain
         ``offset``."""
         used = 0
         for placed in scan_buffer(data, start, verify_below=verified_end):
             if used == 0 and not placed.header.base_offset <= offset < placed.header.next_offset:
-                raise DamageError(start, f"offset {offset} is not at its expected position")
+                raise CorruptSegmentError(start, f"offset {offset} is not at its expected position")
             if placed.header.next_offset > end_offset:
                 return used, False
             used = placed.end - start
@@ -320,7 +320,7 @@ class Segment:
 
         This keeps the valid index entries and reads the batch headers after the last of them.
         Afterwards ``tail`` is at ``end_offset``, or at the last batch boundary before it. Raises
-        DamageError and OSError.
+        CorruptSegmentError and OSError.
         """
         self._forget()
         self.offset_index.open()
@@ -334,7 +334,7 @@ class Segment:
                 self._check_entry(file, last, end)
                 times = self.time_index.last
                 if times is None or times.offset != last.offset:
-                    raise IndexDamagedError("the two indexes end at different offsets")
+                    raise CorruptIndexError("the two indexes end at different offsets")
                 start = last.position
                 self.max_timestamp_ms = times.max_timestamp_ms
                 self.append_timestamp_ms = times.append_timestamp_ms
@@ -342,7 +342,7 @@ class Segment:
                 self._indexed_position = start
                 first = next(walk_headers(file, 0, end))
                 self.first_append_ms = first.header.append_timestamp_ms
-        except IndexDamagedError:
+        except CorruptIndexError:
             self._forget(clear_files=True)
             start = 0
         if self.tail.next_offset >= end_offset:
@@ -366,20 +366,20 @@ class Segment:
 
     def load_times(self, end_offset: int) -> None:
         """Load the largest timestamps of a rolled segment that ends at ``end_offset``, from its
-        time index or else from its batch headers. Raises DamageError and FileNotFoundError."""
+        time index or else from its batch headers. Raises CorruptSegmentError and FileNotFoundError."""
         if self.append_timestamp_ms != NO_TIMESTAMP_MS:
             return
-        last = self._closing_entry()
+        last = self._last_time_entry()
         if last is None or last.offset != end_offset:
             with self.store.reading() as file:
                 self._rebuild_indexes(file)
-            last = self._closing_entry()
+            last = self._last_time_entry()
         if last is not None:
             self.max_timestamp_ms = last.max_timestamp_ms
             self.append_timestamp_ms = last.append_timestamp_ms
 
     def load_first_append_ms(self) -> int:
-        """Return the append time of the first batch of a non-empty segment. Raises DamageError and
+        """Return the append time of the first batch of a non-empty segment. Raises CorruptSegmentError and
         OSError."""
         if self.first_append_ms is None:
             with self.store.reading() as file:
@@ -387,23 +387,23 @@ class Segment:
             self.first_append_ms = first.header.append_timestamp_ms
         return self.first_append_ms
 
-    def _closing_entry(self) -> TimeEntry | None:
+    def _last_time_entry(self) -> TimeEntry | None:
         try:
             return self.time_index.last
-        except IndexDamagedError:
+        except CorruptIndexError:
             return None
 
     def truncate(self, offset: int, interval: int) -> None:
         """Truncate the segment at ``offset`` and sync it. The segment must be open for writing.
-        Raises DamageError and OSError."""
+        Raises CorruptSegmentError and OSError."""
         with self.store.writable() as file:
             self.resume_indexes(file, offset, self.store.size, interval)
         self.store.truncate(self.tail.position)
 
     def position_before_time(self, timestamp_ms: int, *, by_append_time: bool) -> int:
         """Return a position that precedes every batch with this timestamp or a later one. Raises
-        DamageError."""
-        with suppress(IndexDamagedError):
+        CorruptSegmentError."""
+        with suppress(CorruptIndexError):
             entry = self.time_index.last_below_time(timestamp_ms, by_append_time=by_append_time)
             if entry is not None:
                 is_end = entry.offset >= self.tail.next_offset

@@ -90,7 +90,7 @@ class Store:
             self._leave(file)
 
     def append(self, buffers: Sequence[bytes | memoryview], size: int) -> None:
-        """Append ``size`` bytes. After an OSError, the caller must call ``cut_torn_tail``."""
+        """Append ``size`` bytes. After an OSError, the caller must call ``truncate_torn_tail``."""
         with self.writable() as file:
             self._torn = True
             file.write(self.size, buffers)
@@ -112,7 +112,7 @@ class Store:
                 file.allocate(begin, end - begin)
             self._allocated = end
 
-    def cut_torn_tail(self) -> None:
+    def truncate_torn_tail(self) -> None:
         """Truncate the bytes that a failed write left after the last complete append (invariant
         33). Raises OSError, in which case the file is unusable."""
         if not self._torn:  # Nothing was written.
@@ -177,7 +177,7 @@ class Store:
         if closes:
             self._files.closed(self)
 
-    def close_if_quiet(self) -> bool:
+    def close_if_idle(self) -> bool:
         """Close the file unless it is in use or has unsynced bytes. Returns True if it is
         closed."""
         with self._lock:

@@ -39,7 +39,7 @@ class TimeIndex(IndexFile[TimeEntry]):
 
     def last_below_time(self, timestamp_ms: int, *, by_append_time: bool) -> TimeEntry | None:
         """Return the last entry whose timestamp is below ``timestamp_ms``. Raises
-        IndexDamagedError."""
+        CorruptIndexError."""
         field = 2 if by_append_time else 1
         found = None
         for entry in self.entries():

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from millstream_server.runtime.system.interfaces import File
 from millstream_server.storage import LogConfig, OffsetOutOfRangeError
-from millstream_server.storage.segment.index_file import IndexDamagedError
+from millstream_server.storage.segment.index_file import CorruptIndexError
 from millstream_server.storage.segment.offset_index import OffsetEntry, OffsetIndex
 from tests.fakes.memory_files import MemoryFiles
 from tests.fakes.storage import Appender, make_batch
@@ -51,12 +51,12 @@ def test_an_entry_of_another_segment_or_with_a_flipped_bit_is_refused() -> None:
     index.flush()
     files = index._files
     assert isinstance(files, MemoryFiles)
-    with pytest.raises(IndexDamagedError):
+    with pytest.raises(CorruptIndexError):
         OffsetIndex(files, index.path, 8).entries()
     content = bytearray(files.content(index.path))
     content[20] ^= 1
     files.damage(index.path, bytes(content))
-    with pytest.raises(IndexDamagedError):
+    with pytest.raises(CorruptIndexError):
         OffsetIndex(files, index.path, 7).entries()
 
 

@@ -73,7 +73,7 @@ def test_an_idle_log_whose_file_is_closed_frees_its_reserved_space() -> None:
         append(appender, 100)
     store = appender.log.files.segments.active.store
     assert store.reserved_bytes
-    assert store.close_if_quiet()
+    assert store.close_if_idle()
     assert appender.files.open(store.path).reserved() == store.reserved_bytes == 0
     append(appender, 100)
     assert appender.log.reserved_bytes

@@ -15,7 +15,7 @@ from millstream_server.broker.admin import deletions, offsets
 from millstream_server.broker.replicas.followers import Followers
 from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.runtime.rpc.errors import reason_name
-from millstream_server.storage.checkpoints.recovery_points import LogPoints
+from millstream_server.storage.checkpoints.offset_checkpoint import OffsetCheckpoint
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.model.errors import DiskFullError, OffsetOutOfRangeError
 from millstream_server.storage.model.producers import AppendedBatch, ProducerState
@@ -195,16 +195,16 @@ async def test_a_start_that_the_disk_refuses_is_told_to_nobody(
     for value in (b"a", b"b", b"c", b"d"):
         await produce(nodes[0], value)
     await until(lambda: nodes[1].replica("logs").state.high_watermark == 4)
-    save, saving = LogPoints.save, threading.Event()
+    save, saving = OffsetCheckpoint.save, threading.Event()
 
-    def refuse(points: LogPoints) -> None:
+    def refuse(points: OffsetCheckpoint) -> None:
         if threading.current_thread() is not threading.main_thread() and not saving.is_set():
             saving.set()
             time.sleep(0.2)  # the partition looks at its followers meanwhile
             raise OSError(errno.ENOSPC, "injected")
         save(points)
 
-    monkeypatch.setattr(LogPoints, "save", refuse)
+    monkeypatch.setattr(OffsetCheckpoint, "save", refuse)
     deletion = pb.RecordDeletion(topic="logs", partition=0, before_offset=3)
     response = await nodes[0].stub.DeleteRecords(pb.DeleteRecordsRequest(deletions=[deletion]))
     assert response.results[0].error

@@ -24,7 +24,7 @@ _ROUNDS_MAX = 32
 
 
 @dataclass(frozen=True, slots=True)
-class CompactedMark:
+class CompactionCheckpoint:
     """The content of the checkpoint."""
 
     # The log is compacted below this offset.
@@ -41,20 +41,20 @@ class CompactedMark:
 
     def after(
         self, end_offset: int, now_ms: int, retention_ms: int, *, has_tombstones: bool
-    ) -> "CompactedMark":
+    ) -> "CompactionCheckpoint":
         """Return the checkpoint that results from another compaction."""
         old = self.tombstones_end(now_ms, retention_ms)
         rounds = [one for one in self.rounds if one[0] >= old and one[1] <= now_ms]
         # Keep every second round. Some tombstones are then retained slightly longer.
         if len(rounds) >= _ROUNDS_MAX:
             rounds = rounds[::2]
-        return CompactedMark(end_offset, (*rounds, (end_offset, now_ms)), has_tombstones)
+        return CompactionCheckpoint(end_offset, (*rounds, (end_offset, now_ms)), has_tombstones)
 
 
-NOT_COMPACTED = CompactedMark()
+NOT_COMPACTED = CompactionCheckpoint()
 
 
-def read_compacted(files: Files, folder: str) -> CompactedMark:
+def read_compacted(files: Files, folder: str) -> CompactionCheckpoint:
     """Read a log's compaction checkpoint. Raises OSError."""
     try:
         payload = read_checkpoint(files, f"{folder}/{COMPACTED_FILE}")
@@ -62,22 +62,22 @@ def read_compacted(files: Files, folder: str) -> CompactedMark:
             return NOT_COMPACTED
         read = json.loads(payload)
         rounds: Sequence[tuple[int, int]] = [(int(end), int(time)) for end, time in read["rounds"]]
-        return CompactedMark(int(read["end"]), tuple(rounds), bool(read["tombstones"]))
+        return CompactionCheckpoint(int(read["end"]), tuple(rounds), bool(read["tombstones"]))
     except (CorruptCheckpointError, ValueError, KeyError, TypeError):
         return NOT_COMPACTED
 
 
-def write_compacted(files: Files, folder: str, mark: CompactedMark) -> None:
+def write_compacted(files: Files, folder: str, checkpoint: CompactionCheckpoint) -> None:
     """Save the checkpoint durably. Raises OSError."""
     content = {
-        "end": mark.end_offset,
-        "rounds": mark.rounds,
-        "tombstones": mark.has_tombstones,
+        "end": checkpoint.end_offset,
+        "rounds": checkpoint.rounds,
+        "tombstones": checkpoint.has_tombstones,
     }
     write_checkpoint(files, f"{folder}/{COMPACTED_FILE}", json.dumps(content).encode())
 
 
-def forget_compacted(files: Files, folder: str) -> None:
+def remove_compacted(files: Files, folder: str) -> None:
     """Remove the checkpoint durably, before new records reuse the offsets that it covers. Raises
     OSError."""
     remove_checkpoint(files, f"{folder}/{COMPACTED_FILE}")

@@ -19,7 +19,7 @@ from millstream_server.runtime.system.interfaces import Files
 FILE_NAME = "log-points"
 
 
-class Points(NamedTuple):
+class CheckpointedOffsets(NamedTuple):
     """The offsets of one log that must survive a crash."""
 
     # All records below this offset were synced. Missing bytes below it are therefore corruption,
@@ -29,7 +29,7 @@ class Points(NamedTuple):
     start_offset: int
 
 
-class LogPoints:
+class OffsetCheckpoint:
     """The recovery points and log start offsets of all logs in a directory. Thread-safe."""
 
     def __init__(
@@ -40,7 +40,7 @@ class LogPoints:
         self._before_save = before_save
         self._files = files
         self._path = f"{folder}/{FILE_NAME}"
-        self._points: dict[str, Points] = {}
+        self._offsets: dict[str, CheckpointedOffsets] = {}
         # True if something changed since the last save.
         self._changed = False
         # Logs that were removed. A job that is still running must not add their offsets again.
@@ -54,28 +54,30 @@ class LogPoints:
         try:
             payload = read_checkpoint(self._files, self._path)
             read = json.loads(payload) if payload is not None else {}
-            self._points = {name: Points(*map(int, pair)) for name, pair in read.items()}
+            self._offsets = {
+                name: CheckpointedOffsets(*map(int, pair)) for name, pair in read.items()
+            }
         except (CorruptCheckpointError, ValueError, TypeError, AttributeError):
             self.lost = True
-            self._points = {}
+            self._offsets = {}
 
-    def get(self, name: str) -> Points | None:
+    def get(self, name: str) -> CheckpointedOffsets | None:
         """Return the offsets for a log folder, or None if they are unknown."""
-        return self._points.get(name)
+        return self._offsets.get(name)
 
-    def put(self, name: str, points: Points) -> None:
+    def put(self, name: str, offsets: CheckpointedOffsets) -> None:
         """Update a log's offsets in memory. ``save`` makes them durable. Has no effect after
         ``drop``."""
         with self._lock:
-            if name not in self._dropped and self._points.get(name) != points:
-                self._points[name] = points
+            if name not in self._dropped and self._offsets.get(name) != offsets:
+                self._offsets[name] = offsets
                 self._changed = True
 
     def drop(self, name: str) -> None:
         """Remove a log's entry in memory. ``save`` makes the removal durable."""
         with self._lock:
             self._dropped.add(name)
-            self._changed |= self._points.pop(name, None) is not None
+            self._changed |= self._offsets.pop(name, None) is not None
 
     def expect(self, name: str) -> None:
         """Accept updates for a log again after ``drop``, because the log is being recreated."""
@@ -90,7 +92,7 @@ class LogPoints:
             self._before_save()
             # There may be thousands of logs, and json.dumps would take five times as long.
             entries = ",\n".join(
-                f'"{name}": [{point}, {start}]' for name, (point, start) in self._points.items()
+                f'"{name}": [{point}, {start}]' for name, (point, start) in self._offsets.items()
             )
             write_checkpoint(self._files, self._path, f"{{{entries}}}".encode())
             self._changed = False

@@ -23,7 +23,7 @@ from millstream_server.storage.model.epochs import EpochHistory
 FILE_NAME = "log-epochs"
 
 
-class LogEpochs:
+class EpochCheckpoint:
     """The epoch histories of all logs in a directory. Thread-safe."""
 
     def __init__(self, files: Files, folder: str) -> None:

@@ -19,46 +19,51 @@ from millstream_server.runtime.system.checkpoint import (
 from millstream_server.runtime.system.interfaces import Files
 from millstream_server.storage.model.errors import LogDamagedError
 
-MARK_FILE = "mark"
+MARKER_FILE = "mark"
 
 
-class LogMark(NamedTuple):
+class RecoveryMarker(NamedTuple):
     """The content of a recovery marker."""
 
     # The corruption that was found, or None if the log was only truncated.
-    rot: LogDamagedError | None
+    corruption: LogDamagedError | None
 
 
-def read_mark(files: Files, folder: str) -> LogMark | None:
+def read_marker(files: Files, folder: str) -> RecoveryMarker | None:
     """Read a log's marker, or return None if it has none. An unreadable marker counts as
     corruption. Raises OSError."""
-    path = f"{folder}/{MARK_FILE}"
+    path = f"{folder}/{MARKER_FILE}"
     try:
         payload = read_checkpoint(files, path)
         if payload is None:
             return None
         read = json.loads(payload)
         if read["why"] == "cut":
-            return LogMark(None)
-        return LogMark(
+            return RecoveryMarker(None)
+        return RecoveryMarker(
             LogDamagedError(str(read["text"]), offset=int(read["offset"]), path=str(read["path"]))
         )
     except (CorruptCheckpointError, ValueError, KeyError, TypeError) as error:
         text = f"{path} cannot be read: {error}; the log may be corrupt"
-        return LogMark(LogDamagedError(text, offset=0, path=path))
+        return RecoveryMarker(LogDamagedError(text, offset=0, path=path))
 
 
-def mark_cut(files: Files, folder: str) -> None:
+def mark_truncated(files: Files, folder: str) -> None:
     """Record durably that recovery is about to truncate the log. Raises OSError."""
-    write_checkpoint(files, f"{folder}/{MARK_FILE}", json.dumps({"why": "cut"}).encode())
+    write_checkpoint(files, f"{folder}/{MARKER_FILE}", json.dumps({"why": "cut"}).encode())
 
 
-def mark_rot(files: Files, folder: str, rot: LogDamagedError) -> None:
+def mark_corrupt(files: Files, folder: str, corruption: LogDamagedError) -> None:
     """Record durably that the log is corrupt. Raises OSError."""
-    content = {"why": "rot", "text": str(rot), "offset": rot.offset, "path": rot.path}
-    write_checkpoint(files, f"{folder}/{MARK_FILE}", json.dumps(content).encode())
+    content = {
+        "why": "rot",
+        "text": str(corruption),
+        "offset": corruption.offset,
+        "path": corruption.path,
+    }
+    write_checkpoint(files, f"{folder}/{MARKER_FILE}", json.dumps(content).encode())
 
 
-def remove_mark(files: Files, folder: str) -> None:
+def remove_marker(files: Files, folder: str) -> None:
     """Remove the marker durably. Raises OSError."""
-    remove_checkpoint(files, f"{folder}/{MARK_FILE}")
+    remove_checkpoint(files, f"{folder}/{MARKER_FILE}")

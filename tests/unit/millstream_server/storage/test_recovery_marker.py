@@ -12,7 +12,11 @@ from millstream_server.storage import (
     LogDamagedError,
     StorageError,
 )
-from millstream_server.storage.checkpoints.log_mark import MARK_FILE, mark_cut, read_mark
+from millstream_server.storage.checkpoints.recovery_marker import (
+    MARKER_FILE,
+    mark_truncated,
+    read_marker,
+)
 from millstream_server.storage.model.errors import LogGoneError
 from tests.fakes.killed_job import runs_to_its_end
 from tests.fakes.memory_files import Fault, MemoryFiles
@@ -68,7 +72,7 @@ def test_rule_7_every_start_reports_a_cut_until_the_controller_knows() -> None:
 
 def test_rule_7_without_space_for_the_mark_no_log_counts_as_in_sync() -> None:
     files = tail_spoilt()
-    files.faults.append(Fault("write", f"*{MARK_FILE}*", error=errno.ENOSPC))
+    files.faults.append(Fault("write", f"*{MARKER_FILE}*", error=errno.ENOSPC))
     first = Appender(files)
     assert first.directory.cut_logs == [KEY]
     files.power_loss()
@@ -125,17 +129,17 @@ def test_rule_34_damage_is_not_forgotten_by_a_restart(clean: bool) -> None:
 def test_a_healthy_log_is_not_marked_as_damaged() -> None:
     appender = filled()
     appender.directory.mark_damaged_log(*KEY)
-    assert read_mark(appender.files, appender.folder) is None
+    assert read_marker(appender.files, appender.folder) is None
 
 
 def test_damage_replaces_a_cut_and_an_unreadable_mark_counts_as_damage() -> None:
     appender = damaged()
-    mark_cut(appender.files, appender.folder)
+    mark_truncated(appender.files, appender.folder)
     appender.directory.mark_damaged_log(*KEY)
-    mark = read_mark(appender.files, appender.folder)
+    mark = read_marker(appender.files, appender.folder)
     assert mark is not None
-    assert mark.rot is not None
-    appender.files.damage(f"{appender.folder}/{MARK_FILE}", b"rubbish")
+    assert mark.corruption is not None
+    appender.files.damage(f"{appender.folder}/{MARKER_FILE}", b"rubbish")
     assert isinstance(Appender(appender.files).log.failure, LogDamagedError)
 
 
