@@ -3,7 +3,7 @@
 import pytest
 
 from millstream_server.broker.replicas import partition
-from millstream_server.storage.log.log_files import LogFiles
+from millstream_server.storage.log.log_writer import LogWriter
 from tests.simulation.world.plan import Plan
 from tests.simulation.world.power_plan import CUTS, draw_power_plan
 from tests.simulation.world.schedule import play
@@ -36,10 +36,10 @@ def test_what_is_in_the_memory_of_a_quorum_survives_one_node() -> None:
 
 
 def test_a_sync_that_does_nothing_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
-    def lie(log: LogFiles) -> None:
-        log.synced_end_offset = log.written_end_offset
+    def lie(writer: LogWriter) -> None:
+        writer._files.synced_end_offset = writer._files.written_end_offset
 
-    monkeypatch.setattr(LogFiles, "sync", lie)
+    monkeypatch.setattr(LogWriter, "sync", lie)
     assert found_by("power_all")
 
 

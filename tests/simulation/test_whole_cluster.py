@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from millstream_server.storage.log.log_files import LogFiles
+from millstream_server.storage.log.log_writer import LogWriter
 from tests.simulation.world.checks import Violation
 from tests.simulation.world.leader_plan import draw_leader_plan
 from tests.simulation.world.plan import Fault, TopicPlan, WriterPlan, draw_plan
@@ -137,10 +137,10 @@ def test_a_failing_schedule_is_shrunk_to_the_faults_that_matter() -> None:
 def test_a_sync_that_does_nothing_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     """A planted bug, so that the checks are seen to bite."""
 
-    def lie(log: LogFiles) -> None:
-        log.synced_end_offset = log.written_end_offset
+    def lie(writer: LogWriter) -> None:
+        writer._files.synced_end_offset = writer._files.written_end_offset
 
-    monkeypatch.setattr(LogFiles, "sync", lie)
+    monkeypatch.setattr(LogWriter, "sync", lie)
     found: set[str] = set()
     for seed in range(1, 10):
         cuts = tuple(Fault(3.0 + 1.5 * number, "power_all", 0, 0, 0.0, 0.2) for number in range(2))

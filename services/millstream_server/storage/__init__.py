@@ -1,24 +1,32 @@
-"""Storage of a node: a directory of logs, one per partition replica.
+"""A broker's storage: a log directory that holds one log for each partition replica.
 
-The layers, one file each: store (bytes) → offset index → time index → segment → log → directory.
+The layers, from the bottom up:
 
-How a broker uses it::
+- ``model``: settings, errors, and the rules for producer state, leader epochs and retention.
+- ``batches``: decoding, converting and merging the records of stored batches.
+- ``segment``: one segment file with its offset index and time index.
+- ``checkpoints``: the small files that hold offsets, epochs, producer snapshots and markers.
+- ``compaction``: rewriting rolled segments so that each key keeps only its newest record.
+- ``log``: one partition's log, with appends, reads, retention, truncation and recovery.
+- ``directory.py``: all logs of a node. ``writer.py`` runs their writes as group commits.
+
+A broker uses the package like this::
 
     directory = LogDirectory(path, files, clock, config, random=SystemRandom())
-    directory.open(progress)                           # blocks: recovery
+    directory.open(progress)                           # blocks during recovery
     writer = DirectoryWriter(directory, ThreadExecutor("log-directory", loop))
     log = directory.create_log(topic_id, partition, log_config)
     writer.begin_epoch(log, leader_epoch, done)        # before the first append of an epoch
-    verdicts = log.check_producers(headers, now_ms)    # then, in the same loop step:
-    staged = log.stage(batches, leader_epoch, append_timestamp_ms)
+    verdicts = log.check_producers(headers, now_ms)    # in one event loop iteration …
+    staged = log.stage(batches, leader_epoch, append_timestamp_ms)  # … with this call
     writer.submit(log, staged, done)                   # or writer.write_now if log.can_write_now
-    log.read(offset, bytes_max, end_offset)            # loop if log.reads_from_memory(offset)
-    writer.when_idle(…); directory.close()             # clean stop
+    log.read(offset, bytes_max, end_offset)            # on a thread, unless reads_from_memory
+    writer.when_idle(…); directory.close()             # clean shutdown
 """
 
 from millstream_server.storage.directory import LogDirectory, RecoveryProgress
 from millstream_server.storage.log.log import Log
-from millstream_server.storage.log.log_files import FoundOffset
+from millstream_server.storage.log.timestamp_search import FoundOffset
 from millstream_server.storage.model.appends import AppendDone, IncomingBatch, StagedAppend
 from millstream_server.storage.model.config import DirectoryConfig, FlushMode, LogConfig
 from millstream_server.storage.model.epochs import EpochEnd, EpochHistory, EpochStart

@@ -39,7 +39,7 @@ from millstream_server.storage.checkpoints.recovery_marker import (
     remove_marker,
 )
 from millstream_server.storage.log.log import Log
-from millstream_server.storage.log.log_files import DirectoryParts, LogFiles, LogState
+from millstream_server.storage.log.log_files import DirectoryParts, LogState
 from millstream_server.storage.log.new_folders import NewFolders
 from millstream_server.storage.log.recovery import LogRecovery, RecoveredLog
 from millstream_server.storage.log.segments import DELETED_SUFFIX, SegmentList
@@ -284,7 +284,7 @@ class LogDirectory:
 
     def _adopt(self, key: LogKey, config: LogConfig, recovered: RecoveredLog) -> Log:
         path = f"{self.path}/{key.folder_name}"
-        log = Log(LogFiles(key, path, config, recovered.state, self._parts))
+        log = Log(key, path, config, recovered.state, self._parts)
         if recovered.state.corruption is None:
             self._epochs.put(key.folder_name, log.epochs)
             log.files.update_checkpoint()
@@ -362,7 +362,7 @@ class LogDirectory:
         segments = SegmentList(self._files, folder, [segment], unsynced=True)
         epochs = self._epochs.get(name) or EpochHistory()
         state = LogState(segments, start, start, start, epochs, ProducerTable())
-        log = self.logs[key] = Log(LogFiles(key, folder, config, state, self._parts))
+        log = self.logs[key] = Log(key, folder, config, state, self._parts)
         return log
 
     def set_aside_log(self, topic_id: bytes, partition: int, *, damaged: bool = False) -> bool:
@@ -505,12 +505,12 @@ class LogDirectory:
                 if isinstance(log.failure, LogDamagedError):
                     self.mark_damaged_log(*log.key)
                 elif log.failure is None:
-                    log.files.flush(save=False)
+                    log.writer.flush(save=False)
                     log.files.update_checkpoint()
                     if log.recovery_point != log.written_end_offset:
                         unclean.append(log.key)
                     with suppress(OSError):  # A failure only wastes disk space.
-                        log.files.release_reserve()
+                        log.files.segments.active.store.release_reserve()
             except StorageError:
                 unclean.append(log.key)
             log.files.retire()

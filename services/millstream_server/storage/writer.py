@@ -213,7 +213,7 @@ class DirectoryWriter:
             self._directory.health.begin_operation()
             # The next append fails with the same error and reports it.
             with suppress(StorageError):
-                log.files.flush(save=False)  # The checkpoint is saved at the end of the job.
+                log.writer.flush(save=False)  # The checkpoint is saved at the end of the job.
 
         def flushed(_: object, error: StorageError | None) -> None:
             self._maintaining = False
@@ -227,7 +227,7 @@ class DirectoryWriter:
     def _flush_delay_ms(self, log: Log) -> int:
         if log.config.flush_mode is FlushMode.FSYNC:
             return self._config.recovery_point_interval_ms
-        if log.files.unflushed_bytes >= self._config.recovery_point_bytes:
+        if log.writer.unflushed_bytes >= self._config.recovery_point_bytes:
             return 0
         interval_ms = self._config.background_flush_interval_ms
         own_ms = log.config.background_flush_interval_ms
@@ -347,7 +347,7 @@ class DirectoryWriter:
             part.current = [one for one in part.appends if one.staged.generation == generation]
             self._directory.health.begin_operation()
             try:
-                part.written, part.error = log.files.write([one.staged for one in part.current])
+                part.written, part.error = log.writer.write([one.staged for one in part.current])
             except StorageError as error:
                 part.error = error
         self._notify_written(rounds)
@@ -365,7 +365,7 @@ class DirectoryWriter:
     def _sync(self, part: _LogRound) -> None:
         self._directory.health.begin_operation()
         try:
-            part.log.files.sync()
+            part.log.writer.sync()
         except StorageError as error:
             part.written, part.error = 0, error
 

@@ -22,7 +22,8 @@ class AppendTimes:
     """The effective append times of one log's segments.
 
     The directory thread and the compaction thread both use this class. Its methods return
-    wall-clock times that are never later than ``now_ms``. They raise CorruptSegmentError and OSError.
+    wall-clock times that are never later than ``now_ms``. They raise CorruptSegmentError and
+    OSError.
     """
 
     def __init__(self, path: str, log_offsets: Callable[[], range]) -> None:

@@ -10,7 +10,14 @@ from functools import partial
 from millstream.record import BatchHeader
 from millstream_server.storage.checkpoints.producer_snapshot import decode_snapshot, encode_snapshot
 from millstream_server.storage.compaction.compaction import Compaction, CompactionPlan, Replacement
-from millstream_server.storage.log.log_files import FoundOffset, LogFiles
+from millstream_server.storage.log.append_times import AppendTimes
+from millstream_server.storage.log.log_cleaner import LogCleaner
+from millstream_server.storage.log.log_files import DirectoryParts, LogFiles, LogState
+from millstream_server.storage.log.log_reader import LogReader
+from millstream_server.storage.log.log_retention import LogRetention
+from millstream_server.storage.log.log_truncation import LogTruncation
+from millstream_server.storage.log.log_writer import LogWriter
+from millstream_server.storage.log.timestamp_search import FoundOffset, TimestampSearch
 from millstream_server.storage.model.appends import IncomingBatch, StagedAppend, StagedBatch
 from millstream_server.storage.model.config import FlushMode, LogConfig
 from millstream_server.storage.model.epochs import EpochHistory
@@ -28,7 +35,6 @@ from millstream_server.storage.model.staging import stage_as_follower, stage_as_
 
 # Encoding this many producers blocks the event loop for about 30 ms and adds 350 kB to a message.
 _PRODUCERS_SENT_MAX = 2_000
-_AFTER_ALL_MS = 1 << 63
 
 
 class Log:
@@ -40,8 +46,17 @@ class Log:
     recovery_point ≤ synced_end_offset ≤ written_end_offset ≤ end_offset.
     """
 
-    def __init__(self, files: LogFiles) -> None:
-        self.files = files
+    def __init__(
+        self, key: LogKey, path: str, config: LogConfig, state: LogState, parts: DirectoryParts
+    ) -> None:
+        self.files = files = LogFiles(key, path, config, state, parts)
+        times = AppendTimes(path, lambda: range(files.start_offset, files.written_end_offset))
+        self.writer = LogWriter(files)
+        self._reader = LogReader(files)
+        self._search = TimestampSearch(files)
+        self._cleaner = LogCleaner(files, times, state.compacted)
+        self._retention = LogRetention(files, self.writer, self._cleaner, times)
+        self._truncation = LogTruncation(files, self._cleaner, times)
         # The offset that the next staged record will get. Used on the event loop.
         self.end_offset, producers = files.written_state()
         # The producer state as of ``end_offset``. Used on the event loop.
@@ -228,7 +243,7 @@ class Log:
 
     def _trim_producers(self) -> None:
         """Remove expired producers whose records were all deleted or compacted."""
-        gone_below = max(self.start_offset, self.files.compacted.end_offset)
+        gone_below = max(self.start_offset, self._cleaner.checkpoint.end_offset)
         if self._trimmed_at < gone_below:
             self._trimmed_at = gone_below
             silence_ms = self.config.producer_expiry_ms
@@ -257,7 +272,7 @@ class Log:
             raise LogBusyError("write_now requires page-cache mode and no other append in flight")
         error: StorageError | None
         try:
-            written, error = self.files.write([staged])
+            written, error = self.writer.write([staged])
         except DirectoryOfflineError as failure:
             written, error = 0, failure
         self.settle(written, error)
@@ -291,41 +306,31 @@ class Log:
         and in every batch if ``verified`` is set. Raises OffsetOutOfRangeError, LogDamagedError,
         and the log's ``failure``.
         """
-        return self.files.read(offset, bytes_max, end_offset, verified=verified)
+        return self._reader.read(offset, bytes_max, end_offset, verified=verified)
 
     def reads_from_memory(self, offset: int) -> bool:
         """Return True if a read at this offset is fast enough for the event loop, because its file
         position is in memory and its bytes were written recently. Run all other reads on the thread
         pool."""
-        return self.files.reads_from_memory(offset)
+        files = self.files
+        return offset >= files.recovery_point and files.segments.active.knows_position(offset)
 
     def find_offset(self, timestamp_ms: int, end_offset: int) -> FoundOffset | None:
         """Return the first record below ``end_offset`` whose timestamp is at least
         ``timestamp_ms``, or None. This reads a batch and may decompress it, so call it on the
         thread pool. Raises the same errors as ``read``."""
-        return self.files.find_offset(timestamp_ms, end_offset)
+        return self._search.find_offset(timestamp_ms, end_offset)
 
     def find_newest(self, end_offset: int) -> FoundOffset | None:
         """Return the first record below ``end_offset`` that has the largest timestamp, or None if
         no record has a non-negative timestamp. The thread and errors are as for ``find_offset``."""
-        self.find_offset(_AFTER_ALL_MS, end_offset)  # closed segments load their largest times
-        high_ms = max(map(self.files.newest_timestamp_ms, self.files.segments.all))
-        # That record may be deleted, or not committed yet: then search, in growing steps first.
-        newest, low_ms, step_ms = None, 0, 0
-        while low_ms <= high_ms:
-            tried_ms = max(high_ms - step_ms, (low_ms + high_ms) // 2)
-            found = self.find_offset(tried_ms, end_offset)
-            if found is None:
-                high_ms, step_ms = tried_ms - 1, 4 * step_ms + 1
-            else:
-                newest, low_ms = found, max(tried_ms, found.timestamp_ms) + 1
-        return newest
+        return self._search.find_newest(end_offset)
 
     # -- flushing and retention: directory thread -------------------------------------------------
     def flush(self) -> None:
         """Sync all written records, advance the recovery point to their end, and save it durably.
         Raises DirectoryOfflineError."""
-        self.files.flush()
+        self.writer.flush()
 
     def retain(self, now_ms: int, end_offset: int) -> int:
         """Apply time-based and size-based retention, and return the number of bytes removed.
@@ -335,18 +340,18 @@ class Log:
         the result is not 0, or while ``is_trimming`` is true. Raises DiskFullError and the log's
         ``failure``.
         """
-        return self.files.retain(now_ms, end_offset)
+        return self._retention.retain(now_ms, end_offset)
 
     @property
     def is_trimming(self) -> bool:
         """True while ``retain`` is trimming the oldest segment, which takes several calls."""
-        return self.files.trim is not None
+        return self._retention.trim is not None
 
     def delete_before(self, offset: int) -> int:
         """Durably advance the log start offset to ``offset`` and delete the segments below it.
         Returns the new log start offset. Raises OffsetOutOfRangeError if ``offset`` is above the
         written end offset."""
-        return self.files.delete_before(offset)
+        return self._retention.delete_before(offset)
 
     # -- compaction -------------------------------------------------------------------------------
     def plan_compaction(
@@ -359,12 +364,12 @@ class Log:
         replica that lacks a tombstone may still have the records that it deletes. Do not call this
         on the event loop. Raises StorageError.
         """
-        return self.files.plan_compaction(now_ms, end_offset, all_in_sync=all_in_sync)
+        return self._cleaner.plan(now_ms, end_offset, all_in_sync=all_in_sync)
 
     def compaction(self, plan: CompactionPlan, now_ms: int, keys_max: int) -> Compaction:
         """Create the compaction for a plan. ``keys_max`` limits its memory: if the log has more
         keys, only the part of the log that these keys cover is compacted."""
-        return self.files.compaction(plan, now_ms, keys_max)
+        return self._cleaner.begin(plan, now_ms, keys_max)
 
     def compact_some(self, compaction: Compaction) -> Replacement | None:
         """Run the next step of a compaction. Do not call this on the event loop.
@@ -373,23 +378,23 @@ class Log:
         LogChangedError if the records were deleted in the meantime, DiskFullError, and the log's
         ``failure``.
         """
-        return self.files.compact_some(compaction)
+        return self._cleaner.step(compaction)
 
     def replace_segments(self, done: Replacement) -> bool:
         """Durably swap in a compacted segment, on the directory thread. Returns False if the old
         segments have changed in the meantime. The compaction cannot continue in that case."""
-        return self.files.replace_segments(done)
+        return self._cleaner.replace_segments(done)
 
     def note_compacted(self, compaction: Compaction) -> None:
         """Save the compaction checkpoint after a compaction has finished, on the directory
         thread."""
-        self.files.note_compacted(compaction)
+        self._cleaner.finish(compaction)
 
     # -- truncation: directory thread -------------------------------------------------------------
     def truncate_to(self, offset: int) -> int:
         """Durably truncate the log to the batch boundary at or below ``offset`` (invariant 15).
         Returns the new log end offset. Raises LogBusyError while appends are in flight."""
-        return self._truncate(self.files.truncate_to, offset)
+        return self._truncate(self._truncation.truncate_to, offset)
 
     def producers_before(self, offset: int) -> bytes:
         """Encode a snapshot of the producer state as of an offset. The result is empty if there
@@ -406,15 +411,15 @@ class Log:
         offset. Raises LogBusyError while appends are in flight.
         """
         table = decode_snapshot(producers) if producers else ProducerTable()
-        return self._truncate(partial(self.files.restart, producers=table), offset)
+        return self._truncate(partial(self._truncation.restart, producers=table), offset)
 
-    def _truncate(self, cut: Callable[[int], int], offset: int) -> int:
+    def _truncate(self, truncate: Callable[[int], int], offset: int) -> int:
         self.files.check()
         if self.in_flight:
             raise LogBusyError(f"{self.in_flight} appends are in flight")
         generation = self.files.generation
         try:
-            return cut(offset)
+            return truncate(offset)
         finally:
             # The log was truncated, even if a later step failed.
             if self.files.generation != generation:

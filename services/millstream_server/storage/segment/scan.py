@@ -46,7 +46,8 @@ class PlacedBatch(NamedTuple):
 
 def walk_headers(file: File, start: int, end: int) -> Iterator[PlacedBatch]:
     """Yield the batches whose frames fill [start, end) of the file. Verifies ``header_crc`` and
-    that no offsets are missing between batches, but does not read payloads. Raises CorruptSegmentError."""
+    that no offsets are missing between batches, but does not read payloads. Raises
+    CorruptSegmentError."""
     position = start
     next_offset = None
     buffer, buffer_start = b"", start

@@ -366,7 +366,8 @@ class Segment:
 
     def load_times(self, end_offset: int) -> None:
         """Load the largest timestamps of a rolled segment that ends at ``end_offset``, from its
-        time index or else from its batch headers. Raises CorruptSegmentError and FileNotFoundError."""
+        time index or else from its batch headers. Raises CorruptSegmentError and
+        FileNotFoundError."""
         if self.append_timestamp_ms != NO_TIMESTAMP_MS:
             return
         last = self._last_time_entry()
@@ -379,8 +380,8 @@ class Segment:
             self.append_timestamp_ms = last.append_timestamp_ms
 
     def load_first_append_ms(self) -> int:
-        """Return the append time of the first batch of a non-empty segment. Raises CorruptSegmentError and
-        OSError."""
+        """Return the append time of the first batch of a non-empty segment. Raises
+        CorruptSegmentError and OSError."""
         if self.first_append_ms is None:
             with self.store.reading() as file:
                 first = next(walk_headers(file, 0, self.size))

@@ -121,10 +121,10 @@ def test_syncs_go_on_while_connections_hold_all_other_descriptors() -> None:
     appender = Appender(files, LogConfig(preallocate_bytes=0), reserved_descriptors=3)
     begin_epoch(appender.directory, appender.log, 1)
     staged = appender.log.stage([make_batch()], 1, 1_000)
-    appender.log.files.write([staged])
+    appender.log.writer.write([staged])
     appender.log.settle(1, None)
     files.most = files.open_files
-    appender.log.files.sync()  # a new file: its folder has to be opened
+    appender.log.writer.sync()  # a new file: its folder has to be opened
     assert appender.log.synced_end_offset == 1
     assert files.open_files == files.most
     appender.directory.close()

@@ -117,7 +117,7 @@ async def test_rule_15_a_cut_that_found_no_room_for_the_recovery_point_is_tried_
     await follow_four_records(leader)
     metadata.change_partition("logs", 0, leader_epoch=2, isr=(2,))
     begun = await begun_at(leader, 2)
-    points = follower.replica("logs").log.files._parts.offsets
+    points = follower.replica("logs").log.files.directory.offsets
     save = points.save
     refused: list[bool] = []
 

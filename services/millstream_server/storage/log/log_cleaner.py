@@ -1,0 +1,167 @@
+"""Applies compaction to a log: selects the segments, and swaps in the compacted ones.
+
+The ``compaction`` package does the rewriting itself.
+"""
+
+from contextlib import suppress
+
+from millstream_server.storage.checkpoints.compaction_checkpoint import (
+    NOT_COMPACTED,
+    CompactionCheckpoint,
+    remove_compacted,
+    write_compacted,
+)
+from millstream_server.storage.checkpoints.folder_checkpoints import COMPACTED_FORMAT
+from millstream_server.storage.compaction.compaction import (
+    Compaction,
+    CompactionPlan,
+    Replacement,
+    plan_compaction,
+)
+from millstream_server.storage.log.append_times import AppendTimes
+from millstream_server.storage.log.log_files import LogFiles
+from millstream_server.storage.log.log_reader import SegmentReplacedError, raise_read_failure
+from millstream_server.storage.model.errors import LogChangedError, OffsetOutOfRangeError
+from millstream_server.storage.model.retention import last_append_ms
+from millstream_server.storage.segment.scan import CorruptSegmentError
+from millstream_server.storage.segment.segment import Segment
+
+
+class LogCleaner:
+    """Replaces the rolled segments of one log, and keeps its compaction checkpoint.
+
+    ``plan``, ``begin`` and ``step`` run on the compaction thread. The methods that change the log
+    run on the directory thread.
+    """
+
+    def __init__(
+        self, files: LogFiles, times: AppendTimes, checkpoint: CompactionCheckpoint
+    ) -> None:
+        self._files = files
+        self._times = times
+        # How far the log is compacted.
+        self.checkpoint = checkpoint
+
+    def plan(self, now_ms: int, end_offset: int, *, all_in_sync: bool) -> CompactionPlan | None:
+        """Plan a compaction of the rolled segments that are old enough and end at or below both
+        ``end_offset`` and the recovery point. Returns None if no compaction is due."""
+        files = self._files
+        config, generation = files.config, files.generation
+        rolled, segments, is_overdue = files.segments.all[:-1], [], False
+        for number, segment in enumerate(rolled):
+            if segment.tail.next_offset > min(end_offset, files.recovery_point):
+                break
+            try:
+                if config.compaction_lag_ms:
+                    appended_ms = last_append_ms(
+                        self._times.last_ms(rolled, number, config, now_ms),
+                        segment.max_timestamp_ms,
+                        config,
+                        now_ms,
+                    )
+                    if appended_ms > now_ms - config.compaction_lag_ms:
+                        break
+                is_overdue = is_overdue or self._is_overdue(segment, now_ms)
+            except (CorruptSegmentError, OSError) as error:
+                try:
+                    raise_read_failure(files, segment, segment.base_offset, generation, error)
+                except (OffsetOutOfRangeError, SegmentReplacedError):
+                    return None  # The segment was removed in the meantime. Plan again later.
+            segments.append(segment)
+        return plan_compaction(
+            segments,
+            self.checkpoint,
+            config,
+            now_ms=now_ms,
+            all_in_sync=all_in_sync,
+            generation=generation,
+            is_overdue=is_overdue,
+        )
+
+    def _is_overdue(self, segment: Segment, now_ms: int) -> bool:
+        """Return True if a record of a rolled segment has been uncompacted for
+        max.compaction.lag.ms. Raises CorruptSegmentError and OSError."""
+        config = self._files.config
+        lag_ms = config.compaction_lag_ms_max
+        if (
+            lag_ms is None
+            or not segment.size
+            or segment.tail.next_offset <= self.checkpoint.end_offset
+        ):
+            return False
+        return self._times.first_ms(segment, config, now_ms) <= now_ms - lag_ms
+
+    def begin(self, plan: CompactionPlan, now_ms: int, keys_max: int) -> Compaction:
+        """Create the compaction for a plan, without touching the disk."""
+        files = self._files
+        return Compaction(
+            plan,
+            files.config,
+            files.directory.files,
+            files.path,
+            now_ms=now_ms,
+            keys_max=keys_max,
+            start_offset=lambda: files.start_offset,
+        )
+
+    def step(self, compaction: Compaction) -> Replacement | None:
+        """Run the next step of a compaction, and convert its errors to storage errors."""
+        files = self._files
+        files.check()
+        try:
+            return compaction.step()
+        except (CorruptSegmentError, OSError) as error:
+            segment, generation = compaction.segment, compaction.generation
+            try:
+                raise_read_failure(files, segment, segment.base_offset, generation, error)
+            except (OffsetOutOfRangeError, SegmentReplacedError):
+                raise LogChangedError("records were deleted during the compaction") from None
+
+    def replace_segments(self, done: Replacement) -> bool:
+        """Durably swap in a compacted or trimmed segment. Returns False if the old segments have
+        changed in the meantime."""
+        files, directory = self._files, self._files.directory
+        files.check()
+        path = done.segment.store.path
+        try:
+            if done.segment.name.is_compacted:
+                directory.require_format(COMPACTED_FORMAT)
+            directory.offsets.save()  # Recovery must not begin in the middle of a merged batch.
+            if done.generation == files.generation:
+                directory.trash.take(files.segments.replace(done, files.lock))
+                return True
+        except ValueError:
+            pass
+        except OSError as error:
+            files.check_not_gone()
+            # After the rename, the new segment is part of the log, but may not be durable.
+            if directory.files.exists(path):
+                raise directory.health.fail("renaming a compacted segment", error) from error
+            raise files.error_for("swapping in a compacted segment", error) from error
+        finally:
+            with suppress(OSError):  # The next start removes the file.
+                if directory.files.exists(done.temporary_path):
+                    directory.files.remove(done.temporary_path)
+        return False
+
+    def finish(self, compaction: Compaction) -> None:
+        """Save the checkpoint of a completed compaction, and remove the expired producers."""
+        files = self._files
+        files.check()
+        if compaction.generation != files.generation:
+            raise LogChangedError("the log was truncated during the compaction")
+        checkpoint = compaction.checkpoint
+        try:
+            write_compacted(files.directory.files, files.path, checkpoint)
+        except OSError as error:
+            raise files.error_for("writing the compaction checkpoint", error) from error
+        self.checkpoint = checkpoint
+        with files.lock:
+            files.producers.forget_below(checkpoint.end_offset, files.config.producer_expiry_ms)
+
+    def invalidate_from(self, offset: int) -> None:
+        """Remove the checkpoint if it extends above ``offset``. New records will reuse those
+        offsets after a truncation, and must not count as compacted. Raises OSError."""
+        if offset < self.checkpoint.end_offset:
+            remove_compacted(self._files.directory.files, self._files.path)
+            self.checkpoint = NOT_COMPACTED

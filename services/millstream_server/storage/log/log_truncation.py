@@ -1,0 +1,143 @@
+"""Deletes the newest records of a log, when a follower must match its leader (invariant 15)."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from millstream_server.storage.log.append_times import AppendTimes
+from millstream_server.storage.log.log_cleaner import LogCleaner
+from millstream_server.storage.log.log_files import LogFiles
+from millstream_server.storage.model.epochs import EpochHistory
+from millstream_server.storage.model.errors import OffsetOutOfRangeError
+from millstream_server.storage.model.producers import ProducerTable
+from millstream_server.storage.segment.scan import CorruptSegmentError, walk_headers
+
+
+class LogTruncation:
+    """Truncates or restarts one log. The methods run on the directory thread, while no append is
+    in flight."""
+
+    def __init__(self, files: LogFiles, cleaner: LogCleaner, times: AppendTimes) -> None:
+        self._files = files
+        self._cleaner = cleaner
+        self._times = times
+
+    def truncate_to(self, offset: int) -> int:
+        """Truncate the records and the epoch history to the batch boundary at or below ``offset``.
+        Returns the new log end offset."""
+        files = self._files
+        if offset < files.written_end_offset:
+            self._truncate(offset)
+        try:
+            files.directory.offsets.save()  # If no record is left, the start offset changed too.
+        except OSError as error:
+            raise files.error_for("writing the log start offset", error) from error
+        end = files.written_end_offset
+        history = files.epochs.copy()
+        if history.truncate_end(end):  # This is needed even if no record was removed (KAFKA-10706).
+            files.save_epochs(history)
+        return end
+
+    def _truncate(self, offset: int) -> None:
+        files, segments = self._files, self._files.segments
+        self._lower_recovery_point(offset)
+        try:
+            with self._changing_files():
+                if offset >= files.start_offset:
+                    segments.truncate(offset, files.config.index_interval_bytes)
+                if min(offset, segments.active.tail.next_offset) < files.start_offset:
+                    # No record is left in common with the leader, so restart the log (KAFKA-9491).
+                    files.start_offset = min(offset, files.start_offset)
+                    segments.restart(files.start_offset)
+                end = segments.active.tail.next_offset
+                self._reset_end(end, self._replay_producers(end))
+        except CorruptSegmentError as error:
+            raise files.fail_as_corrupt(segments.active, offset, str(error)) from error
+        except OSError as error:
+            # The truncation may be half done. Only recovery at the next start can repair that.
+            raise files.fail_directory("truncating a log", error) from error
+        files.update_checkpoint()
+
+    def restart(self, offset: int, producers: ProducerTable) -> int:
+        """Delete all records and restart the log at ``offset``, which is returned.
+
+        The new log start offset is saved first, then the records are deleted, and then the leader
+        epochs. Recovery can therefore continue after a crash at any step, and the log never ends
+        below its old end offset. While the old epochs exist, a leader that has deleted them
+        requests the restart again.
+        """
+        files = self._files
+        if offset < files.written_end_offset != files.start_offset:
+            raise OffsetOutOfRangeError(offset, files.start_offset, files.written_end_offset)
+        self._lower_recovery_point(min(offset, files.start_offset))
+        if offset > files.start_offset:
+            files.save_start_offset(offset)
+        try:
+            files.snapshots.drop_above(-1)
+            with self._changing_files():
+                files.segments.remove_all()
+                files.start_offset = files.recovery_point = offset
+                files.update_checkpoint()
+                files.directory.offsets.save()
+                files.segments.restart(offset)
+                self._reset_end(offset, producers)
+                files.synced_end_offset = offset
+                files.epochs = EpochHistory()  # This applies even if saving it fails below.
+            if len(producers):
+                files.snapshots.write(offset, producers)
+            files.save_epochs(files.epochs)
+        except OSError as error:
+            # The restart may be half done. Only recovery at the next start can repair that.
+            raise files.fail_directory("restarting a log", error) from error
+        return offset
+
+    @contextmanager
+    def _changing_files(self) -> Iterator[None]:
+        """Hold the log's lock, and stop readers from reporting the changes as corruption."""
+        with self._files.lock:
+            self._files.is_truncating = True
+            try:
+                yield
+            finally:
+                self._files.is_truncating = False
+
+    def _lower_recovery_point(self, offset: int) -> None:
+        """Lower the recovery point durably before records are removed (invariant 15). If the disk
+        is full, no segment is changed and the caller can retry."""
+        files = self._files
+        try:
+            if offset < files.recovery_point:  # Recovery must start at a batch boundary.
+                files.recovery_point = files.segments.boundary_below(offset)
+            files.update_checkpoint()
+            files.directory.offsets.save()
+            files.snapshots.drop_above(offset)
+            self._cleaner.invalidate_from(offset)
+        except OSError as error:
+            raise files.error_for("lowering the recovery point", error) from error
+
+    def _reset_end(self, end_offset: int, producers: ProducerTable) -> None:
+        files = self._files
+        files.generation += 1
+        self._times.forget()
+        files.written_end_offset = end_offset
+        files.synced_end_offset = min(files.synced_end_offset, end_offset)
+        files.producers = producers
+
+    def _replay_producers(self, end_offset: int) -> ProducerTable:
+        """Rebuild the producer state as of an offset, from the latest snapshot and the batch
+        headers after it.
+
+        Records below the log start offset that are still in the files also count for duplicate
+        detection (invariant 21). Raises CorruptSegmentError and OSError.
+        """
+        found = self._files.snapshots.newest(end_offset)
+        segments = self._files.segments.all
+        start, table = found if found is not None else (segments[0].base_offset, ProducerTable())
+        for segment in segments:
+            if segment.tail.next_offset <= start:
+                continue
+            position = segment.position_of(max(start, segment.base_offset)) if segment.size else 0
+            with segment.store.reading() as file:
+                for placed in walk_headers(file, position, segment.size):
+                    if start <= placed.header.base_offset < end_offset:
+                        table.apply(placed.header)
+        return table

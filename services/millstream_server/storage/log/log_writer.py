@@ -1,0 +1,179 @@
+"""Writes appends to a log's segments, syncs them, and advances the recovery point."""
+
+import errno
+from collections.abc import Sequence
+
+from millstream_server.storage.checkpoints.folder_checkpoints import KAFKA_FORMAT
+from millstream_server.storage.log.log_files import LogFiles
+from millstream_server.storage.model.appends import StagedAppend, StagedBatch
+from millstream_server.storage.model.errors import DiskFullError, DiskRefusedError, StorageError
+from millstream_server.storage.model.producers import ProducerTable
+
+
+class LogWriter:
+    """Advances the written end offset, the synced end offset and the recovery point of one log.
+
+    The methods run on the directory thread. In page-cache mode, ``write`` also runs on the event
+    loop.
+    """
+
+    def __init__(self, files: LogFiles) -> None:
+        self._files = files
+        # The bytes written since the recovery point last advanced.
+        self.unflushed_bytes = 0
+        # True once the directory's format version is known to allow Kafka batches.
+        self._has_kafka_format = False
+
+    # -- writing ---------------------------------------------------------------------------------
+    def write(self, appends: Sequence[StagedAppend]) -> tuple[int, StorageError | None]:
+        """Write appends in order, and roll the active segment when that is due.
+
+        Returns the number of appends written, and the error that stopped the others. Raises
+        DirectoryOfflineError, in which case any of the appends may or may not have been written.
+        """
+        if not self._has_kafka_format and (rejection := self._require_kafka_format(appends)):
+            return 0, rejection
+        files = self._files
+        segments = files.segments
+        with files.lock:
+            config = files.config
+            done = 0
+            while done < len(appends):
+                files.check()
+                if segments.must_roll(appends[done], 0, config):
+                    try:
+                        segments.roll()
+                    except OSError as error:
+                        return done, files.error_for("rolling a segment", error)
+                    if config.retention_bytes is not None:
+                        files.directory.retention_due.add(files.key)
+                run = self._run_for_active_segment(appends[done:])
+                try:
+                    bytes_left = config.segment_bytes - segments.active.size
+                    segments.active.store.reserve(min(bytes_left, config.preallocate_bytes))
+                    self._append_run(run)
+                    written: int = len(run)
+                    failure: OSError | None = None
+                except OSError as error:
+                    # Some of the appends may still fit on the disk, so retry them one at a time.
+                    self._truncate_torn_tail(error)
+                    written, failure = self._append_one_by_one(run)
+                for append in run[:written]:
+                    self._note_written(append)
+                done += written
+                if failure is not None:
+                    return done, files.error_for("appending", failure)
+                files.directory.health.check()
+            return done, None
+
+    def _require_kafka_format(self, appends: Sequence[StagedAppend]) -> StorageError | None:
+        """Raise the directory's format version before the first Kafka batch is written. An older
+        version would report that batch as corrupt, or truncate it. Raises DirectoryOfflineError."""
+        if any(batch.is_kafka for append in appends for batch in append.batches):
+            self._files.check()
+            try:
+                self._files.directory.require_format(KAFKA_FORMAT)
+            except (DiskFullError, DiskRefusedError) as rejection:
+                return rejection
+            self._has_kafka_format = True
+        return None
+
+    def _run_for_active_segment(self, appends: Sequence[StagedAppend]) -> list[StagedAppend]:
+        """Return the leading appends that can be written without another roll."""
+        run = [appends[0]]
+        size = appends[0].size_bytes
+        for append in appends[1:]:
+            if self._files.segments.must_roll(append, size, self._files.config):
+                break
+            run.append(append)
+            size += append.size_bytes
+        return run
+
+    def _append_run(self, run: Sequence[StagedAppend]) -> None:
+        batches: list[StagedBatch] = []
+        for append in run:
+            batches.extend(append.batches)
+        self._files.segments.active.append(batches, self._files.config.index_interval_bytes)
+
+    def _append_one_by_one(self, run: Sequence[StagedAppend]) -> tuple[int, OSError | None]:
+        for written, append in enumerate(run):
+            try:
+                self._append_run([append])
+            except OSError as error:
+                self._truncate_torn_tail(error)
+                return written, error
+        return len(run), None
+
+    def _truncate_torn_tail(self, error: OSError) -> None:
+        """Remove the bytes that a failed write left, because a partial batch must never be readable
+        (invariant 33). Raises DirectoryOfflineError after an I/O error, or if truncation fails."""
+        files = self._files
+        files.error_for("appending", error)
+        try:
+            files.segments.active.store.truncate_torn_tail()
+        except OSError as failure:
+            raise files.directory.health.fail("truncating a torn tail", failure) from failure
+
+    def _note_written(self, append: StagedAppend) -> None:
+        files = self._files
+        for batch in append.batches:
+            if batch.producer is not None:
+                files.producers.put(*batch.producer)
+        self.unflushed_bytes += append.size_bytes
+        files.written_end_offset = append.end_offset
+
+    # -- syncing ---------------------------------------------------------------------------------
+    def sync(self) -> None:
+        """Sync all written records, and advance the recovery point if that is due. Raises
+        DirectoryOfflineError."""
+        due = self.unflushed_bytes >= self._files.directory.recovery_point_bytes
+        self._sync(move_recovery_point=due)
+
+    def flush(self, *, save: bool = True) -> None:
+        """Sync all written records and advance the recovery point.
+
+        Without ``save``, the caller saves the checkpoint for several logs at once. If the disk is
+        full, the checkpoint file keeps its old, lower offsets. Raises DirectoryOfflineError.
+        """
+        self._files.check()
+        self._sync(move_recovery_point=True)
+        if save:
+            try:
+                self._files.directory.offsets.save()
+            except OSError as error:
+                self._files.error_for("writing recovery points", error)
+
+    def _sync(self, *, move_recovery_point: bool) -> None:
+        """Sync the log. A failed sync is always fatal (invariant 32): the kernel marks the pages as
+        clean, so a second sync would succeed without writing them."""
+        files = self._files
+        segments, health = files.segments, files.directory.health
+        health.check()
+        generation = files.generation
+        rolled = len(segments.all) > 1 and segments.active.base_offset > files.recovery_point
+        wanted = move_recovery_point or rolled
+        if wanted:
+            target, producers = files.written_state()
+        else:
+            target, producers = files.written_end_offset, ProducerTable()
+        try:
+            segments.sync()
+            files.directory.new_folders.sync()
+        except OSError as error:
+            if error.errno in (errno.EBADF, errno.ENOENT):
+                files.check_not_gone()
+            raise health.fail("syncing a log", error) from error
+        files.check_not_gone()  # The path of a deleted log may already belong to another log.
+        if generation != files.generation and target > files.written_end_offset:
+            return
+        files.synced_end_offset = max(files.synced_end_offset, target)
+        if wanted and target > files.recovery_point:
+            try:
+                segments.flush_indexes()
+                files.snapshots.write(target, producers, first=files.start_offset)
+                self.unflushed_bytes = 0
+                files.recovery_point = target
+                files.update_checkpoint()
+            except OSError as error:
+                # Without space for the snapshot, the recovery point stays. The next sync retries.
+                files.error_for("writing a producer snapshot", error)

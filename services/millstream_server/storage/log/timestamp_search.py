@@ -1,0 +1,138 @@
+"""Looks up the records of a log by timestamp, as ListOffsets does."""
+
+from contextlib import suppress
+from typing import NamedTuple
+
+from millstream.record import (
+    CorruptRecordsError,
+    DecompressionError,
+    UnsupportedCodecError,
+    verify_batch,
+)
+from millstream_server.runtime.system.interfaces import File
+from millstream_server.storage.batches.payloads import times_of, uncompressed
+from millstream_server.storage.batches.timestamp_types import has_append_time
+from millstream_server.storage.log.log_files import LogFiles
+from millstream_server.storage.log.log_reader import SegmentReplacedError, raise_read_failure
+from millstream_server.storage.model.errors import OffsetOutOfRangeError
+from millstream_server.storage.segment.scan import CorruptSegmentError, PlacedBatch, walk_headers
+from millstream_server.storage.segment.segment import Segment
+
+_AFTER_ALL_MS = 1 << 63
+
+
+class FoundOffset(NamedTuple):
+    """The offset and timestamp of the first record at or after a given time."""
+
+    offset: int
+    timestamp_ms: int
+
+
+class TimestampSearch:
+    """Searches one log by timestamp. Any thread except the event loop may use it."""
+
+    def __init__(self, files: LogFiles) -> None:
+        self._files = files
+
+    def find_offset(self, timestamp_ms: int, end_offset: int) -> FoundOffset | None:
+        """Return the first record below ``end_offset`` with this timestamp or a later one."""
+        self._files.check()
+        end_offset = min(end_offset, self._files.written_end_offset)
+        while True:
+            with suppress(SegmentReplacedError):
+                return self._find_offset(timestamp_ms, end_offset)
+
+    def find_newest(self, end_offset: int) -> FoundOffset | None:
+        """Return the first record below ``end_offset`` that has the largest timestamp."""
+        # This search finds nothing, but loads the largest timestamps of all rolled segments.
+        self.find_offset(_AFTER_ALL_MS, end_offset)
+        high_ms = max(map(self._newest_timestamp_ms, self._files.segments.all))
+        # The record with that timestamp may be deleted or uncommitted. In that case, search
+        # downwards in growing steps, and then by bisection.
+        newest, low_ms, step_ms = None, 0, 0
+        while low_ms <= high_ms:
+            tried_ms = max(high_ms - step_ms, (low_ms + high_ms) // 2)
+            found = self.find_offset(tried_ms, end_offset)
+            if found is None:
+                high_ms, step_ms = tried_ms - 1, 4 * step_ms + 1
+            else:
+                newest, low_ms = found, max(tried_ms, found.timestamp_ms) + 1
+        return newest
+
+    def _find_offset(self, timestamp_ms: int, end_offset: int) -> FoundOffset | None:
+        files = self._files
+        segments = files.segments.all
+        for segment in segments:
+            generation = files.generation
+            try:
+                found = self._find_in(segment, segment is segments[-1], timestamp_ms, end_offset)
+            except (CorruptSegmentError, OSError) as error:
+                try:
+                    raise_read_failure(files, segment, segment.base_offset, generation, error)
+                except OffsetOutOfRangeError:  # Retention has just deleted the segment.
+                    continue
+            if found is not None:
+                return found
+        return None
+
+    def _timestamp_types(self) -> tuple[bool, ...]:
+        """Return the values of ``by_append_time`` that the batches of this log can have."""
+        config = self._files.config
+        return (False, True) if config.was_retyped else (config.log_append_time,)
+
+    def _newest_timestamp_ms(self, segment: Segment) -> int:
+        """Return an upper bound for the timestamps of a segment whose timestamps are loaded."""
+        return max(segment.newest_ms(by_append_time=one) for one in self._timestamp_types())
+
+    def _find_in(
+        self, segment: Segment, is_active: bool, timestamp_ms: int, end_offset: int
+    ) -> FoundOffset | None:
+        if not is_active:
+            segment.load_times(segment.tail.next_offset)
+        positions = [
+            segment.position_before_time(timestamp_ms, by_append_time=one)
+            for one in self._timestamp_types()
+            if segment.newest_ms(by_append_time=one) >= timestamp_ms
+        ]
+        if not positions:
+            return None
+        start = self._files.start_offset
+        with segment.store.reading() as file:
+            for placed in walk_headers(file, min(positions), segment.size):
+                header = placed.header
+                if header.next_offset > end_offset:
+                    return None
+                if header.next_offset <= start:
+                    continue
+                by_append = has_append_time(header, self._files.config.log_append_time)
+                time = header.append_timestamp_ms if by_append else header.max_timestamp_ms
+                if time < timestamp_ms or header.is_control or not header.record_count:
+                    continue
+                if by_append:
+                    return FoundOffset(max(start, header.base_offset), time)
+                found = _find_in_batch(file, placed, timestamp_ms, start)
+                if found is not None:
+                    return found
+        return None
+
+
+def _find_in_batch(
+    file: File, placed: PlacedBatch, timestamp_ms: int, start_offset: int
+) -> FoundOffset | None:
+    """Return the batch's first record with this timestamp or a later one. Raises
+    CorruptSegmentError."""
+    header = placed.header
+    batch = file.read(placed.end - header.size, header.size)
+    try:
+        verify_batch(batch, header)
+        deltas, offsets = times_of(uncompressed(batch, header), header)
+    except UnsupportedCodecError:
+        return FoundOffset(max(start_offset, header.base_offset), header.base_timestamp_ms)
+    except (ValueError, CorruptRecordsError, DecompressionError) as error:
+        raise CorruptSegmentError(placed.position, str(error)) from None
+    for index in range(header.record_count):
+        timestamp = header.base_timestamp_ms + (deltas[index] if deltas else 0)
+        offset = header.base_offset + (offsets[index] if offsets else index)
+        if timestamp >= timestamp_ms and offset >= start_offset:
+            return FoundOffset(offset, timestamp)
+    return None
