@@ -17,8 +17,8 @@ A broker uses the package like this::
     writer = DirectoryWriter(directory, ThreadExecutor("log-directory", loop))
     log = directory.create_log(topic_id, partition, log_config)
     writer.begin_epoch(log, leader_epoch, done)        # before the first append of an epoch
-    verdicts = log.check_producers(headers, now_ms)    # in one event loop iteration …
-    staged = log.stage(batches, leader_epoch, append_timestamp_ms)  # … with this call
+    verdicts = log.check_producers(headers, now_ms)    # do not await between this and ``stage``
+    staged = log.stage(batches, leader_epoch, append_timestamp_ms)
     writer.submit(log, staged, done)                   # or writer.write_now if log.can_write_now
     log.read(offset, bytes_max, end_offset)            # on a thread, unless reads_from_memory
     writer.when_idle(…); directory.close()             # clean shutdown

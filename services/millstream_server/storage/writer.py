@@ -1,4 +1,4 @@
-"""Group commit: one job on the directory thread writes and syncs all pending appends.
+"""Group commit: one job on the writer thread writes and syncs all pending appends.
 
 Each log directory has one thread, which writes and syncs in the same job. In measurements this was
 faster than running only the sync in an executor, and faster than using several threads.
@@ -270,7 +270,7 @@ class DirectoryWriter:
         )
 
     def _execute(self, steps: list[_Step]) -> None:
-        """Run the job on the directory thread. Storage errors are stored in the steps."""
+        """Run the job on the writer thread. Storage errors are stored in the steps."""
         try:
             self._execute_steps(steps)
         finally:

@@ -1,4 +1,6 @@
-"""The recovery marker: the file ``mark`` in a log's folder, which carries a finding over a restart.
+"""The recovery marker: the file ``mark`` in a log's folder, which the next recovery reads.
+
+It records one of two states:
 
 - **Truncated** (stored as ``cut``): recovery truncated the log, and this has not been reported to
   the controller yet. The next start will find nothing to truncate, but the replica must still not

@@ -21,7 +21,7 @@ _LOOK_AHEAD = 64
 class AppendTimes:
     """The effective append times of one log's segments.
 
-    The directory thread and the compaction thread both use this class. Its methods return
+    The writer thread and the compaction thread both use this class. Its methods return
     wall-clock times that are never later than ``now_ms``. They raise CorruptSegmentError and
     OSError.
     """

@@ -40,7 +40,7 @@ _PRODUCERS_SENT_MAX = 2_000
 class Log:
     """The log of one partition. ``LogDirectory.open`` and ``LogDirectory.create_log`` create it.
 
-    The section headings below name the thread that may call a method. "Directory thread" means a
+    The section headings below name the thread that may call a method. "Writer thread" means a
     job on the log directory's executor (see ``DirectoryWriter.run``).
 
     recovery_point ≤ synced_end_offset ≤ written_end_offset ≤ end_offset.
@@ -326,7 +326,7 @@ class Log:
         no record has a non-negative timestamp. The thread and errors are as for ``find_offset``."""
         return self._search.find_newest(end_offset)
 
-    # -- flushing and retention: directory thread -------------------------------------------------
+    # -- flushing and retention: writer thread ----------------------------------------------------
     def flush(self) -> None:
         """Sync all written records, advance the recovery point to their end, and save it durably.
         Raises DirectoryOfflineError."""
@@ -381,16 +381,16 @@ class Log:
         return self._cleaner.step(compaction)
 
     def replace_segments(self, done: Replacement) -> bool:
-        """Durably swap in a compacted segment, on the directory thread. Returns False if the old
+        """Durably swap in a compacted segment, on the writer thread. Returns False if the old
         segments have changed in the meantime. The compaction cannot continue in that case."""
         return self._cleaner.replace_segments(done)
 
     def note_compacted(self, compaction: Compaction) -> None:
-        """Save the compaction checkpoint after a compaction has finished, on the directory
+        """Save the compaction checkpoint after a compaction has finished, on the writer
         thread."""
         self._cleaner.finish(compaction)
 
-    # -- truncation: directory thread -------------------------------------------------------------
+    # -- truncation: writer thread ----------------------------------------------------------------
     def truncate_to(self, offset: int) -> int:
         """Durably truncate the log to the batch boundary at or below ``offset`` (invariant 15).
         Returns the new log end offset. Raises LogBusyError while appends are in flight."""

@@ -31,7 +31,7 @@ class LogCleaner:
     """Replaces the rolled segments of one log, and keeps its compaction checkpoint.
 
     ``plan``, ``begin`` and ``step`` run on the compaction thread. The methods that change the log
-    run on the directory thread.
+    run on the writer thread.
     """
 
     def __init__(

@@ -73,7 +73,7 @@ class LogFiles:
 
     ``LogWriter`` advances the end offsets and the recovery point, and ``LogRetention`` advances the
     log start offset. ``LogTruncation`` resets these offsets and increments the generation. All
-    three run on the directory thread, one at a time, except that the event loop also appends in
+    three run on the writer thread, one at a time, except that the event loop also appends in
     page-cache mode. Any thread may read the offsets and the segment list.
 
     recovery_point ≤ synced_end_offset ≤ written_end_offset.
@@ -106,7 +106,7 @@ class LogFiles:
         # True while the folder is being renamed. Errors during that time are not disk failures.
         self.is_moving = False
         # Held while records are written or the segment list changes, because in page-cache mode the
-        # event loop appends while the directory thread works.
+        # event loop appends while the writer thread works.
         self.lock = Lock()
         self._own_failure: StorageError | None = state.corruption
         self._gone = LogGoneError(f"the log of partition {key.partition} was deleted or closed")

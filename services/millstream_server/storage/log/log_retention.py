@@ -34,7 +34,7 @@ T = TypeVar("T")
 
 
 class LogRetention:
-    """Advances the log start offset of one log. The methods run on the directory thread."""
+    """Advances the log start offset of one log. The methods run on the writer thread."""
 
     def __init__(
         self, files: LogFiles, writer: LogWriter, cleaner: LogCleaner, times: AppendTimes

@@ -13,7 +13,7 @@ from millstream_server.storage.segment.scan import CorruptSegmentError, walk_hea
 
 
 class LogTruncation:
-    """Truncates or restarts one log. The methods run on the directory thread, while no append is
+    """Truncates or restarts one log. The methods run on the writer thread, while no append is
     in flight."""
 
     def __init__(self, files: LogFiles, cleaner: LogCleaner, times: AppendTimes) -> None:

@@ -13,7 +13,7 @@ from millstream_server.storage.model.producers import ProducerTable
 class LogWriter:
     """Advances the written end offset, the synced end offset and the recovery point of one log.
 
-    The methods run on the directory thread. In page-cache mode, ``write`` also runs on the event
+    The methods run on the writer thread. In page-cache mode, ``write`` also runs on the event
     loop.
     """
 

@@ -30,7 +30,7 @@ def batch_at(segment: Segment, position: int) -> PlacedBatch:
 
 
 class SegmentTrim:
-    """Copies one segment from a given batch onwards, in steps on the directory thread."""
+    """Copies one segment from a given batch onwards, in steps on the writer thread."""
 
     def __init__(
         self,

@@ -143,7 +143,7 @@ class SegmentList:
         for segment in segments:
             segment.store.retire()
             for path in segment.paths:
-                with suppress(FileNotFoundError):  # indexes may be missing
+                with suppress(FileNotFoundError):  # An index file may be missing.
                     trash.append(self._rename_for_deletion(path))
         return trash
 

@@ -27,7 +27,7 @@ class DirectoryHealth:
     def __init__(self, path: str, clock: Clock) -> None:
         self._path = path
         self._clock = clock
-        # The monotonic time at which the current operation began. The directory thread writes it,
+        # The monotonic time at which the current operation began. The writer thread writes it,
         # and the event loop reads it.
         self._operation_since_ms: int | None = None
         self.failure: DirectoryOfflineError | None = None
