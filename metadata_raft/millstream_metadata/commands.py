@@ -20,7 +20,7 @@ from millstream_metadata import commands_nodes, commands_partitions, commands_to
 from millstream_metadata.delta import Delta
 from millstream_metadata.image import Image, RequestSession
 from millstream_metadata.image_builder import ImageBuilder
-from millstream_metadata.refusal import Refused
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as controller_pb
 from millstream_protocol.v1 import metadata_command_pb2 as pb
 
@@ -45,8 +45,8 @@ def apply_entry(image: Image, data: bytes) -> Applied:
         entry = pb.MetadataEntry.FromString(data)
         return _apply(image, entry)
     except DecodeError as error:
-        refused = Refused("INVALID_REQUEST", f"not a metadata entry: {error}")
-    except Refused as error:
+        refused = ServiceError(Reason.INVALID_REQUEST, f"not a metadata entry: {error}")
+    except ServiceError as error:
         refused = error
     result = pb.MetadataEntryResult(
         version=image.version, reason=refused.reason, message=refused.message
@@ -62,13 +62,15 @@ def _apply(image: Image, entry: pb.MetadataEntry) -> Applied:
             result = pb.MetadataEntryResult(version=image.version, reply=known)
             return Applied(image, Delta(image, image), result)
     if not entry.commands:  # it would have an effect without raising the version
-        raise Refused("INVALID_REQUEST", "the entry has no commands")
+        raise ServiceError(Reason.INVALID_REQUEST, "the entry has no commands")
     elected = [one for one in entry.commands if one.WhichOneof("kind") == "controller_elected"]
     if elected and len(entry.commands) > 1:
-        raise Refused("INVALID_REQUEST", "controller_elected must be the only command of its entry")
+        raise ServiceError(
+            Reason.INVALID_REQUEST, "controller_elected must be the only command of its entry"
+        )
     if not elected and entry.controller_epoch != image.controller_epoch:
-        raise Refused(
-            "NOT_CONTROLLER",
+        raise ServiceError(
+            Reason.NOT_CONTROLLER,
             f"controller epoch is {image.controller_epoch}, not {entry.controller_epoch}",
         )
     builder = ImageBuilder(image)
@@ -87,16 +89,18 @@ def _apply(image: Image, entry: pb.MetadataEntry) -> Applied:
 def answered(image: Image, session_id: int, sequence: int) -> bytes | None:
     """The answer that a request got before; None if it was not executed yet.
 
-    Raises Refused UNKNOWN_SESSION for a session that is not open, and INVALID_REQUEST for a
+    Raises ServiceError UNKNOWN_SESSION for a session that is not open, and INVALID_REQUEST for a
     sequence whose answer was dropped. Such requests are never executed.
     """
     session = image.sessions.get(session_id)
     if session is None:
-        raise Refused("UNKNOWN_SESSION", f"request session {session_id} is unknown or expired")
+        raise ServiceError(
+            Reason.UNKNOWN_SESSION, f"request session {session_id} is unknown or expired"
+        )
     reply = session.reply(sequence)
     if reply is None and sequence <= session.forgotten_sequence:
-        raise Refused(
-            "INVALID_REQUEST",
+        raise ServiceError(
+            Reason.INVALID_REQUEST,
             f"sequence {sequence} is too old: this session accepts only sequences above "
             f"{session.forgotten_sequence}",
         )
@@ -106,7 +110,7 @@ def answered(image: Image, session_id: int, sequence: int) -> bytes | None:
 def _apply_command(builder: ImageBuilder, command: pb.MetadataCommand) -> None:
     kind = command.WhichOneof("kind")
     if kind is None:
-        raise Refused("UNSUPPORTED", "this version does not know this kind of command")
+        raise ServiceError(Reason.UNSUPPORTED, "this version does not know this kind of command")
     _APPLY[kind](builder, getattr(command, kind))
 
 
@@ -117,7 +121,7 @@ def _take_producer_id(builder: ImageBuilder, command: pb.TakeProducerId) -> None
 
 def _open_session(builder: ImageBuilder, command: pb.OpenSession) -> None:
     if builder.session_count() >= SESSIONS_MAX:
-        raise Refused("THROTTLED", f"{SESSIONS_MAX} request sessions are open already")
+        raise ServiceError(Reason.THROTTLED, f"{SESSIONS_MAX} request sessions are open already")
     builder.number = builder.next_session_id
     builder.next_session_id += 1
     builder.put_session(RequestSession(builder.number, used_version=builder.version))
@@ -165,7 +169,7 @@ _APPLY: Mapping[str, Callable[[ImageBuilder, Any], None]] = {
 def _remember(builder: ImageBuilder, session_id: int, sequence: int, reply: bytes) -> None:
     session = builder.session(session_id)
     if session is None:  # a command of this entry expired it
-        raise Refused("UNKNOWN_SESSION", f"request session {session_id} has expired")
+        raise ServiceError(Reason.UNKNOWN_SESSION, f"request session {session_id} has expired")
     replies = (*session.replies, (sequence, reply))
     forgotten = session.forgotten_sequence
     if len(replies) > REPLIES_PER_SESSION_MAX:

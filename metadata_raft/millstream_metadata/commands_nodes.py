@@ -5,7 +5,7 @@ from dataclasses import replace
 from millstream_metadata import elections
 from millstream_metadata.image import NodeState
 from millstream_metadata.image_builder import ImageBuilder
-from millstream_metadata.refusal import Refused
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import metadata_command_pb2 as pb
 
 NODES_MAX = 1000
@@ -16,14 +16,16 @@ _ID_BYTES = 16
 def apply_controller_elected(builder: ImageBuilder, command: pb.ControllerElected) -> None:
     """Start the next controller epoch (invariant 1a)."""
     if not command.node_id or not command.cluster_id:
-        raise Refused("INVALID_REQUEST", "a controller needs a node id and a cluster id")
+        raise ServiceError(Reason.INVALID_REQUEST, "a controller needs a node id and a cluster id")
     if command.expected_epoch != builder.controller_epoch:
-        raise Refused(
-            "VERSION_CONFLICT",
+        raise ServiceError(
+            Reason.VERSION_CONFLICT,
             f"controller epoch is {builder.controller_epoch}, not {command.expected_epoch}",
         )
     if builder.cluster_id and builder.cluster_id != command.cluster_id:
-        raise Refused("CLUSTER_MISMATCH", f"this is the metadata of cluster {builder.cluster_id}")
+        raise ServiceError(
+            Reason.CLUSTER_MISMATCH, f"this is the metadata of cluster {builder.cluster_id}"
+        )
     builder.cluster_id = command.cluster_id
     builder.controller_id = command.node_id
     builder.controller_epoch += 1
@@ -31,7 +33,7 @@ def apply_controller_elected(builder: ImageBuilder, command: pb.ControllerElecte
 
 
 def apply_register_node(builder: ImageBuilder, command: pb.RegisterNode) -> None:
-    """Add or replace a registration, and update the node's partitions (invariant 7). Refused while
+    """Add or replace a registration, and update the node's partitions (invariant 7). Fails while
     another incarnation of the node is in its session."""
     _check_registration(command)
     before = builder.nodes.get(command.node_id)
@@ -39,12 +41,14 @@ def apply_register_node(builder: ImageBuilder, command: pb.RegisterNode) -> None
         builder.number = before.epoch
         return
     if before is not None and not before.fenced:
-        raise Refused(
-            "NODE_ID_IN_USE",
+        raise ServiceError(
+            Reason.NODE_ID_IN_USE,
             f"node {command.node_id} at {before.address} is still in its session",
         )
     if before is None and len(builder.nodes) >= NODES_MAX:
-        raise Refused("THROTTLED", f"{NODES_MAX} nodes are registered already, which is the limit")
+        raise ServiceError(
+            Reason.THROTTLED, f"{NODES_MAX} nodes are registered already, which is the limit"
+        )
     same_directory = before is not None and before.directory_id == command.directory_id
     after = NodeState(
         node_id=command.node_id,
@@ -134,9 +138,11 @@ def apply_unregister_node(builder: ImageBuilder, command: pb.UnregisterNode) -> 
     so a node that registers again with this id still gets a higher one (invariant 3)."""
     node = builder.nodes.get(command.node_id)
     if node is None or node.epoch != command.node_epoch:
-        raise Refused("VERSION_CONFLICT", f"node {command.node_id} registered again or is gone")
+        raise ServiceError(
+            Reason.VERSION_CONFLICT, f"node {command.node_id} registered again or is gone"
+        )
     if not node.fenced or builder.has_replicas(node.node_id) or builder.owns_shards(node.node_id):
-        raise Refused("VERSION_CONFLICT", f"node {command.node_id} is in use again")
+        raise ServiceError(Reason.VERSION_CONFLICT, f"node {command.node_id} is in use again")
     builder.remove_node(node)
 
 
@@ -144,7 +150,7 @@ def apply_change_decommissioning(builder: ImageBuilder, command: pb.ChangeDecomm
     """Mark a broker whose replicas are to be moved away, or remove the mark."""
     node = builder.nodes.get(command.node_id)
     if node is None or "broker" not in node.roles:
-        raise Refused("UNKNOWN_NODE", f"there is no broker {command.node_id}")
+        raise ServiceError(Reason.UNKNOWN_NODE, f"there is no broker {command.node_id}")
     builder.put_node(replace(node, decommissioning=command.decommissioning))
 
 
@@ -167,28 +173,34 @@ def _registered(builder: ImageBuilder, node_id: int, node_epoch: int) -> NodeSta
     node = builder.nodes.get(node_id)
     if node is None or node.epoch != node_epoch:
         known = "not registered" if node is None else f"registered with epoch {node.epoch}"
-        raise Refused("STALE_NODE_EPOCH", f"node {node_id} is {known}, not {node_epoch}")
+        raise ServiceError(Reason.STALE_NODE_EPOCH, f"node {node_id} is {known}, not {node_epoch}")
     return node
 
 
 def _in_session(builder: ImageBuilder, command: pb.FenceNode | pb.UnfenceNode) -> NodeState:
-    """The node, if it is still in the session that the command was decided for. Raises Refused if
-    that session has ended: the node may be in a new one, with its own time-out."""
+    """The node, if it is still in the session that the command was decided for. Raises ServiceError
+    if that session has ended: the node may be in a new one, with its own time-out."""
     node = _registered(builder, command.node_id, command.node_epoch)
     if command.registered_version != node.registered_version:
-        raise Refused("VERSION_CONFLICT", f"this session of node {node.node_id} has already ended")
+        raise ServiceError(
+            Reason.VERSION_CONFLICT, f"this session of node {node.node_id} has already ended"
+        )
     return node
 
 
 def _check_registration(command: pb.RegisterNode) -> None:
     if not command.node_id:
-        raise Refused("INVALID_REQUEST", "node_id is zero")
+        raise ServiceError(Reason.INVALID_REQUEST, "node_id is zero")
     if len(command.incarnation_id) != _ID_BYTES:
-        raise Refused("INVALID_REQUEST", "incarnation_id is not 16 bytes long")
+        raise ServiceError(Reason.INVALID_REQUEST, "incarnation_id is not 16 bytes long")
     if len(command.directory_id) not in (0, _ID_BYTES):
-        raise Refused("INVALID_REQUEST", "directory_id is neither empty nor 16 bytes long")
+        raise ServiceError(
+            Reason.INVALID_REQUEST, "directory_id is neither empty nor 16 bytes long"
+        )
     roles = set(command.roles)
     if not roles or not roles <= _ROLES:
-        raise Refused("INVALID_REQUEST", f"roles {sorted(roles)} are not among {sorted(_ROLES)}")
+        raise ServiceError(
+            Reason.INVALID_REQUEST, f"roles {sorted(roles)} are not among {sorted(_ROLES)}"
+        )
     if "broker" in roles and not command.directory_id:
-        raise Refused("INVALID_REQUEST", "a broker needs a directory_id")
+        raise ServiceError(Reason.INVALID_REQUEST, "a broker needs a directory_id")

@@ -7,7 +7,7 @@ from millstream_metadata import elections, reassignments
 from millstream_metadata.delta import PREFERRED, UNCLEAN
 from millstream_metadata.image import PartitionState, RecoveredLog
 from millstream_metadata.image_builder import ImageBuilder
-from millstream_metadata.refusal import Refused
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import metadata_command_pb2 as pb
 
 
@@ -16,17 +16,23 @@ def apply_change_partition(builder: ImageBuilder, command: pb.ChangePartition) -
     partition = _expected(builder, command)
     isr = tuple(command.in_sync_replica_ids)
     if len(set(isr)) != len(isr) or not set(isr) <= set(partition.replicas):
-        raise Refused("INVALID_REQUEST", f"ISR {list(isr)} is not among {list(partition.replicas)}")
+        raise ServiceError(
+            Reason.INVALID_REQUEST, f"ISR {list(isr)} is not among {list(partition.replicas)}"
+        )
     if partition.leader_id not in isr:
-        raise Refused("INVALID_REQUEST", f"leader {partition.leader_id} is not in {list(isr)}")
+        raise ServiceError(
+            Reason.INVALID_REQUEST, f"leader {partition.leader_id} is not in {list(isr)}"
+        )
     if partition.recovering and len(isr) != 1:
-        raise Refused("INVALID_REQUEST", "a recovering partition has one in-sync replica")
+        raise ServiceError(Reason.INVALID_REQUEST, "a recovering partition has one in-sync replica")
     epochs = {one.node_id: one.node_epoch for one in command.added}
     for node_id in isr:
         if node_id not in partition.isr:
             _check_registration(builder, node_id, epochs.get(node_id, 0))
             if not builder.nodes[node_id].may_lead:
-                raise Refused("VERSION_CONFLICT", f"replica {node_id} cannot be in sync now")
+                raise ServiceError(
+                    Reason.VERSION_CONFLICT, f"replica {node_id} cannot be in sync now"
+                )
     changed = elections.with_in_sync_replicas(partition, isr, builder.nodes)
     builder.put_partition(command.topic_id, changed)
 
@@ -55,9 +61,11 @@ def apply_elect_leader(builder: ImageBuilder, command: pb.ElectLeader) -> None:
     partition = _expected(builder, command)
     node = builder.nodes.get(command.leader_id)
     if node is None or not node.may_lead or command.leader_id not in partition.replicas:
-        raise Refused("VERSION_CONFLICT", f"replica {command.leader_id} cannot lead now")
+        raise ServiceError(Reason.VERSION_CONFLICT, f"replica {command.leader_id} cannot lead now")
     if partition.leader_id is not None if command.unclean else node.node_id not in partition.isr:
-        raise Refused("INVALID_REQUEST", f"replica {command.leader_id} may not be elected")
+        raise ServiceError(
+            Reason.INVALID_REQUEST, f"replica {command.leader_id} may not be elected"
+        )
     changed = elections.with_leader(partition, command.leader_id, unclean=command.unclean)
     kind = UNCLEAN if command.unclean else PREFERRED
     builder.put_partition(command.topic_id, changed, election=kind)
@@ -70,9 +78,11 @@ def apply_reassign_partition(builder: ImageBuilder, command: pb.ReassignPartitio
     for node_id in target:
         node = builder.nodes.get(node_id)
         if node is None or "broker" not in node.roles:
-            raise Refused("VERSION_CONFLICT", f"there is no broker {node_id}")
+            raise ServiceError(Reason.VERSION_CONFLICT, f"there is no broker {node_id}")
     if not 1 <= command.min_isr <= max(1, len(target)):
-        raise Refused("INVALID_REQUEST", f"min_isr {command.min_isr} of {len(target)} replicas")
+        raise ServiceError(
+            Reason.INVALID_REQUEST, f"min_isr {command.min_isr} of {len(target)} replicas"
+        )
     changed = reassignments.begun(partition, target, command.min_isr, builder.nodes)
     builder.put_partition(command.topic_id, changed)
 
@@ -84,16 +94,17 @@ def apply_cancel_reassignment(builder: ImageBuilder, command: pb.CancelReassignm
 
 
 def _expected(builder: ImageBuilder, command: Any) -> PartitionState:
-    """The partition of a command. Raises Refused if it is not at the expected partition epoch."""
+    """The partition of a command. Raises ServiceError if it is not at the expected partition
+    epoch."""
     # A deleted topic is a conflict too, so that the request's other partitions are decided again.
     topic = builder.topic(command.topic_id)
     partitions = builder.partitions(command.topic_id)
     if topic is None or command.partition >= len(partitions):
-        raise Refused("VERSION_CONFLICT", "the partition is gone")
+        raise ServiceError(Reason.VERSION_CONFLICT, "the partition is gone")
     partition: PartitionState = partitions[command.partition]
     if partition.partition_epoch != command.expected_partition_epoch:
-        raise Refused(
-            "VERSION_CONFLICT",
+        raise ServiceError(
+            Reason.VERSION_CONFLICT,
             f"partition epoch is {partition.partition_epoch}, "
             f"not {command.expected_partition_epoch}",
         )
@@ -104,7 +115,7 @@ def _own_replica(
     builder: ImageBuilder, partition: PartitionState, replica: pb.ReplicaRegistration
 ) -> int:
     if replica.node_id not in partition.replicas:
-        raise Refused("INVALID_REQUEST", f"node {replica.node_id} holds no replica")
+        raise ServiceError(Reason.INVALID_REQUEST, f"node {replica.node_id} holds no replica")
     _check_registration(builder, replica.node_id, replica.node_epoch)
     return replica.node_id
 
@@ -114,6 +125,6 @@ def _check_registration(builder: ImageBuilder, node_id: int, node_epoch: int) ->
     # registers.
     node = builder.nodes.get(node_id)
     if node is None or node.epoch != node_epoch:
-        raise Refused(
-            "VERSION_CONFLICT", f"node {node_id} is not registered with epoch {node_epoch}"
+        raise ServiceError(
+            Reason.VERSION_CONFLICT, f"node {node_id} is not registered with epoch {node_epoch}"
         )

@@ -13,8 +13,8 @@ from millstream_metadata.image import (
     TopicState,
 )
 from millstream_metadata.image_builder import ImageBuilder
-from millstream_metadata.refusal import Refused
 from millstream_metadata.topic_name import check_topic_name
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import metadata_command_pb2 as pb
 
 _ID_BYTES = 16
@@ -24,16 +24,16 @@ def apply_add_topic(builder: ImageBuilder, command: pb.AddTopic) -> None:
     """Add a topic with its partitions, each led by its first replica."""
     check_topic_name(command.name)
     if len(command.topic_id) != _ID_BYTES:
-        raise Refused("INVALID_REQUEST", "topic_id is not 16 bytes long")
+        raise ServiceError(Reason.INVALID_REQUEST, "topic_id is not 16 bytes long")
     if builder.has_name(command.name):
-        raise Refused("TOPIC_ALREADY_EXISTS", f"topic {command.name} exists already")
+        raise ServiceError(Reason.TOPIC_ALREADY_EXISTS, f"topic {command.name} exists already")
     if builder.topic(command.topic_id) is not None:
-        raise Refused("VERSION_CONFLICT", "the topic id is taken")
+        raise ServiceError(Reason.VERSION_CONFLICT, "the topic id is taken")
     is_offsets_topic = command.name == OFFSETS_TOPIC
     if is_offsets_topic and not command.internal:
-        raise Refused("INTERNAL_TOPIC", f"{OFFSETS_TOPIC} is an internal topic")
+        raise ServiceError(Reason.INTERNAL_TOPIC, f"{OFFSETS_TOPIC} is an internal topic")
     if not command.assignments:
-        raise Refused("INVALID_PARTITION_COUNT", "a topic needs at least one partition")
+        raise ServiceError(Reason.INVALID_PARTITION_COUNT, "a topic needs at least one partition")
     _check_settings(command.min_isr, command.flush_mode)
     topic = TopicState(
         name=command.name,
@@ -58,8 +58,8 @@ def apply_add_partitions(builder: ImageBuilder, command: pb.AddPartitions) -> No
     topic = _own_topic(builder, command.topic_id)
     known = list(builder.partitions(topic.topic_id))
     if len(known) != command.expected_partition_count:
-        raise Refused(
-            "VERSION_CONFLICT",
+        raise ServiceError(
+            Reason.VERSION_CONFLICT,
             f"{topic.name} has {len(known)} partitions, not {command.expected_partition_count}",
         )
     _check_settings(command.min_isr, command.flush_mode)
@@ -74,7 +74,7 @@ def apply_change_topic_configs(builder: ImageBuilder, command: pb.ChangeTopicCon
     (invariant 1)."""
     topic = builder.topic(command.topic_id)
     if topic is None:
-        raise Refused("UNKNOWN_TOPIC", "no topic has this id")
+        raise ServiceError(Reason.UNKNOWN_TOPIC, "no topic has this id")
     _check_settings(command.min_isr, command.flush_mode)
     configs = {key: value for key, value in topic.configs.items() if key not in command.unset}
     configs.update(command.set)
@@ -98,9 +98,9 @@ def apply_change_topic_configs(builder: ImageBuilder, command: pb.ChangeTopicCon
 def _own_topic(builder: ImageBuilder, topic_id: bytes) -> TopicState:
     topic = builder.topic(topic_id)
     if topic is None:
-        raise Refused("UNKNOWN_TOPIC", "no topic has this id")
+        raise ServiceError(Reason.UNKNOWN_TOPIC, "no topic has this id")
     if topic.internal:
-        raise Refused("INTERNAL_TOPIC", f"{topic.name} is an internal topic")
+        raise ServiceError(Reason.INTERNAL_TOPIC, f"{topic.name} is an internal topic")
     return topic
 
 
@@ -115,11 +115,15 @@ def _new_partitions(
     for number, assignment in enumerate(assignments, first):
         replicas = tuple(assignment.replica_ids)
         if not replicas or len(set(replicas)) != len(replicas):
-            raise Refused("INVALID_REQUEST", f"replicas {list(replicas)}: empty or repeated")
+            raise ServiceError(
+                Reason.INVALID_REQUEST, f"replicas {list(replicas)}: empty or repeated"
+            )
         for node_id in replicas:
             node = builder.nodes.get(node_id)
             if node is None or not node.may_lead:
-                raise Refused("VERSION_CONFLICT", f"node {node_id} cannot take partitions now")
+                raise ServiceError(
+                    Reason.VERSION_CONFLICT, f"node {node_id} cannot take partitions now"
+                )
         partitions.append(
             PartitionState(
                 number=number,
@@ -137,7 +141,9 @@ def _new_partitions(
 
 def _check_settings(min_isr: int, flush_mode: str) -> None:
     if min_isr < 1 or flush_mode not in (FLUSH_FSYNC, FLUSH_PAGE_CACHE):
-        raise Refused("INVALID_CONFIG", f"invalid min_isr {min_isr} or flush mode {flush_mode!r}")
+        raise ServiceError(
+            Reason.INVALID_CONFIG, f"invalid min_isr {min_isr} or flush mode {flush_mode!r}"
+        )
 
 
 def _add_shards(builder: ImageBuilder, count: int) -> None:

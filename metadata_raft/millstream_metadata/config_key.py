@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from difflib import get_close_matches
 
-from millstream_metadata.refusal import Refused
+from millstream_protocol.errors import Reason, ServiceError
 
 INT32_MAX = 2**31 - 1
 INT64_MAX = 2**63 - 1
@@ -32,7 +32,7 @@ class ConfigKey:
     is_inert: bool = False
 
     def parse(self, text: str) -> int | float | str:
-        """Check and convert a value. Raises Refused INVALID_CONFIG."""
+        """Check and convert a value. Raises ServiceError INVALID_CONFIG."""
         if self.words:
             return self._parse_words(text)
         if self.is_part:
@@ -69,6 +69,6 @@ class ConfigKey:
             raise self._refusal(text, "is not from 0 to 1")
         return part
 
-    def _refusal(self, text: str, problem: str) -> Refused:
+    def _refusal(self, text: str, problem: str) -> ServiceError:
         shown = text if len(text) <= 80 else text[:77] + "..."
-        return Refused("INVALID_CONFIG", f"{self.name}={shown!r} {problem}")
+        return ServiceError(Reason.INVALID_CONFIG, f"{self.name}={shown!r} {problem}")

@@ -18,7 +18,7 @@ from millstream_metadata.commands import REPLIES_WITHOUT_VERSION, answered
 from millstream_metadata.decide_nodes import decide_unregistration
 from millstream_metadata.decision import ClusterDefaults, Decision
 from millstream_metadata.image import Image
-from millstream_metadata.refusal import Refused
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 
@@ -27,15 +27,17 @@ def decide(
     image: Image, request: pb.ExecuteRequest, *, topic_id: bytes, defaults: ClusterDefaults
 ) -> Decision:
     """Decide what a request does to an image. ``topic_id`` is a new random id of 16 bytes, used if
-    the request creates a topic. Raises Refused."""
+    the request creates a topic. Raises ServiceError."""
     kind = request.WhichOneof("kind")
     if kind is None:
-        raise Refused("UNSUPPORTED", "this version does not know this kind of request")
+        raise ServiceError(Reason.UNSUPPORTED, "this version does not know this kind of request")
     body = getattr(request, kind)
     request_id = request_id_of(request)
     if request_id is not None:
         if not request_id.sequence:
-            raise Refused("INVALID_REQUEST", "request_id.sequence is zero; it counts from 1")
+            raise ServiceError(
+                Reason.INVALID_REQUEST, "request_id.sequence is zero; it counts from 1"
+            )
         known = answered(image, request_id.session_id, request_id.sequence)
         if known is not None:
             return Decision(pb.ExecuteResponse.FromString(known))
@@ -70,7 +72,9 @@ def _allocate_producer_id(
     image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults
 ) -> Decision:
     if body.transactional_id:
-        raise Refused("UNSUPPORTED", "transactions are not supported: leave transactional.id unset")
+        raise ServiceError(
+            Reason.UNSUPPORTED, "transactions are not supported: leave transactional.id unset"
+        )
     reply = pb.ExecuteResponse()
     reply.allocate_producer_id.producer_epoch = 0
     reply.allocate_producer_id.SetInParent()

@@ -10,7 +10,7 @@ from typing import Any
 
 from millstream_metadata.decision import ClusterDefaults, Decision
 from millstream_metadata.image import Image, PartitionState, TopicState
-from millstream_metadata.refusal import Refused
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 
@@ -26,10 +26,10 @@ def elect_leaders(image: Image, body: Any, topic_id: bytes, defaults: ClusterDef
     """Elect preferred leaders, or with UNCLEAN any available replica, which may lose records
     (invariant 5)."""
     if body.kind not in (_PREFERRED, _UNCLEAN):
-        raise Refused("INVALID_REQUEST", "kind is neither PREFERRED nor UNCLEAN")
+        raise ServiceError(Reason.INVALID_REQUEST, "kind is neither PREFERRED nor UNCLEAN")
     if len(body.partitions) > ELECTIONS_MAX:
-        raise Refused(
-            "INVALID_REQUEST",
+        raise ServiceError(
+            Reason.INVALID_REQUEST,
             f"{len(body.partitions)} partitions; a request names at most {ELECTIONS_MAX}",
         )
     unclean = body.kind == _UNCLEAN
@@ -138,11 +138,11 @@ def _answer(
     topic, partition = image.topics.get(target.topic_id), image.partition(*key)
     try:
         if topic is None:
-            raise Refused("UNKNOWN_TOPIC", "no topic has this id")
+            raise ServiceError(Reason.UNKNOWN_TOPIC, "no topic has this id")
         if partition is None:
-            raise Refused("UNKNOWN_PARTITION", f"{topic.name} has no such partition")
+            raise ServiceError(Reason.UNKNOWN_PARTITION, f"{topic.name} has no such partition")
         if key in seen:
-            raise Refused("INVALID_REQUEST", "the partition is named twice")
+            raise ServiceError(Reason.INVALID_REQUEST, "the partition is named twice")
         seen.add(key)
         if partition.leader_id is not None:
             result.leader_id = partition.leader_id
@@ -151,7 +151,7 @@ def _answer(
             leader_id = _unclean_leader(image, partition, chosen)
         else:
             leader_id = _preferred_leader(image, partition, chosen)
-    except Refused as refused:
+    except ServiceError as refused:
         set_error(result, refused)
         return
     result.leader_id = leader_id
@@ -161,33 +161,38 @@ def _answer(
 def _preferred_leader(image: Image, partition: PartitionState, chosen: int | None) -> int:
     preferred = partition.preferred_leader_id
     if chosen is not None:
-        raise Refused("INVALID_REQUEST", "replica_id is only allowed in unclean elections")
+        raise ServiceError(
+            Reason.INVALID_REQUEST, "replica_id is only allowed in unclean elections"
+        )
     if partition.leader_id == preferred:
-        raise Refused("ELECTION_NOT_NEEDED", f"replica {preferred} leads already")
+        raise ServiceError(Reason.ELECTION_NOT_NEEDED, f"replica {preferred} leads already")
     if not _may_be_balanced(image, partition):
-        raise Refused(
-            "ELIGIBLE_LEADERS_NOT_AVAILABLE", f"replica {preferred} is not in sync or not available"
+        raise ServiceError(
+            Reason.ELIGIBLE_LEADERS_NOT_AVAILABLE,
+            f"replica {preferred} is not in sync or not available",
         )
     return preferred
 
 
 def _unclean_leader(image: Image, partition: PartitionState, chosen: int | None) -> int:
     if partition.leader_id is not None:
-        raise Refused("ELECTION_NOT_NEEDED", f"replica {partition.leader_id} leads")
+        raise ServiceError(Reason.ELECTION_NOT_NEEDED, f"replica {partition.leader_id} leads")
     if chosen is None:
         best = _best(image, partition)
         if not best:
-            raise Refused(
-                "ELIGIBLE_LEADERS_NOT_AVAILABLE",
+            raise ServiceError(
+                Reason.ELIGIBLE_LEADERS_NOT_AVAILABLE,
                 "no replica with an intact log is available; to elect one with a damaged log, "
                 "name it",
             )
         return best
     if chosen not in partition.replicas:
-        raise Refused("INVALID_REPLICA_ASSIGNMENT", f"node {chosen} holds no replica")
+        raise ServiceError(Reason.INVALID_REPLICA_ASSIGNMENT, f"node {chosen} holds no replica")
     node = image.nodes.get(chosen)
     if node is None or not node.may_lead:
-        raise Refused("ELIGIBLE_LEADERS_NOT_AVAILABLE", f"replica {chosen} is not available")
+        raise ServiceError(
+            Reason.ELIGIBLE_LEADERS_NOT_AVAILABLE, f"replica {chosen} is not available"
+        )
     return chosen
 
 
@@ -230,8 +235,7 @@ def _election(
     )
 
 
-def set_error(result: Any, refused: Refused) -> None:
+def set_error(result: Any, refused: ServiceError) -> None:
     """Write a refusal into the fields ``error`` (an ErrorReason) and ``message`` of a result."""
-    reasons = result.DESCRIPTOR.fields_by_name["error"].enum_type.values_by_name
-    result.error = reasons["ERROR_REASON_" + refused.reason].number
+    result.error = refused.reason.number
     result.message = refused.message

@@ -10,7 +10,7 @@ from typing import Any
 
 from millstream_metadata.decision import ClusterDefaults, Decision
 from millstream_metadata.image import Image, NodeState, PartitionState
-from millstream_metadata.refusal import Refused
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 
@@ -19,7 +19,7 @@ PARTITIONS_PER_REQUEST_MAX = 1_000
 # The image already shows what the request reports.
 UP_TO_DATE = "UP_TO_DATE"
 # The sender knows a later change than this node, so this node is not the controller any more.
-NOT_CONTROLLER = "NOT_CONTROLLER"
+NOT_CONTROLLER = Reason.NOT_CONTROLLER
 
 _Decide = Callable[[Any, PartitionState], command_pb.MetadataCommand | str]
 
@@ -95,14 +95,16 @@ def _sender(image: Image, body: Any) -> NodeState:
     node = image.nodes.get(body.node_id)
     if node is None or node.epoch != body.node_epoch:
         known = "not registered" if node is None else f"registered with epoch {node.epoch}"
-        raise Refused("STALE_NODE_EPOCH", f"node {body.node_id} is {known}, not {body.node_epoch}")
+        raise ServiceError(
+            Reason.STALE_NODE_EPOCH, f"node {body.node_id} is {known}, not {body.node_epoch}"
+        )
     return node
 
 
 def _by_partition(image: Image, changes: Any, decide: _Decide) -> Decision:
     if len(changes) > PARTITIONS_PER_REQUEST_MAX:
-        raise Refused(
-            "INVALID_REQUEST",
+        raise ServiceError(
+            Reason.INVALID_REQUEST,
             f"{len(changes)} partitions; a request names at most {PARTITIONS_PER_REQUEST_MAX}",
         )
     reply = pb.ExecuteResponse()
@@ -117,9 +119,9 @@ def _by_partition(image: Image, changes: Any, decide: _Decide) -> Decision:
         partition = image.partition(*key)
         if partition is None:
             known = change.topic_id in image.topics
-            answer.reason = "UNKNOWN_PARTITION" if known else "UNKNOWN_TOPIC"
+            answer.reason = Reason.UNKNOWN_PARTITION if known else Reason.UNKNOWN_TOPIC
             continue
-        decided = "INVALID_REQUEST" if key in epochs else decide(change, partition)
+        decided = Reason.INVALID_REQUEST if key in epochs else decide(change, partition)
         epoch = epochs.get(key, partition.partition_epoch)
         if isinstance(decided, str):
             answer.reason = decided
@@ -133,11 +135,11 @@ def _by_partition(image: Image, changes: Any, decide: _Decide) -> Decision:
 def _why_not(image: Image, sender: NodeState, proposal: Any, partition: PartitionState) -> str:
     """The reason to refuse a proposal, "" if there is none (invariant 4)."""
     if proposal.leader_epoch < partition.leader_epoch:
-        return "FENCED_LEADER_EPOCH"
+        return Reason.FENCED_LEADER_EPOCH
     if proposal.leader_epoch > partition.leader_epoch:
         return NOT_CONTROLLER
     if partition.leader_id != sender.node_id:
-        return "NOT_LEADER"
+        return Reason.NOT_LEADER
     if proposal.partition_epoch != partition.partition_epoch:
         return _other_epoch(proposal, partition)
     members = [one.node_id for one in proposal.members]
@@ -147,7 +149,7 @@ def _why_not(image: Image, sender: NodeState, proposal: Any, partition: Partitio
         or sender.node_id not in members
         or (partition.recovering and len(members) != 1)
     ):
-        return "INVALID_REQUEST"
+        return Reason.INVALID_REQUEST
     added = _added(proposal, partition)
     return "" if all(_may_join(image, one) for one in added) else "INELIGIBLE_REPLICA"
 

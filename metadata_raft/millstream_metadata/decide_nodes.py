@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from millstream_metadata.image import Image, NodeState
-from millstream_metadata.refusal import Refused
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 
@@ -25,11 +25,11 @@ def decide_registration(
     """The commands that register a node; none if this incarnation is registered already.
 
     If another incarnation is still in its session, it is fenced first if it is known to be dead.
-    Otherwise the registration is refused with NODE_ID_IN_USE (invariant 3). Raises Refused.
+    Otherwise the registration is refused with NODE_ID_IN_USE (invariant 3). Raises ServiceError.
     """
     if registration.cluster_id != image.cluster_id:
-        raise Refused(
-            "CLUSTER_MISMATCH",
+        raise ServiceError(
+            Reason.CLUSTER_MISMATCH,
             f"the node belongs to cluster {registration.cluster_id!r}, but this is cluster "
             f"{image.cluster_id!r}: its data folder or its metadata address is of another cluster",
         )
@@ -39,8 +39,8 @@ def decide_registration(
     commands = []
     if known is not None and not known.fenced:
         if not predecessor_is_dead:
-            raise Refused(
-                "NODE_ID_IN_USE",
+            raise ServiceError(
+                Reason.NODE_ID_IN_USE,
                 f"node id {registration.node_id} is in use by the node at "
                 f"{known.address} until that node's session ends",
             )
@@ -111,19 +111,21 @@ def decide_heartbeat(node: NodeState, heartbeat: pb.NodeHeartbeat) -> Commands:
 
 
 def decide_unregistration(image: Image, node_id: int) -> Commands:
-    """Remove the registration of a node that will not come back. Raises Refused while the node has
-    partitions or shards: this deletes nothing, so they must be moved away first."""
+    """Remove the registration of a node that will not come back. Raises ServiceError while the node
+    has partitions or shards: this deletes nothing, so they must be moved away first."""
     node = image.nodes.get(node_id)
     if node is None:
-        raise Refused("UNKNOWN_NODE", f"no node is registered with id {node_id}")
+        raise ServiceError(Reason.UNKNOWN_NODE, f"no node is registered with id {node_id}")
     if not node.fenced:
-        raise Refused("NODE_IN_USE", f"node {node_id} still has a session: stop it first")
+        raise ServiceError(Reason.NODE_IN_USE, f"node {node_id} still has a session: stop it first")
     count = sum(1 for _ in image.partitions_of_node(node_id))
     if count:
-        raise Refused("NODE_IN_USE", f"node {node_id} holds replicas of {count} partitions")
+        raise ServiceError(
+            Reason.NODE_IN_USE, f"node {node_id} holds replicas of {count} partitions"
+        )
     shards = image.shards_owned_by(node_id)
     if shards:
-        raise Refused("NODE_IN_USE", f"node {node_id} owns {len(shards)} shards")
+        raise ServiceError(Reason.NODE_IN_USE, f"node {node_id} owns {len(shards)} shards")
     return (
         command_pb.MetadataCommand(
             unregister_node=command_pb.UnregisterNode(node_id=node_id, node_epoch=node.epoch)

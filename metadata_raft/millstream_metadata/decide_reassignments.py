@@ -9,7 +9,7 @@ from millstream_metadata.decide_elections import set_error
 from millstream_metadata.decision import ClusterDefaults, Decision
 from millstream_metadata.image import Image, PartitionState, TopicState
 from millstream_metadata.placement import Placer, check_takes_replicas
-from millstream_metadata.refusal import Refused
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 
@@ -24,8 +24,8 @@ def alter_partition_reassignments(
 ) -> Decision:
     """Start or cancel moves of partitions."""
     if len(body.partitions) > REASSIGNMENTS_MAX:
-        raise Refused(
-            "INVALID_REQUEST",
+        raise ServiceError(
+            Reason.INVALID_REQUEST,
             f"{len(body.partitions)} partitions; a request names at most {REASSIGNMENTS_MAX}",
         )
     reply = pb.ExecuteResponse()
@@ -40,10 +40,10 @@ def alter_partition_reassignments(
         try:
             topic, partition = _partition(image, wanted)
             if (wanted.topic_id, wanted.partition) in seen:
-                raise Refused("INVALID_REQUEST", "the partition is named twice")
+                raise ServiceError(Reason.INVALID_REQUEST, "the partition is named twice")
             seen.add((wanted.topic_id, wanted.partition))
             target, found = _alteration(image, topic, partition, wanted, placers, defaults)
-        except Refused as refused:
+        except ServiceError as refused:
             set_error(result, refused)
             continue
         result.replica_ids.extend(target)
@@ -61,7 +61,7 @@ def decommission_broker(
     """Mark a broker as leaving. The controller then moves its replicas away in batches."""
     node = image.nodes.get(body.node_id)
     if node is None or "broker" not in node.roles:
-        raise Refused("UNKNOWN_NODE", f"there is no broker {body.node_id}")
+        raise ServiceError(Reason.UNKNOWN_NODE, f"there is no broker {body.node_id}")
     held = [partition for _, partition in image.partitions_of_node(body.node_id)]
     reply = pb.ExecuteResponse()
     reply.decommission_broker.replica_count = len(held)
@@ -71,8 +71,8 @@ def decommission_broker(
         left = sum(one.takes_replicas for one in image.nodes.values()) - 1
         factor = max((len(partition.target) for partition in held), default=0)
         if factor > left:
-            raise Refused(
-                "INVALID_REPLICATION_FACTOR",
+            raise ServiceError(
+                Reason.INVALID_REPLICATION_FACTOR,
                 f"broker {body.node_id} has partitions with {factor} replicas, but only {left} "
                 "other brokers are left",
             )
@@ -86,7 +86,7 @@ def drain_broker(image: Image, body: Any, topic_id: bytes, defaults: ClusterDefa
     """Move leaders and shards away from a node until it registers again."""
     node = image.nodes.get(body.node_id)
     if node is None:
-        raise Refused("UNKNOWN_NODE", f"no node is registered with id {body.node_id}")
+        raise ServiceError(Reason.UNKNOWN_NODE, f"no node is registered with id {body.node_id}")
     reply = pb.ExecuteResponse()
     reply.drain_broker.SetInParent()
     if node.shutting_down:
@@ -119,7 +119,7 @@ def decommissioning(image: Image, defaults: ClusterDefaults, ongoing_max: int) -
         if target is None:
             continue
         # A partition that cannot move now must not stop the others.
-        with suppress(Refused):
+        with suppress(ServiceError):
             commands += _begun(image, topic, partition, target, defaults)
     return tuple(commands)
 
@@ -148,7 +148,7 @@ def _alteration(
     placers: Sequence[Placer],
     defaults: ClusterDefaults,
 ) -> tuple[tuple[int, ...], Commands]:
-    """The replicas after the move, and the command that starts it. Raises Refused."""
+    """The replicas after the move, and the command that starts it. Raises ServiceError."""
     if not wanted.replica_ids and not wanted.replication_factor:
         after = reassignments.cancelled(partition, image.nodes)
         if after is partition:
@@ -177,8 +177,8 @@ def _with_factor(
     for placer in placers:
         target += placer.take(target, factor - len(target))
     if len(target) < factor:
-        raise Refused(
-            "INVALID_REPLICATION_FACTOR",
+        raise ServiceError(
+            Reason.INVALID_REPLICATION_FACTOR,
             f"replication factor {factor} exceeds the number of usable brokers, {len(target)}",
         )
     return tuple(target)
@@ -212,11 +212,11 @@ def _begun(
 
 def _check_writable(after: PartitionState) -> None:
     """A partition that was created while brokers were down may need them to reach its
-    min.insync.replicas. Raises Refused if a change would drop them."""
+    min.insync.replicas. Raises ServiceError if a change would drop them."""
     min_isr = after.min_isr if after.reassignment is None else after.reassignment.min_isr
     if min_isr > len(after.target):
-        raise Refused(
-            "INVALID_REPLICA_ASSIGNMENT",
+        raise ServiceError(
+            Reason.INVALID_REPLICA_ASSIGNMENT,
             f"replicas {list(after.target)} are too few for min.insync.replicas={min_isr}: "
             "lower that setting first",
         )
@@ -225,8 +225,10 @@ def _check_writable(after: PartitionState) -> None:
 def _partition(image: Image, wanted: Any) -> tuple[TopicState, PartitionState]:
     topic = image.topics.get(wanted.topic_id)
     if topic is None:
-        raise Refused("UNKNOWN_TOPIC", "no topic has this id")
+        raise ServiceError(Reason.UNKNOWN_TOPIC, "no topic has this id")
     partition = image.partition(wanted.topic_id, wanted.partition)
     if partition is None:
-        raise Refused("UNKNOWN_PARTITION", f"{topic.name} has no partition {wanted.partition}")
+        raise ServiceError(
+            Reason.UNKNOWN_PARTITION, f"{topic.name} has no partition {wanted.partition}"
+        )
     return topic, partition

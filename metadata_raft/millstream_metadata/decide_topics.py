@@ -21,9 +21,9 @@ from millstream_metadata.placement import (
     check_takes_replicas,
     place_partitions,
 )
-from millstream_metadata.refusal import Refused
 from millstream_metadata.stored_configs import as_set
 from millstream_metadata.topic_name import check_topic_name
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 
@@ -41,9 +41,11 @@ def create_topic(
 ) -> Decision:
     check_topic_name(body.name)
     if body.name == OFFSETS_TOPIC:
-        raise Refused("INTERNAL_TOPIC", f"{OFFSETS_TOPIC} is internal and is created on first use")
+        raise ServiceError(
+            Reason.INTERNAL_TOPIC, f"{OFFSETS_TOPIC} is internal and is created on first use"
+        )
     if body.name in image.topic_ids:
-        raise Refused("TOPIC_ALREADY_EXISTS", f"topic {body.name} exists already")
+        raise ServiceError(Reason.TOPIC_ALREADY_EXISTS, f"topic {body.name} exists already")
     command = _addition(
         image,
         body.name,
@@ -81,8 +83,8 @@ def create_partitions(
     _refuse_internal(topic, "grown")
     known = len(topic.partitions)
     if body.partition_count <= known:
-        raise Refused(
-            "INVALID_PARTITION_COUNT",
+        raise ServiceError(
+            Reason.INVALID_PARTITION_COUNT,
             f"{topic.name} already has {known} partitions, and their number can only grow",
         )
     _check_partition_count(image, body.partition_count, known, defaults)
@@ -119,7 +121,7 @@ def create_assigned_partitions(
 def alter_configs(image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults) -> Decision:
     topic = image.topic(body.topic)
     if topic is None:
-        raise Refused("UNKNOWN_TOPIC", f"topic {body.topic!r} does not exist")
+        raise ServiceError(Reason.UNKNOWN_TOPIC, f"topic {body.topic!r} does not exist")
     _refuse_internal(topic, "configured")
     configs = topic_config.altered(topic.configs, body.set, body.unset, defaults.topic_configs)
     factor = len(topic.partitions[0].counted)
@@ -166,10 +168,12 @@ def auto_create_topic(
         return Decision(pb.ExecuteResponse())
     check_topic_name(body.name)
     if body.name == OFFSETS_TOPIC:
-        raise Refused("INTERNAL_TOPIC", f"{OFFSETS_TOPIC} is internal and is created on first use")
+        raise ServiceError(
+            Reason.INTERNAL_TOPIC, f"{OFFSETS_TOPIC} is internal and is created on first use"
+        )
     if not defaults.auto_create_topics:
-        raise Refused(
-            "UNKNOWN_TOPIC",
+        raise ServiceError(
+            Reason.UNKNOWN_TOPIC,
             f"topic {body.name} does not exist, and auto.create.topics.enable is off",
         )
     factor = default_factor(image, defaults.replication_factor)
@@ -182,8 +186,8 @@ def _check_enough_registered(image: Image, name: str, factor: int) -> None:
     """The client did not choose the factor of a topic that is created on first use. Its request
     succeeds once more brokers have registered, so the error is retriable."""
     if factor > (usable := _broker_count(image)):
-        raise Refused(
-            "LEADER_NOT_AVAILABLE",
+        raise ServiceError(
+            Reason.LEADER_NOT_AVAILABLE,
             f"{name} needs {factor} replicas, but only {usable} brokers are usable",
         )
 
@@ -285,11 +289,13 @@ def default_factor(image: Image, configured: int) -> int:
 def _check_partition_count(image: Image, count: int, known: int, defaults: ClusterDefaults) -> None:
     most = defaults.topic_partition_count_max
     if not 1 <= count <= most:
-        raise Refused("INVALID_PARTITION_COUNT", f"{count} partitions: must be from 1 to {most}")
+        raise ServiceError(
+            Reason.INVALID_PARTITION_COUNT, f"{count} partitions: must be from 1 to {most}"
+        )
     total = image.partition_count + count - known
     if total > defaults.partition_count_max:
-        raise Refused(
-            "INVALID_PARTITION_COUNT",
+        raise ServiceError(
+            Reason.INVALID_PARTITION_COUNT,
             f"the cluster would have {total} partitions, but {defaults.partition_count_max} is the "
             "limit",
         )
@@ -303,12 +309,12 @@ def _placed(
         return list(chosen)
     loads = broker_loads(image)
     if not loads:
-        raise Refused(
-            "LEADER_NOT_AVAILABLE", "no broker is available for the partitions; try again"
+        raise ServiceError(
+            Reason.LEADER_NOT_AVAILABLE, "no broker is available for the partitions; try again"
         )
     if factor > (usable := _broker_count(image)):
-        raise Refused(
-            "INVALID_REPLICATION_FACTOR",
+        raise ServiceError(
+            Reason.INVALID_REPLICATION_FACTOR,
             f"replication factor {factor} exceeds the number of usable brokers, {usable}",
         )
     known = topic.partitions if topic is not None else ()
@@ -324,22 +330,22 @@ def _check_chosen(
     image: Image, chosen: Sequence[command_pb.ReplicaAssignment], count: int, factor: int
 ) -> None:
     if len(chosen) != count:
-        raise Refused(
-            "INVALID_REPLICA_ASSIGNMENT",
+        raise ServiceError(
+            Reason.INVALID_REPLICA_ASSIGNMENT,
             f"{count} partitions are new, but replicas are given for {len(chosen)}",
         )
     for assignment in chosen:
         replicas = assignment.replica_ids
         if not len(replicas) == len(set(replicas)) == factor:
-            raise Refused(
-                "INVALID_REPLICA_ASSIGNMENT",
+            raise ServiceError(
+                Reason.INVALID_REPLICA_ASSIGNMENT,
                 f"each partition needs {factor} different brokers, but one has {list(replicas)}",
             )
         for node_id in replicas:
             check_takes_replicas(image, node_id)
         if not _available(image, replicas):
-            raise Refused(
-                "INVALID_REPLICA_ASSIGNMENT",
+            raise ServiceError(
+                Reason.INVALID_REPLICA_ASSIGNMENT,
                 f"none of the brokers {list(replicas)} is available to lead the partition",
             )
 
@@ -357,13 +363,15 @@ def _plan(image: Image, topic: Any, first: int, assignments: Any) -> None:
 
 def _topic_by_id(image: Image, topic_id: bytes) -> TopicState:
     if len(topic_id) != 16:
-        raise Refused("INVALID_REQUEST", "topic_id is not 16 bytes long")
+        raise ServiceError(Reason.INVALID_REQUEST, "topic_id is not 16 bytes long")
     topic = image.topics.get(topic_id)
     if topic is None:
-        raise Refused("UNKNOWN_TOPIC", f"no topic has the id {topic_id.hex()}")
+        raise ServiceError(Reason.UNKNOWN_TOPIC, f"no topic has the id {topic_id.hex()}")
     return topic
 
 
 def _refuse_internal(topic: TopicState, verb: str) -> None:
     if topic.internal:
-        raise Refused("INTERNAL_TOPIC", f"{topic.name} is an internal topic and cannot be {verb}")
+        raise ServiceError(
+            Reason.INTERNAL_TOPIC, f"{topic.name} is an internal topic and cannot be {verb}"
+        )

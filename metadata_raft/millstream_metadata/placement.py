@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from millstream_metadata.image import Image, NodeState, ShardLease
-from millstream_metadata.refusal import Refused
+from millstream_protocol.errors import Reason, ServiceError
 
 # Topic and number of a partition.
 Place = tuple[str, int]
@@ -42,13 +42,16 @@ def broker_loads(image: Image, *, available: bool = True) -> list[BrokerLoad]:
 
 def check_takes_replicas(image: Image, node_id: int, *, has_one: bool = False) -> None:
     """Check a broker that a client chose for a partition. It may be down, and if it ``has_one`` of
-    the replicas already, it may be decommissioned. Raises Refused INVALID_REPLICA_ASSIGNMENT."""
+    the replicas already, it may be decommissioned. Raises ServiceError
+    INVALID_REPLICA_ASSIGNMENT."""
     node = image.nodes.get(node_id)
     if node is None or "broker" not in node.roles:
         role = "" if node is None else ": that node only coordinates groups"
-        raise Refused("INVALID_REPLICA_ASSIGNMENT", f"there is no broker {node_id}{role}")
+        raise ServiceError(Reason.INVALID_REPLICA_ASSIGNMENT, f"there is no broker {node_id}{role}")
     if not has_one and node.decommissioning:
-        raise Refused("INVALID_REPLICA_ASSIGNMENT", f"broker {node_id} is leaving the cluster")
+        raise ServiceError(
+            Reason.INVALID_REPLICA_ASSIGNMENT, f"broker {node_id} is leaving the cluster"
+        )
 
 
 def place_partitions(

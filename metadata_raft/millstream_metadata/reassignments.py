@@ -14,7 +14,7 @@ from dataclasses import replace
 
 from millstream_metadata.elections import Nodes, elected, stepped
 from millstream_metadata.image import PartitionState, Reassignment
-from millstream_metadata.refusal import Refused
+from millstream_protocol.errors import Reason, ServiceError
 
 
 def begun(
@@ -23,11 +23,13 @@ def begun(
     """The partition after a move to ``target`` began. Replicas that an earlier move was adding stay
     only if the target has them too, or while they are in sync.
 
-    Raises Refused INVALID_REPLICA_ASSIGNMENT if it is not known yet which replica has every
+    Raises ServiceError INVALID_REPLICA_ASSIGNMENT if it is not known yet which replica has every
     acknowledged record.
     """
     if not target or len(set(target)) != len(target):
-        raise Refused("INVALID_REPLICA_ASSIGNMENT", f"replicas {list(target)}: empty or repeated")
+        raise ServiceError(
+            Reason.INVALID_REPLICA_ASSIGNMENT, f"replicas {list(target)}: empty or repeated"
+        )
     added = tuple(one for one in target if one not in partition.settled)
     return _moved(partition, target, added, min_isr, nodes)
 
@@ -36,10 +38,12 @@ def cancelled(partition: PartitionState, nodes: Nodes) -> PartitionState:
     """The partition after its move was cancelled. Added replicas that are in sync leave only once
     at least min.insync.replicas of the old ones are in sync; all others leave at once.
 
-    Raises Refused NO_REASSIGNMENT_IN_PROGRESS, and INVALID_REPLICA_ASSIGNMENT if it is not known
-    yet which replica has every acknowledged record."""
+    Raises ServiceError NO_REASSIGNMENT_IN_PROGRESS, and INVALID_REPLICA_ASSIGNMENT if it is not
+    known yet which replica has every acknowledged record."""
     if partition.reassignment is None:
-        raise Refused("NO_REASSIGNMENT_IN_PROGRESS", "the partition is not being reassigned")
+        raise ServiceError(
+            Reason.NO_REASSIGNMENT_IN_PROGRESS, "the partition is not being reassigned"
+        )
     return _moved(partition, partition.settled, (), partition.min_isr, nodes)
 
 
@@ -106,8 +110,8 @@ def _held_by(partition: PartitionState, replicas: tuple[int, ...]) -> PartitionS
 
     compared = partition.last_known_elr
     if stay(compared) != compared:  # a removed replica may have the longest log (invariant 7)
-        raise Refused(
-            "INVALID_REPLICA_ASSIGNMENT",
+        raise ServiceError(
+            Reason.INVALID_REPLICA_ASSIGNMENT,
             f"the logs of replicas {list(compared)} must be compared before one of them is removed",
         )
     return replace(

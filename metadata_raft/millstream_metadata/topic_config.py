@@ -14,13 +14,13 @@ from typing import NamedTuple
 from millstream_metadata.config_key import INT32_MAX, INT64_MAX, ConfigKey
 from millstream_metadata.image import FLUSH_FSYNC, FLUSH_PAGE_CACHE
 from millstream_metadata.inert_configs import INERT_KEYS
-from millstream_metadata.refusal import Refused
 from millstream_metadata.stored_configs import (
     ORIGINAL_TIMESTAMP_TYPE,
     as_set,
     is_internal,
     to_stored,
 )
+from millstream_protocol.errors import Reason, ServiceError
 
 VALUE_CHARACTERS_MAX = 1024
 # Kafka's tools list every throttled replica of a topic in one value.
@@ -197,7 +197,8 @@ TOPIC_CONFIG_KEYS: Mapping[str, ConfigKey] = MappingProxyType(
 
 
 def config_key(name: str) -> ConfigKey:
-    """The key with a name. Raises Refused INVALID_CONFIG, which suggests the nearest known key."""
+    """The key with a name. Raises ServiceError INVALID_CONFIG, which suggests the nearest known
+    key."""
     key = TOPIC_CONFIG_KEYS.get(name)
     if key is None:
         shown = name if len(name) <= 80 else name[:77] + "..."
@@ -205,26 +206,28 @@ def config_key(name: str) -> ConfigKey:
         # for seconds.
         near = get_close_matches(shown, TOPIC_CONFIG_KEYS, 1)
         hint = f"; did you mean {near[0]}?" if near else ""
-        raise Refused("INVALID_CONFIG", f"there is no topic configuration {shown!r}{hint}")
+        raise ServiceError(
+            Reason.INVALID_CONFIG, f"there is no topic configuration {shown!r}{hint}"
+        )
     return key
 
 
 def validate(configs: Mapping[str, str]) -> dict[str, str]:
     """The configuration with values in canonical form; those of settings without effect stay as
-    they are. Raises Refused INVALID_CONFIG for the first key (by name) that is unknown or has an
-    invalid value."""
+    they are. Raises ServiceError INVALID_CONFIG for the first key (by name) that is unknown or has
+    an invalid value."""
     checked = {}
     for name in sorted(configs):
         key, text = config_key(name), configs[name]
         if len(text) > (_LIST_CHARACTERS_MAX if key.several else VALUE_CHARACTERS_MAX):
-            raise Refused("INVALID_CONFIG", f"the value of {name} is too long")
+            raise ServiceError(Reason.INVALID_CONFIG, f"the value of {name} is too long")
         value = key.parse(text)
         checked[name] = text if key.is_inert else str(value)
     return checked
 
 
 def created(configs: Mapping[str, str]) -> dict[str, str]:
-    """What to store for a new topic with these settings. Raises Refused INVALID_CONFIG."""
+    """What to store for a new topic with these settings. Raises ServiceError INVALID_CONFIG."""
     return _checked_together(validate(configs))
 
 
@@ -234,7 +237,7 @@ def altered(
     to_unset: Iterable[str],
     defaults: Mapping[str, str],
 ) -> dict[str, str]:
-    """What to store for a topic after a change. Raises Refused INVALID_CONFIG."""
+    """What to store for a topic after a change. Raises ServiceError INVALID_CONFIG."""
     changes = validate(to_set)
     configs = as_set(stored)
     for name in to_unset:
@@ -242,7 +245,7 @@ def altered(
             continue
         config_key(name)
         if name in changes:
-            raise Refused("INVALID_CONFIG", f"{name} is both set and unset")
+            raise ServiceError(Reason.INVALID_CONFIG, f"{name} is both set and unset")
         configs.pop(name, None)
     after = _checked_together(configs | changes)
     before_type = effective(stored, defaults)[_TIMESTAMP_TYPE]
@@ -257,8 +260,8 @@ def _checked_together(configs: Mapping[str, str]) -> dict[str, str]:
     lag_ms_min = int(configs.get("min.compaction.lag.ms", 0))
     lag_ms_max = int(configs.get("max.compaction.lag.ms", INT64_MAX))
     if lag_ms_min > lag_ms_max:
-        raise Refused(
-            "INVALID_CONFIG",
+        raise ServiceError(
+            Reason.INVALID_CONFIG,
             f"min.compaction.lag.ms={lag_ms_min} exceeds max.compaction.lag.ms={lag_ms_max}",
         )
     return to_stored(configs)
@@ -346,7 +349,7 @@ _Items = tuple[tuple[str, str], ...]
 
 def settings(configs: Mapping[str, str], defaults: Mapping[str, str]) -> TopicSettings:
     """The effective configuration of a topic with ``configs`` in a cluster with ``defaults``.
-    Raises Refused INVALID_CONFIG if these were not validated before."""
+    Raises ServiceError INVALID_CONFIG if these were not validated before."""
     return _settings(tuple(configs.items()), tuple(defaults.items()))
 
 

@@ -2,14 +2,14 @@
 
 import re
 
-from millstream_metadata.refusal import Refused
+from millstream_protocol.errors import Reason, ServiceError
 
 NAME_CHARACTERS_MAX = 249
 _NAME = re.compile(r"[a-zA-Z0-9._-]+")
 
 
 def check_topic_name(name: str) -> None:
-    """Raises Refused INVALID_TOPIC_NAME, which says what is wrong."""
+    """Raises ServiceError INVALID_TOPIC_NAME, which says what is wrong."""
     if not name:
         problem = "the topic name is empty"
     elif len(name) > NAME_CHARACTERS_MAX:
@@ -20,4 +20,4 @@ def check_topic_name(name: str) -> None:
         problem = f"topic name {name!r} has characters other than a-z A-Z 0-9 . _ -"
     else:
         return
-    raise Refused("INVALID_TOPIC_NAME", problem)
+    raise ServiceError(Reason.INVALID_TOPIC_NAME, problem)

@@ -14,8 +14,8 @@ from millstream_metadata.image import (
     ShardLease,
     TopicState,
 )
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
-from millstream_server.runtime.rpc.errors import ServiceError
 
 
 class FakeMetadata:
@@ -211,7 +211,7 @@ class FakeClusterView:
         if not request.HasField("auto_create_topic"):
             return pb.ExecuteResponse(version=self.image.version)
         if not self.auto_create_leaders:
-            raise ServiceError("UNKNOWN_TOPIC", "auto-creation is off")
+            raise ServiceError(Reason.UNKNOWN_TOPIC, "auto-creation is off")
         self._metadata.create_topic(request.auto_create_topic.name, self.auto_create_leaders)
         return pb.ExecuteResponse(version=self.image.version)
 

@@ -4,11 +4,11 @@ from itertools import count
 
 import pytest
 
+from millstream_protocol.errors import ServiceError
 from millstream_server.coordinator.groups.group_shard import GroupShard
 from millstream_server.coordinator.groups.state.changes import Moment
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.record_codec import decode_record, encode_record
-from millstream_server.coordinator.groups.state.refusal import Refusal
 from millstream_server.coordinator.groups.state.topics import TopicIndex, TopicInfo
 from tests.fakes.group_rules import contents, replayed
 from tests.fakes.group_world import Observer
@@ -18,7 +18,7 @@ SESSION_MS, REBALANCE_MS = 1_000, 3_000
 
 
 def refused(reason):
-    return pytest.raises(Refusal, match=f"^{reason}:")
+    return pytest.raises(ServiceError, match=f"^{reason}:")
 
 
 class StoredShard:

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from itertools import islice
 from typing import Any
 
+from millstream_protocol.errors import ServiceError
 from millstream_server.coordinator.groups.group_shard import GroupShard
 from millstream_server.coordinator.groups.handlers.membership import (
     HeartbeatRequest,
@@ -20,7 +21,6 @@ from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.group import Group
 from millstream_server.coordinator.groups.state.record_codec import decode_record, encode_record
 from millstream_server.coordinator.groups.state.records import MemberMetadata, Partition
-from millstream_server.coordinator.groups.state.refusal import Refusal
 from millstream_server.coordinator.groups.state.shard_state import ShardState
 from millstream_server.coordinator.groups.state.topics import TopicIndex, TopicInfo
 from tests.fakes.group_rules import check_group, contents
@@ -231,7 +231,7 @@ class GroupWorld:
         assert stream is not None
         try:
             result = self._handle(client, message, stream)
-        except Refusal as caught:
+        except ServiceError as caught:
             refusal = caught
             client.to_server.clear()
             if client.member_id:
@@ -264,7 +264,7 @@ class GroupWorld:
         if not client.to_client:
             return
         message = client.to_client.popleft()
-        if isinstance(message, Refusal):
+        if isinstance(message, ServiceError):
             self._refused(client, message)
         elif isinstance(message, AssignmentPush):
             self._assigned(client, message)
@@ -275,7 +275,7 @@ class GroupWorld:
         else:
             self._answered(client, message[1])
 
-    def _refused(self, client: Client, refusal: Refusal) -> None:
+    def _refused(self, client: Client, refusal: ServiceError) -> None:
         client.reasons.append(refusal.reason)
         if refusal.reason != "UNRELEASED_INSTANCE":
             client.using.clear()

@@ -9,9 +9,10 @@ import grpc
 
 from millstream_metadata.image import Image
 from millstream_metadata.image_codec import encode_image
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import controller_service_pb2_grpc as pb_grpc
-from millstream_server.runtime.rpc.errors import ServiceError, abort
+from millstream_server.runtime.rpc.errors import abort
 
 PULSE_MS = 10
 
@@ -48,7 +49,7 @@ class ImageServer(pb_grpc.ControllerServiceServicer):
 
     async def NodeSession(self, request_iterator: Any, context: Any) -> AsyncIterator[Any]:
         hint = {"leader_address": self.leader_address}
-        await abort(context, ServiceError("NOT_CONTROLLER", "a fake", hint))
+        await abort(context, ServiceError(Reason.NOT_CONTROLLER, "a fake", hint))
         yield
 
     async def Execute(self, request: Any, context: Any) -> pb.ExecuteResponse:

@@ -16,7 +16,7 @@ from millstream_metadata.decide_reassignments import decommissioning
 from millstream_metadata.decision import ClusterDefaults
 from millstream_metadata.delta import RECOVERED, Delta
 from millstream_metadata.image import FLUSH_FSYNC, PartitionState
-from millstream_metadata.refusal import Refused
+from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 from tests.fakes import metadata_images as images
@@ -322,7 +322,7 @@ class ReplicaModel:
 
     def _execute(self, **kind: object) -> None:
         request = pb.ExecuteRequest(**kind)  # type: ignore[arg-type]
-        with contextlib.suppress(Refused):
+        with contextlib.suppress(ServiceError):
             decision = decide(self.image, request, topic_id=TOPIC, defaults=_DEFAULTS)
             if decision.commands:
                 self._commit(*decision.commands)

@@ -7,9 +7,10 @@ from typing import Any, Self
 import grpc
 
 from millstream.record import iterate_frames, parse_header
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import replication_service_pb2 as pb
 from millstream_protocol.v1 import replication_service_pb2_grpc as pb_grpc
-from millstream_server.runtime.rpc.errors import ServiceError, error_of
+from millstream_server.runtime.rpc.errors import error_of
 
 TAIL = pb.REPLICATION_LANE_TAIL
 CATCH_UP = pb.REPLICATION_LANE_CATCH_UP
@@ -86,7 +87,7 @@ class ScriptedFollower:
             except grpc.aio.AioRpcError as error:
                 return error_of(error)
             if await call.code() == grpc.StatusCode.OK:
-                return ServiceError("INTERNAL", "it ended well")
+                return ServiceError(Reason.INTERNAL, "it ended well")
             return error_of(
                 grpc.aio.AioRpcError(
                     await call.code(),

@@ -11,6 +11,7 @@ import structlog
 from prometheus_client import CollectorRegistry
 
 from millstream_metadata.image import Image
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import replication_service_pb2_grpc as replication_pb_grpc
 from millstream_server.broker.admin.offsets import Offsets
 from millstream_server.broker.fetch.subscribing import Subscribing
@@ -31,7 +32,6 @@ from millstream_server.broker.replicas.counters import BrokerCounters
 from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.metrics import BrokerMetrics
 from millstream_server.broker.replicas.read_pool import ReadPool
-from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replication.followed_partitions import FollowedPartitions
 from millstream_server.broker.replication.in_sync_keeper import InSyncKeeper
@@ -42,7 +42,6 @@ from millstream_server.cluster.metadata_plane import NodePlane, NodeRegistration
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.network.channels import Dial, NodeChannels, dial_plaintext
 from millstream_server.runtime.rpc.callers import Callers, UnknownCallers
-from millstream_server.runtime.rpc.errors import ServiceError
 from millstream_server.runtime.system.interfaces import Clock, Executor, Files, run_in_turn
 from millstream_server.runtime.system.production import ThreadExecutor, ThreadTeam, let_threads_run
 from millstream_server.storage.directory import LogDirectory, RecoveryProgress
@@ -57,7 +56,7 @@ _RESERVED_DESCRIPTORS = 40
 _LOOK_S = 0.1
 ExecutorFactory = Callable[[str], Executor]
 # What operators can do about a disk that does not take the node epoch, by error reason.
-_ACTIONS = {"DISK_FULL": "make room on the disk: the node goes on by itself"}
+_ACTIONS = {Reason.DISK_FULL: "make room on the disk: the node goes on by itself"}
 
 
 class BrokerApp:
@@ -166,14 +165,15 @@ class BrokerApp:
         try:
             await run_job(self._upkeep_thread, partial(self.directory.record_node_epoch, epoch))
         except StorageError as error:
+            reason = Reason(error.reason)
             if str(error) != self._epoch_trouble:
                 self._epoch_trouble = str(error)
                 _log.error(
                     "the broker serves nothing until its disk takes the node epoch",
                     reason=str(error),
-                    action=_ACTIONS.get(error.reason, "look after the disk, then restart the node"),
+                    action=_ACTIONS.get(reason, "look after the disk, then restart the node"),
                 )
-            raise ServiceError(error.reason, str(error)) from None
+            raise ServiceError(reason, str(error)) from None
         self._epoch_trouble = ""
 
     def attach(self, cluster: NodePlane) -> None:
@@ -330,7 +330,9 @@ class BrokerApp:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
         await self._followed.close()
-        stopping = Refusal("NODE_SHUTTING_DOWN", "the broker is stopping", indeterminate=True)
+        stopping = ServiceError(
+            Reason.NODE_SHUTTING_DOWN, "the broker is stopping", indeterminate=True
+        )
         for replica in tuple(self.replicas.by_key.values()):
             replica.deliver(replica.state.fail_waiting(stopping))
             replica.deliver(replica.state.resign(None))  # nothing is appended from now on

@@ -17,6 +17,7 @@ from google.protobuf.message import DecodeError
 
 from millstream.record.wire import RawProduceRequest
 from millstream.v1 import broker_service_pb2 as pb
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.admin.log_dirs import describe_log_dirs
 from millstream_server.broker.admin.offsets import Offsets
 from millstream_server.broker.fetch.fetch_stream import FetchStream
@@ -25,10 +26,9 @@ from millstream_server.broker.otlp.export import EXPORT, LogExports
 from millstream_server.broker.produce.appender import Appender
 from millstream_server.broker.produce.produce_stream import ProduceStream
 from millstream_server.broker.produce.publishing import Publishing
-from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.runtime.rpc.callers import Callers
-from millstream_server.runtime.rpc.errors import ServiceError, abort
+from millstream_server.runtime.rpc.errors import abort
 from millstream_server.runtime.rpc.requests import parser_of
 
 _SERVICE = pb.DESCRIPTOR.services_by_name["BrokerService"]
@@ -154,14 +154,14 @@ class BrokerServicer:
             with self._open_stream("subscribe"):
                 async for response in self._subscribing.subscribe(request):
                     yield response
-        except (ServiceError, Refusal) as error:
+        except ServiceError as error:
             await abort(context, self._counted("subscribe", error))
 
     @contextmanager
     def _open_stream(self, api: str) -> Iterator[None]:
         """Count a call that lasts; one that ``end_streams`` cancels ends with a reason instead."""
         if self._stopping:
-            raise ServiceError("NODE_SHUTTING_DOWN", "the broker is stopping")
+            raise ServiceError(Reason.NODE_SHUTTING_DOWN, "the broker is stopping")
         task = asyncio.current_task()
         assert task is not None
         self._streams[task] = None
@@ -172,7 +172,7 @@ class BrokerServicer:
             if not self._stopping:
                 raise
             task.uncancel()
-            raise ServiceError("NODE_SHUTTING_DOWN", "the broker is stopping") from None
+            raise ServiceError(Reason.NODE_SHUTTING_DOWN, "the broker is stopping") from None
         finally:
             self._streams.pop(task, None)
             self._counters.stream_closed(api)
@@ -191,7 +191,7 @@ class BrokerServicer:
                     return await serve(request)
                 finally:
                     self._counters.durations[api].observe(self._loop_time() - begin_s)
-            except (ServiceError, Refusal) as error:
+            except ServiceError as error:
                 await abort(context, self._counted(api, error))
 
         return grpc.unary_unary_rpc_method_handler(
@@ -200,8 +200,8 @@ class BrokerServicer:
             response_serializer=lambda response: response.SerializeToString(),
         )
 
-    def _counted(self, api: str, error: ServiceError | Refusal) -> ServiceError:
-        if isinstance(error, Refusal):
+    def _counted(self, api: str, error: ServiceError) -> ServiceError:
+        if isinstance(error, ServiceError):
             error = ServiceError(
                 error.reason,
                 error.message,

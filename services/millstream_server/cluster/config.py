@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 
 from millstream_metadata import topic_config
-from millstream_metadata.refusal import Refused
+from millstream_protocol.errors import ServiceError
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,5 +78,5 @@ class ClusterConfig:
             raise ValueError("request_sessions_max is below 1")
         try:
             topic_config.validate(self.topic_configs)
-        except Refused as error:
+        except ServiceError as error:
             raise ValueError(f"topic_configs: {error.message}") from None

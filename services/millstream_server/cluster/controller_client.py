@@ -14,19 +14,20 @@ from typing import Any, TypeVar
 
 import grpc
 
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import controller_service_pb2_grpc as pb_grpc
 from millstream_server.cluster.backoff import Backoff
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.metadata_channels import MetadataChannels
-from millstream_server.runtime.rpc.errors import ServiceError, error_of
+from millstream_server.runtime.rpc.errors import error_of
 from millstream_server.runtime.system.interfaces import Clock
 
 T = TypeVar("T")
 # Nothing was changed; another node may accept the request, or this one later.
-_DEFINITE_RETRIABLE = frozenset({"NOT_CONTROLLER", "NODE_SHUTTING_DOWN", "VERSION_CONFLICT"})
-# The outcome is unknown; the same request may be sent again.
-_UNKNOWN = frozenset({"UNAVAILABLE", "QUORUM_UNAVAILABLE", "TIMED_OUT", "INTERNAL"})
+_DEFINITE_RETRIABLE = frozenset(
+    {Reason.NOT_CONTROLLER, Reason.NODE_SHUTTING_DOWN, Reason.VERSION_CONFLICT}
+)
 
 
 class WriteOutcome:
@@ -103,7 +104,7 @@ class ControllerClient:
                 if task.done():
                     return task.result()
                 if self._leader != address:
-                    raise ServiceError("UNAVAILABLE", "another controller was elected")
+                    raise ServiceError(Reason.UNAVAILABLE, "another controller was elected")
         # Not ``finally``: a coroutine that is closed with its event loop must not await.
         except (Exception, asyncio.CancelledError):
             if not task.done():
@@ -142,7 +143,7 @@ class ControllerClient:
         else by any node. Raises ServiceError."""
         first = self.leader_address()
         others = [address for address in self._channels.addresses if address != first]
-        error = ServiceError("UNAVAILABLE", "no metadata node answers")
+        error = ServiceError(Reason.UNAVAILABLE, "no metadata node answers")
         best: pb.DescribeQuorumResponse | None = None
         for address in (first, *others):
             try:
@@ -191,14 +192,17 @@ class ControllerClient:
             else:
                 self.succeeded(address)
                 return reply
-            if error.reason not in _DEFINITE_RETRIABLE and error.reason not in _UNKNOWN:
+            if error.reason not in _DEFINITE_RETRIABLE and not error.reason.indeterminate:
                 raise error
-            outcome.unknown = outcome.unknown or error.reason in _UNKNOWN
+            outcome.unknown = outcome.unknown or error.reason.indeterminate
             self.failed(address, error)
             hinted = "leader_address" in error.metadata and hops < len(self._channels.addresses)
             hops += 1
             pause_ms = 0.0 if hinted or self._epoch != epoch else backoff.next_ms()
-            if error.reason == "INTERNAL" or self._clock.monotonic_ms() + pause_ms >= deadline_ms:
+            if (
+                error.reason == Reason.INTERNAL
+                or self._clock.monotonic_ms() + pause_ms >= deadline_ms
+            ):
                 raise _final(error, outcome)
             await self.pause(pause_ms)
 
@@ -215,14 +219,14 @@ async def _answer(
 
 
 def _final(error: ServiceError, outcome: WriteOutcome) -> ServiceError:
-    if error.reason == "INTERNAL":
+    if error.reason == Reason.INTERNAL:
         return error
     if outcome.unknown:
         return ServiceError(
-            "QUORUM_UNAVAILABLE",
+            Reason.QUORUM_UNAVAILABLE,
             f"no answer from the metadata quorum in time ({error.message}); "
             "the write may have taken effect",
         )
     return ServiceError(
-        "QUORUM_UNAVAILABLE", f"the metadata quorum has no active controller ({error.message})"
+        Reason.QUORUM_UNAVAILABLE, f"the metadata quorum has no active controller ({error.message})"
     )

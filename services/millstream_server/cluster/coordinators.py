@@ -1,9 +1,9 @@
 """Finds the coordinator of a group: the owner of the group's shard."""
 
 from millstream_metadata.image import Image, NodeState, ShardLease
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.cluster.metadata_plane import MetadataPlane
-from millstream_server.runtime.rpc.errors import ServiceError
 
 # The longest string of Kafka's protocol.
 _GROUP_ID_BYTES_MAX = 32_767
@@ -14,7 +14,8 @@ def check_group_id(group_id: str) -> None:
     size = len(group_id.encode())
     if not 0 < size <= _GROUP_ID_BYTES_MAX:
         raise ServiceError(
-            "INVALID_GROUP_ID", f"group_id is {size} bytes long, not 1 to {_GROUP_ID_BYTES_MAX}"
+            Reason.INVALID_GROUP_ID,
+            f"group_id is {size} bytes long, not 1 to {_GROUP_ID_BYTES_MAX}",
         )
 
 
@@ -27,13 +28,13 @@ async def ensure_shards(plane: MetadataPlane, timeout_ms: int) -> Image:
     try:
         response = await plane.execute(request, timeout_ms=timeout_ms)
     except ServiceError as error:
-        if error.reason == "LEADER_NOT_AVAILABLE":
-            raise ServiceError("COORDINATOR_LOADING", error.message) from None
+        if error.reason == Reason.LEADER_NOT_AVAILABLE:
+            raise ServiceError(Reason.COORDINATOR_LOADING, error.message) from None
         raise
     image = await plane.wait_for_version(response.version)
     if not image.shards:
         raise ServiceError(
-            "COORDINATOR_LOADING", "the topic of the group coordinators is being created"
+            Reason.COORDINATOR_LOADING, "the topic of the group coordinators is being created"
         )
     return image
 
@@ -46,5 +47,7 @@ def coordinator_of(image: Image, group_id: str) -> tuple[ShardLease, NodeState]:
     lease = image.shards[number]
     owner = image.node(lease.owner_id)
     if owner is None:
-        raise ServiceError("COORDINATOR_LOADING", f"shard {number} has no coordinator right now")
+        raise ServiceError(
+            Reason.COORDINATOR_LOADING, f"shard {number} has no coordinator right now"
+        )
     return lease, owner

@@ -8,10 +8,10 @@ from millstream_metadata.commands import apply_entry
 from millstream_metadata.delta import Delta, delta_between
 from millstream_metadata.image import EMPTY_IMAGE, Image
 from millstream_metadata.image_codec import decode_image
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as pb_command
 from millstream_server.cluster.metadata_plane import Subscriber, Unsubscribe
-from millstream_server.runtime.rpc.errors import ServiceError
 
 _log = structlog.get_logger()
 
@@ -48,9 +48,9 @@ class FollowedImage:
         if self.image.version >= version:
             return self.image
         if self._stopped:
-            raise ServiceError("NODE_SHUTTING_DOWN", "the node stops")
+            raise ServiceError(Reason.NODE_SHUTTING_DOWN, "the node stops")
         if len(self._waiters) >= self._waiters_max:
-            raise ServiceError("THROTTLED", "too many callers are waiting for the metadata")
+            raise ServiceError(Reason.THROTTLED, "too many callers are waiting for the metadata")
         reached: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._waiters[reached] = version
         try:
@@ -58,7 +58,7 @@ class FollowedImage:
                 await reached
         except TimeoutError:
             raise ServiceError(
-                "TIMED_OUT",
+                Reason.TIMED_OUT,
                 f"the metadata is at version {self.image.version}, not {version} yet; "
                 "nothing was changed",
             ) from None
@@ -93,7 +93,7 @@ class FollowedImage:
         self._stopped = True
         for waiter in list(self._waiters):
             if not waiter.done():
-                waiter.set_exception(ServiceError("NODE_SHUTTING_DOWN", "the node stops"))
+                waiter.set_exception(ServiceError(Reason.NODE_SHUTTING_DOWN, "the node stops"))
 
     def _step(self, delta: Delta) -> None:
         self.image = delta.image

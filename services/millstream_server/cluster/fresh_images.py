@@ -3,8 +3,8 @@
 import asyncio
 
 from millstream_metadata.image import Image
+from millstream_protocol.errors import ServiceError
 from millstream_server.cluster.metadata_plane import MetadataPlane
-from millstream_server.runtime.rpc.errors import ServiceError
 
 # Short, because the client's later requests on the same connection wait too.
 _BARRIER_MS = 500

@@ -19,12 +19,13 @@ from google.protobuf.message import Message
 from millstream.transport.forwarding import CLIENT, forwarding
 from millstream.v1 import group_coordinator_service_pb2 as pb
 from millstream_metadata.image import NodeState
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.coordinators import check_group_id, coordinator_of, ensure_shards
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.runtime.network.channels import Dial, NodeChannels, dial_plaintext
 from millstream_server.runtime.rpc.callers import Callers, UnknownCallers
-from millstream_server.runtime.rpc.errors import ServiceError, abort, error_of, raise_status
+from millstream_server.runtime.rpc.errors import abort, error_of, raise_status
 from millstream_server.runtime.rpc.requests import parser_of
 
 _SERVICE = pb.DESCRIPTOR.services_by_name["GroupCoordinatorService"]
@@ -38,7 +39,7 @@ _SDK = "millstream-python"
 
 # Errors of a coordinator that does not have the group yet, or no longer has it. Nothing was
 # changed.
-_RETRIABLE = frozenset({"COORDINATOR_LOADING", "NOT_COORDINATOR"})
+_RETRIABLE = frozenset({Reason.COORDINATOR_LOADING, Reason.NOT_COORDINATOR})
 _POLL_S = 0.02
 # Most member streams that are forwarded. One connection carries 1000 calls; a further call would
 # wait without an error.
@@ -149,7 +150,7 @@ class GroupFront:
             if method in _NO_OFFSETS:
                 return _NO_OFFSETS[method]()
             if method in ("DescribeGroup", "DeleteGroup"):
-                raise ServiceError("UNKNOWN_GROUP", f"there is no group {request.group_id!r}")
+                raise ServiceError(Reason.UNKNOWN_GROUP, f"there is no group {request.group_id!r}")
 
         async def ask(owner: NodeState | None) -> Any:
             if owner is None:
@@ -158,7 +159,7 @@ class GroupFront:
             if not answer and method == "ResetOffsets" and request.HasField("to"):
                 # A coordinator whose version does not know `to` finds nothing to reset.
                 raise ServiceError(
-                    "UNSUPPORTED", f"to: node {owner.node_id} runs a version without it"
+                    Reason.UNSUPPORTED, f"to: node {owner.node_id} runs a version without it"
                 )
             return answer
 
@@ -200,7 +201,7 @@ class GroupFront:
                 try:
                     return await ask_once(node)
                 except ServiceError as error:
-                    if error.reason != "COORDINATOR_LOADING" or now_s() > end_s:
+                    if error.reason != Reason.COORDINATOR_LOADING or now_s() > end_s:
                         raise
                 await asyncio.sleep(_POLL_S)
 
@@ -244,18 +245,18 @@ class GroupFront:
         """Connect to the coordinator and send the join. Returns the stream and the answer, or None
         if this node is the coordinator."""
         if first.WhichOneof("kind") != "join":
-            raise ServiceError("INVALID_REQUEST", "kind: the first message must be a join")
+            raise ServiceError(Reason.INVALID_REQUEST, "kind: the first message must be a join")
         group_id = first.join.group_id
         check_group_id(group_id)
 
         async def join(owner: NodeState | None) -> tuple[Any, bytes] | None:
             if owner is None:
                 if not self._own_coordinator().serves(group_id):
-                    raise ServiceError("COORDINATOR_LOADING", "the group is being loaded")
+                    raise ServiceError(Reason.COORDINATOR_LOADING, "the group is being loaded")
                 return None
             if len(self._forwarded) >= self._relays_max:  # before the member has joined
                 raise ServiceError(
-                    "THROTTLED",
+                    Reason.THROTTLED,
                     f"{len(self._forwarded)} members are connected through this node: connect to "
                     f"the coordinator, {owner.address}",
                 )
@@ -268,7 +269,7 @@ class GroupFront:
                 answer = await call.read()
                 if answer is grpc.aio.EOF:
                     await raise_status(call)
-                    raise ServiceError("UNAVAILABLE", "the coordinator ended the stream")
+                    raise ServiceError(Reason.UNAVAILABLE, "the coordinator ended the stream")
             except grpc.RpcError as error:
                 raise error_of(error) from None
             except BaseException:
@@ -288,7 +289,7 @@ class GroupFront:
                 relay.cancel()
             await asyncio.wait((relay,))
             if relay.cancelled():  # by ``stop``
-                raise ServiceError("NODE_SHUTTING_DOWN", "the node stops")
+                raise ServiceError(Reason.NODE_SHUTTING_DOWN, "the node stops")
             relay.result()
         finally:
             relay.cancel()
@@ -300,7 +301,7 @@ class GroupFront:
 
     def _own_coordinator(self) -> LocalCoordinator:
         if self._local is None:
-            raise ServiceError("NOT_COORDINATOR", "this node is not a group coordinator")
+            raise ServiceError(Reason.NOT_COORDINATOR, "this node is not a group coordinator")
         return self._local
 
     def _client(self, context: _Context) -> str:

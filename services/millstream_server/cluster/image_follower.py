@@ -15,13 +15,14 @@ import structlog
 from google.protobuf.message import DecodeError
 
 from millstream_metadata.image_codec import CorruptImageError
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.cluster.backoff import Backoff
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.followed_image import FollowedImage, ImageGapError
 from millstream_server.cluster.metadata_channels import MetadataChannels
 from millstream_server.runtime.identity import NodeIdentity
-from millstream_server.runtime.rpc.errors import ServiceError, error_of, raise_status
+from millstream_server.runtime.rpc.errors import error_of, raise_status
 
 _log = structlog.get_logger()
 # This many pulses may be late or lost before the node counts as hung.
@@ -78,7 +79,11 @@ class ImageFollower:
         while True:
             address = addresses[turn % len(addresses)]
             error = await self._follow_or_fail(address, backoff)
-            level = _log.error if error.reason in ("CLUSTER_MISMATCH", "INTERNAL") else _log.info
+            level = (
+                _log.error
+                if error.reason in (Reason.CLUSTER_MISMATCH, Reason.INTERNAL)
+                else _log.info
+            )
             level("no longer following the metadata", address=address, reason=str(error))
             turn += 1
             if self._next_address is not None:
@@ -97,19 +102,19 @@ class ImageFollower:
             return error
         except TimeoutError:
             self._timeout_ms = min(2 * self._timeout_ms, self._config.call_timeout_ms)
-            return ServiceError("TIMED_OUT", "the metadata node sends nothing")
+            return ServiceError(Reason.TIMED_OUT, "the metadata node sends nothing")
         except (ImageGapError, CorruptImageError, DecodeError) as damage:
-            return ServiceError("INTERNAL", str(damage))
+            return ServiceError(Reason.INTERNAL, str(damage))
         except asyncio.CancelledError:
             # grpc.aio reports a call cancelled here as if the reading task had been cancelled.
             task = asyncio.current_task()
             if self._next_address is None or (task is not None and task.cancelling()):
                 raise
-            return ServiceError("UNAVAILABLE", "the metadata node is behind the quorum")
+            return ServiceError(Reason.UNAVAILABLE, "the metadata node is behind the quorum")
         except Exception as failure:  # noqa: BLE001 - without this task the image is never updated
             _log.exception("following the metadata failed", address=address)
-            return ServiceError("INTERNAL", repr(failure))
-        return ServiceError("UNAVAILABLE", "the watch ended")
+            return ServiceError(Reason.INTERNAL, repr(failure))
+        return ServiceError(Reason.UNAVAILABLE, "the watch ended")
 
     async def _follow(self, address: str, backoff: Backoff) -> None:
         request = pb.WatchImageRequest(

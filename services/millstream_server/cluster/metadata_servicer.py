@@ -11,6 +11,7 @@ from millstream.v1 import metadata_service_pb2_grpc as public_grpc
 from millstream_metadata import topic_config
 from millstream_metadata.image import Image
 from millstream_metadata.stored_configs import as_set
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.cluster import replica_listing
 from millstream_server.cluster.config import ClusterConfig
@@ -24,7 +25,7 @@ from millstream_server.cluster.public_messages import (
 )
 from millstream_server.cluster.topic_lookup import auto_create, topic_by_id, topic_by_name
 from millstream_server.cluster.watch_streams import WatchStreams, out_of_touch
-from millstream_server.runtime.rpc.errors import ServiceError, abort, add_advice
+from millstream_server.runtime.rpc.errors import abort, add_advice
 
 SERVICE_NAME = public.DESCRIPTOR.services_by_name["MetadataService"].full_name
 Context = grpc.aio.ServicerContext[Any, Any]
@@ -52,7 +53,7 @@ class MetadataServicer(public_grpc.MetadataServiceServicer):
     def stop(self) -> None:
         """End all watches with NODE_SHUTTING_DOWN, so that clients switch to another node
         immediately."""
-        self._watches.end_all(ServiceError("NODE_SHUTTING_DOWN", "the node stops"))
+        self._watches.end_all(ServiceError(Reason.NODE_SHUTTING_DOWN, "the node stops"))
 
     async def WatchCluster(
         self, request: public.WatchClusterRequest, context: Context
@@ -91,7 +92,9 @@ class MetadataServicer(public_grpc.MetadataServiceServicer):
         """See the proto."""
         try:
             if len(request.names) + len(request.topic_ids) > _DESCRIBED_TOPICS_MAX:
-                raise ServiceError("INVALID_REQUEST", f"more than {_DESCRIBED_TOPICS_MAX} topics")
+                raise ServiceError(
+                    Reason.INVALID_REQUEST, f"more than {_DESCRIBED_TOPICS_MAX} topics"
+                )
             image = await self._read(request.consistency, context)
             if request.create_missing:
                 image = await self._create_missing(image, request.names)

@@ -13,6 +13,7 @@ from collections.abc import AsyncIterator, Callable
 import grpc
 import structlog
 
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 from millstream_server.cluster.backoff import Backoff
@@ -25,12 +26,12 @@ from millstream_server.cluster.metadata_plane import NodeRegistration
 from millstream_server.cluster.public_messages import role_numbers
 from millstream_server.cluster.session_lease import SessionLease
 from millstream_server.runtime.identity import NodeIdentity
-from millstream_server.runtime.rpc.errors import ServiceError, error_of, raise_status
+from millstream_server.runtime.rpc.errors import error_of, raise_status
 from millstream_server.runtime.system.interfaces import Clock
 
 _log = structlog.get_logger()
 # These errors end the session itself, not only the connection.
-_SESSION_OVER = frozenset({"STALE_NODE_EPOCH", "NODE_ID_IN_USE", "CLUSTER_MISMATCH"})
+_SESSION_OVER = frozenset({Reason.STALE_NODE_EPOCH, Reason.NODE_ID_IN_USE, Reason.CLUSTER_MISMATCH})
 _HEARTBEATS_IN_FLIGHT_MAX = 16
 _DISK_POLL_S = 0.05
 
@@ -97,18 +98,18 @@ class NodeSessionClient:
             address = self._client.leader_address()
             try:
                 await self._client.while_active(address, self._hold_session(address, backoff))
-                error = ServiceError("UNAVAILABLE", "the session stream ended")
+                error = ServiceError(Reason.UNAVAILABLE, "the session stream ended")
             except grpc.aio.AioRpcError as call_error:
                 error = error_of(call_error)
             except (ServiceError, TimeoutError) as failure:
                 error = (
                     failure
                     if isinstance(failure, ServiceError)
-                    else ServiceError("TIMED_OUT", "the controller does not answer")
+                    else ServiceError(Reason.TIMED_OUT, "the controller does not answer")
                 )
             except Exception as failure:  # noqa: BLE001 - without this task the session ends
                 _log.exception("session with the controller failed")
-                error = ServiceError("INTERNAL", repr(failure))
+                error = ServiceError(Reason.INTERNAL, repr(failure))
             self._ended(error)
             hinted = "leader_address" in error.metadata
             self._client.failed(address, error)
@@ -116,14 +117,14 @@ class NodeSessionClient:
 
     def _ended(self, error: ServiceError) -> None:
         if error.reason in _SESSION_OVER:
-            if error.reason == "STALE_NODE_EPOCH":
+            if error.reason == Reason.STALE_NODE_EPOCH:
                 self.refusal = None
                 _log.info("session with the controller ended", reason=str(error))
             else:
                 self.refusal = error
                 _log.warning("the controller refuses this node", reason=str(error))
             self._lose_session()
-        elif error.reason != "NOT_CONTROLLER":
+        elif error.reason != Reason.NOT_CONTROLLER:
             _log.info("connection to the controller ended", reason=str(error))
 
     def _lose_session(self) -> None:
@@ -176,7 +177,7 @@ class NodeSessionClient:
         try:
             await self._followed.wait_for_version(registered.version, self._config.image_timeout_ms)
         except ServiceError as error:
-            if error.reason != "TIMED_OUT":
+            if error.reason != Reason.TIMED_OUT:
                 raise
             self._switch_followed_node(address)
             await self._followed.wait_for_version(registered.version, registered.session_timeout_ms)
@@ -229,7 +230,7 @@ class NodeSessionClient:
                 await raise_status(call)
                 return
             if heartbeats.done():
-                raise ServiceError("UNAVAILABLE", "heartbeats cannot be sent")
+                raise ServiceError(Reason.UNAVAILABLE, "heartbeats cannot be sent")
             ack = response.heartbeat_ack
             sent_ms = sent.pop(ack.sequence, None)
             if sent_ms is None:
@@ -241,7 +242,7 @@ class NodeSessionClient:
     def _take_ack(self, address: str, ack: pb.NodeHeartbeatAck, until_ms: int) -> None:
         image = self._followed.image
         if ack.controller_epoch < image.controller_epoch:
-            raise ServiceError("NOT_CONTROLLER", "the answer is from a former controller")
+            raise ServiceError(Reason.NOT_CONTROLLER, "the answer is from a former controller")
         self._lease.grant(ack.version, until_ms)
         self.may_stop = ack.may_stop
         if self._lag.is_too_long(ack.version, image.version, self._clock.monotonic_ms()):

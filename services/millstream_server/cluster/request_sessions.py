@@ -7,9 +7,9 @@ controller still remembers its answer. Several sessions allow several writes at 
 import asyncio
 
 from millstream_metadata.decide import request_id_of
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.cluster.controller_client import ControllerClient, WriteOutcome
-from millstream_server.runtime.rpc.errors import ServiceError
 
 
 class _Session:
@@ -57,14 +57,16 @@ class RequestSessions:
             try:
                 return await self._client.execute(own, timeout_ms, outcome)
             except ServiceError as error:
-                if error.reason != "UNKNOWN_SESSION":
+                if error.reason != Reason.UNKNOWN_SESSION:
                     raise
                 session.session_id = session.sequence = 0
                 if outcome.unknown:
                     raise ServiceError(
-                        "QUORUM_UNAVAILABLE", "the write may have taken effect"
+                        Reason.QUORUM_UNAVAILABLE, "the write may have taken effect"
                     ) from None
-        raise ServiceError("UNKNOWN_SESSION", "request sessions end as soon as they are opened")
+        raise ServiceError(
+            Reason.UNKNOWN_SESSION, "request sessions end as soon as they are opened"
+        )
 
     async def _open(self, session: _Session, timeout_ms: int) -> None:
         request = pb.ExecuteRequest()

@@ -3,9 +3,9 @@
 from collections.abc import Iterable
 
 from millstream_metadata.image import Image, TopicState
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.cluster.metadata_plane import MetadataPlane
-from millstream_server.runtime.rpc.errors import ServiceError
 
 # Topics, each by its name or its id, with the numbers of some of their partitions.
 NamedPartitions = Iterable[tuple[str | bytes, Iterable[int]]]
@@ -30,7 +30,7 @@ def topic_by_name(image: Image, name: str) -> TopicState:
     """The topic of this name. Raises ServiceError UNKNOWN_TOPIC."""
     topic = image.topic(name)
     if topic is None:
-        raise ServiceError("UNKNOWN_TOPIC", f"topic {name!r} does not exist")
+        raise ServiceError(Reason.UNKNOWN_TOPIC, f"topic {name!r} does not exist")
     return topic
 
 
@@ -38,7 +38,7 @@ def topic_by_id(image: Image, topic_id: bytes) -> TopicState:
     """The topic of this id. Raises ServiceError UNKNOWN_TOPIC."""
     topic = image.topics.get(topic_id)
     if topic is None:
-        raise ServiceError("UNKNOWN_TOPIC", f"no topic has the id {topic_id.hex()}")
+        raise ServiceError(Reason.UNKNOWN_TOPIC, f"no topic has the id {topic_id.hex()}")
     return topic
 
 

@@ -9,6 +9,7 @@ import structlog
 
 from millstream_metadata.delta import Delta
 from millstream_metadata.image import Image
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.controller_client import ControllerClient
@@ -20,7 +21,6 @@ from millstream_server.cluster.node_session import NodeSessionClient
 from millstream_server.cluster.request_sessions import RequestSessions
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.network.channels import Dial, dial_plaintext
-from millstream_server.runtime.rpc.errors import ServiceError
 from millstream_server.runtime.system.interfaces import Clock
 
 _log = structlog.get_logger()
@@ -146,11 +146,11 @@ class ClusterView:
             ):
                 return node.epoch
             refusal = session.refusal
-            if refusal is not None and refusal.reason == "CLUSTER_MISMATCH":
+            if refusal is not None and refusal.reason == Reason.CLUSTER_MISMATCH:
                 raise refusal
             if self._clock.monotonic_ms() >= deadline_ms:
                 raise refusal or ServiceError(
-                    "TIMED_OUT", "the node could not register in time: no active controller"
+                    Reason.TIMED_OUT, "the node could not register in time: no active controller"
                 )
             await asyncio.sleep(_POLL_S)
 

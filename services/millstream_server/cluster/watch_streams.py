@@ -5,11 +5,11 @@ from collections.abc import AsyncIterator
 
 from millstream.v1 import metadata_service_pb2 as public
 from millstream_metadata.delta import Delta
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.cluster.cluster_watch import ClusterWatch, in_parts
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.history import History
 from millstream_server.cluster.metadata_plane import MetadataPlane
-from millstream_server.runtime.rpc.errors import ServiceError
 
 _CHECK_INTERVAL_S = 0.5
 # A client that accepts old metadata keeps its stream for this many checks without contact to the
@@ -37,17 +37,17 @@ class WatchStreams:
         """Yields everything watched, then its changes. Raises ServiceError."""
         if len(request.topics) > self._config.watch_topics_max:
             raise ServiceError(
-                "INVALID_REQUEST",
+                Reason.INVALID_REQUEST,
                 f"a watch can name at most {self._config.watch_topics_max} topics",
             )
         if len(self._checks_left) >= self._config.watches_max:
             raise ServiceError(
-                "THROTTLED", "too many clients are watching the cluster through this node"
+                Reason.THROTTLED, "too many clients are watching the cluster through this node"
             )
         try:
             seen = History.decode(request.history) if request.history else None
         except ValueError as error:
-            raise ServiceError("INVALID_REQUEST", str(error)) from None
+            raise ServiceError(Reason.INVALID_REQUEST, str(error)) from None
         watch = ClusterWatch(request.topics, all_topics=request.all_topics, voters=self._voters)
         changed = asyncio.Event()
 
@@ -114,7 +114,7 @@ class WatchStreams:
 def out_of_touch() -> ServiceError:
     """The error of a node that cannot reach the metadata quorum."""
     return ServiceError(
-        "UNAVAILABLE",
+        Reason.UNAVAILABLE,
         "this node has no contact with the metadata quorum; ask another node",
         indeterminate=False,
     )

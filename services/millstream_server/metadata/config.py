@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 
 from millstream_metadata import topic_config
 from millstream_metadata.decision import ClusterDefaults
-from millstream_metadata.refusal import Refused
+from millstream_protocol.errors import ServiceError
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,7 +78,7 @@ class MetadataConfig:
             raise ValueError("snapshot_chunk_bytes is not within 1 and 8388608")
         try:
             topic_config.validate(self.defaults.topic_configs)
-        except Refused as error:
+        except ServiceError as error:
             raise ValueError(f"defaults.topic_configs: {error.message}") from None
 
     def address_of(self, node_id: int | None) -> str | None:

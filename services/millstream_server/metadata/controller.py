@@ -17,7 +17,7 @@ from millstream_metadata.decide import decide
 from millstream_metadata.decision import Decision
 from millstream_metadata.delta import Delta
 from millstream_metadata.image import Image
-from millstream_metadata.refusal import Refused
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 from millstream_raft.consensus import Consensus, NotProposed, OutcomeUnknown
@@ -26,7 +26,6 @@ from millstream_server.metadata.metrics import MetadataMetrics
 from millstream_server.metadata.producer_ids import draw_producer_id_base
 from millstream_server.metadata.replicated_image import ReplicatedImage
 from millstream_server.runtime.identity import NodeIdentity
-from millstream_server.runtime.rpc.errors import ServiceError
 from millstream_server.runtime.system.interfaces import Clock
 
 _log = structlog.get_logger()
@@ -97,7 +96,7 @@ class Controller:
             if address is not None:
                 metadata = {"leader_id": str(leader_id), "leader_address": address}
         return ServiceError(
-            "NOT_CONTROLLER",
+            Reason.NOT_CONTROLLER,
             f"node {self._identity.node_id} is not the active controller",
             metadata,
         )
@@ -105,7 +104,7 @@ class Controller:
     async def execute(self, request: pb.ExecuteRequest) -> pb.ExecuteResponse:
         """Decide a write and commit it."""
         if self._executes_pending >= self._config.executes_pending_max:
-            raise ServiceError("THROTTLED", "too many metadata writes are waiting")
+            raise ServiceError(Reason.THROTTLED, "too many metadata writes are waiting")
         self._executes_pending += 1
         try:
             if request.WhichOneof("kind") in _CANNOT_CONFLICT:
@@ -133,10 +132,10 @@ class Controller:
             list(commands), controller_epoch=self._epoch, request_id=request_id, reply=reply
         )
         result = await self._propose(entry)
-        if result.reason == "NOT_CONTROLLER":
+        if result.reason == Reason.NOT_CONTROLLER:
             raise self.not_controller()
         if result.reason:
-            raise ServiceError(result.reason, result.message)
+            raise ServiceError(Reason(result.reason), result.message)
         return result
 
     async def decide_and_commit(
@@ -161,7 +160,7 @@ class Controller:
         except NotProposed:
             raise self.not_controller() from None
         except OutcomeUnknown as error:
-            raise ServiceError("QUORUM_UNAVAILABLE", str(error)) from None
+            raise ServiceError(Reason.QUORUM_UNAVAILABLE, str(error)) from None
         return self.image.version
 
     async def _decide_and_commit(self, request: pb.ExecuteRequest) -> pb.ExecuteResponse:
@@ -173,7 +172,7 @@ class Controller:
             try:
                 decision = self._decide(request)
             except ServiceError as refusal:
-                if not proven and refusal.reason != "NOT_CONTROLLER":
+                if not proven and refusal.reason != Reason.NOT_CONTROLLER:
                     proven = True
                     await self.read_barrier()
                     if self.image is not image:
@@ -183,7 +182,7 @@ class Controller:
                 try:
                     return await self._commit_decision(decision)
                 except ServiceError as error:
-                    if error.reason != "VERSION_CONFLICT":
+                    if error.reason != Reason.VERSION_CONFLICT:
                         raise
                 continue
             if not proven:
@@ -192,20 +191,14 @@ class Controller:
                 if self.image is not image:
                     continue
             return decision.reply
-        raise ServiceError("VERSION_CONFLICT", "the metadata keeps changing; try again")
+        raise ServiceError(Reason.VERSION_CONFLICT, "the metadata keeps changing; try again")
 
     def _decide(self, request: pb.ExecuteRequest) -> Decision:
         if self._epoch is None:
             raise self.not_controller()
-        try:
-            return decide(
-                self.image,
-                request,
-                topic_id=self._random.randbytes(16),
-                defaults=self._config.defaults,
-            )
-        except Refused as refused:
-            raise ServiceError(refused.reason, refused.message) from None
+        return decide(
+            self.image, request, topic_id=self._random.randbytes(16), defaults=self._config.defaults
+        )
 
     async def _commit_decision(self, decision: Decision) -> pb.ExecuteResponse:
         result = await self.commit(
@@ -225,9 +218,9 @@ class Controller:
         except NotProposed as error:
             if not self._consensus.is_leader:
                 raise self.not_controller() from None
-            raise ServiceError("THROTTLED", f"not proposed: {error}") from None
+            raise ServiceError(Reason.THROTTLED, f"not proposed: {error}") from None
         except OutcomeUnknown as error:
-            raise ServiceError("QUORUM_UNAVAILABLE", f"outcome unknown: {error}") from None
+            raise ServiceError(Reason.QUORUM_UNAVAILABLE, f"outcome unknown: {error}") from None
         self._metrics.commit_seconds.observe((self._clock.monotonic_ms() - begun_ms) / 1000)
         return command_pb.MetadataEntryResult.FromString(data)
 

@@ -6,8 +6,8 @@ from collections.abc import AsyncIterator, Callable
 
 from millstream_metadata.image import Image
 from millstream_metadata.image_codec import encode_image, image_chunks
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
-from millstream_server.runtime.rpc.errors import ServiceError
 
 _ENTRIES_PER_MESSAGE_MAX = 256
 
@@ -70,7 +70,9 @@ class ImageWatchers:
         many.
         """
         if len(self._watchers) >= self._watchers_max:
-            raise ServiceError("THROTTLED", f"{self._watchers_max} nodes follow the image already")
+            raise ServiceError(
+                Reason.THROTTLED, f"{self._watchers_max} nodes follow the image already"
+            )
         watcher = _Watcher()
         self._watchers[watcher] = None
         try:
@@ -107,7 +109,7 @@ class ImageWatchers:
 
     def _drop(self, watcher: _Watcher, reason: str) -> None:
         self._watchers.pop(watcher, None)
-        watcher.finish(ServiceError("UNAVAILABLE", reason))
+        watcher.finish(ServiceError(Reason.UNAVAILABLE, reason))
 
 
 def _next_response(watcher: _Watcher) -> pb.WatchImageResponse:

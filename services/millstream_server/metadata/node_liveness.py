@@ -19,7 +19,7 @@ from millstream_metadata.decide_nodes import (
     may_stop,
 )
 from millstream_metadata.image import NodeState
-from millstream_metadata.refusal import Refused
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.metadata.config import MetadataConfig
 from millstream_server.metadata.controller import Controller
@@ -28,7 +28,6 @@ from millstream_server.metadata.metrics import MetadataMetrics
 from millstream_server.metadata.node_sessions import NodeSessions
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.network.reconnect_probe import ReconnectProbe
-from millstream_server.runtime.rpc.errors import ServiceError
 from millstream_server.runtime.system.interfaces import Clock
 
 _log = structlog.get_logger()
@@ -115,7 +114,7 @@ class NodeLiveness:
 
     async def stop(self) -> None:
         """End all streams and stop checking."""
-        self._end_streams(ServiceError("NODE_SHUTTING_DOWN", "the metadata node stops"))
+        self._end_streams(ServiceError(Reason.NODE_SHUTTING_DOWN, "the metadata node stops"))
         for task in tuple(self._tasks):
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
@@ -132,28 +131,27 @@ class NodeLiveness:
                 known.node_id, known.epoch, "an earlier attempt to fence it had an unknown outcome"
             )
         image = self._controller.image
-        try:
-            commands = decide_registration(
-                image,
-                registration,
-                predecessor_is_dead=self._predecessor_is_dead(registration),
-                session_timeout_ms=self._timeout_ms(registration),
-            )
-        except Refused as refused:
-            raise ServiceError(refused.reason, refused.message) from None
+        commands = decide_registration(
+            image,
+            registration,
+            predecessor_is_dead=self._predecessor_is_dead(registration),
+            session_timeout_ms=self._timeout_ms(registration),
+        )
         if commands:
             await self._controller.commit(commands)
         else:
             await self._controller.read_barrier()
         node = self._controller.image.node(registration.node_id)
         if node is None or node.incarnation_id != registration.incarnation_id:
-            raise ServiceError("STALE_NODE_EPOCH", "another incarnation has registered")
+            raise ServiceError(Reason.STALE_NODE_EPOCH, "another incarnation has registered")
         timeout_ms = node.session_timeout_ms
         self.sessions.open(node.node_id, node.epoch, timeout_ms, self._clock.monotonic_ms())
         stream = NodeSessionStream(node.node_id, node.epoch)
         replaced, self._streams[node.node_id] = self._streams.get(node.node_id), stream
         if replaced is not None:
-            replaced.end(ServiceError("STALE_NODE_EPOCH", "the node opened another session stream"))
+            replaced.end(
+                ServiceError(Reason.STALE_NODE_EPOCH, "the node opened another session stream")
+            )
         _log.info(
             "node registered",
             registered_node_id=node.node_id,
@@ -176,7 +174,7 @@ class NodeLiveness:
         received_ms = self._clock.monotonic_ms()
         node = self._registered(stream)
         if heartbeat.node_epoch != stream.node_epoch:
-            raise ServiceError("STALE_NODE_EPOCH", "the heartbeat has another node epoch")
+            raise ServiceError(Reason.STALE_NODE_EPOCH, "the heartbeat has another node epoch")
         self.sessions.renew(node.node_id, node.epoch, received_ms)
         if heartbeat.disk_refuses:
             self.refusing_disks[node.node_id] = node.epoch
@@ -243,9 +241,9 @@ class NodeLiveness:
     def _registered(self, stream: NodeSessionStream) -> NodeState:
         node = self._controller.image.node(stream.node_id)
         if node is None or node.epoch != stream.node_epoch or stream.ended.done():
-            raise ServiceError("STALE_NODE_EPOCH", "the node's session ended or was replaced")
+            raise ServiceError(Reason.STALE_NODE_EPOCH, "the node's session ended or was replaced")
         if _session(node) in self._ending:
-            raise ServiceError("STALE_NODE_EPOCH", "the node's session is being ended")
+            raise ServiceError(Reason.STALE_NODE_EPOCH, "the node's session is being ended")
         return node
 
     def _timeout_ms(self, registration: pb.Registration) -> int:
@@ -368,7 +366,7 @@ class NodeLiveness:
             try:
                 await self._controller.commit([fence(node)])
             except ServiceError as error:
-                if error.reason != "VERSION_CONFLICT":
+                if error.reason != Reason.VERSION_CONFLICT:
                     raise
                 # An earlier attempt was committed after all, and the node may have registered
                 # again.
@@ -386,7 +384,7 @@ class NodeLiveness:
             del self.refusing_disks[node_id]
         stream = self._streams.get(node_id)
         if stream is not None and stream.node_epoch == node_epoch:
-            stream.end(ServiceError("STALE_NODE_EPOCH", f"the session ended: {why}"))
+            stream.end(ServiceError(Reason.STALE_NODE_EPOCH, f"the session ended: {why}"))
             del self._streams[node_id]
 
     def _spawn(self, work: Coroutine[Any, Any, None]) -> None:

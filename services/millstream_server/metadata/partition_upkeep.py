@@ -15,11 +15,11 @@ from millstream_metadata.decide_elections import balancing, relieving
 from millstream_metadata.decide_reassignments import Commands, decommissioning
 from millstream_metadata.delta import UNCLEAN, Delta
 from millstream_metadata.image import Image
+from millstream_protocol.errors import ServiceError
 from millstream_server.metadata.config import MetadataConfig
 from millstream_server.metadata.controller import Controller
 from millstream_server.metadata.metrics import MetadataMetrics
 from millstream_server.metadata.replicated_image import ReplicatedImage
-from millstream_server.runtime.rpc.errors import ServiceError
 
 _log = structlog.get_logger()
 # Most batches of one kind in a row. Writes of clients are decided between two batches, and each

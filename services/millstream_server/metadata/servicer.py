@@ -6,6 +6,7 @@ from typing import Any
 
 import grpc
 
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import controller_service_pb2_grpc as pb_grpc
 from millstream_raft.consensus import Consensus
@@ -15,7 +16,7 @@ from millstream_server.metadata.controller import Controller
 from millstream_server.metadata.image_watchers import ImageWatchers
 from millstream_server.metadata.node_liveness import NodeLiveness, NodeSessionStream
 from millstream_server.runtime.rpc.callers import Callers
-from millstream_server.runtime.rpc.errors import ServiceError, abort
+from millstream_server.runtime.rpc.errors import abort
 from millstream_server.runtime.rpc.requests import PUBLIC_PACKAGE, unknown_field
 
 Context = grpc.aio.ServicerContext[Any, Any]
@@ -55,17 +56,19 @@ class ControllerServicer(pb_grpc.ControllerServiceServicer):
         try:
             first = await anext(requests, None)
             if first is None or first.WhichOneof("kind") != "registration":
-                raise ServiceError("INVALID_REQUEST", "the first message is not a registration")
+                raise ServiceError(
+                    Reason.INVALID_REQUEST, "the first message is not a registration"
+                )
             if not self._callers.is_node(context, first.registration.node_id):
                 raise ServiceError(
-                    "PERMISSION_DENIED",
+                    Reason.PERMISSION_DENIED,
                     f"the certificate does not belong to node {first.registration.node_id}",
                 )
             stream, registered = await self._liveness.register(first.registration)
             yield pb.NodeSessionResponse(registered=registered)
             while (request := await _next_request(requests, stream)) is not None:
                 if request.WhichOneof("kind") != "heartbeat":
-                    raise ServiceError("INVALID_REQUEST", "a later message is not a heartbeat")
+                    raise ServiceError(Reason.INVALID_REQUEST, "a later message is not a heartbeat")
                 ack = await self._liveness.heartbeat(stream, request.heartbeat)
                 yield pb.NodeSessionResponse(heartbeat_ack=ack)
         except ServiceError as error:
@@ -82,7 +85,7 @@ class ControllerServicer(pb_grpc.ControllerServiceServicer):
         try:
             cluster_id = self._controller.image.cluster_id
             if request.cluster_id and cluster_id and request.cluster_id != cluster_id:
-                raise ServiceError("CLUSTER_MISMATCH", f"this is the metadata of {cluster_id}")
+                raise ServiceError(Reason.CLUSTER_MISMATCH, f"this is the metadata of {cluster_id}")
             async for response in self._watchers.watch(lambda: self._controller.image):
                 yield response
         except ServiceError as error:
@@ -116,7 +119,7 @@ class ControllerServicer(pb_grpc.ControllerServiceServicer):
             node_id = getattr(request, kind).node_id
             if not self._callers.is_node(context, node_id):
                 raise ServiceError(
-                    "PERMISSION_DENIED", f"the certificate does not belong to node {node_id}"
+                    Reason.PERMISSION_DENIED, f"the certificate does not belong to node {node_id}"
                 )
 
     async def DescribeQuorum(
@@ -156,7 +159,7 @@ def _check_known(request: pb.ExecuteRequest) -> None:
     if asked is not None and asked.DESCRIPTOR.file.package == PUBLIC_PACKAGE:
         sentence = unknown_field(asked)
         if sentence:
-            raise ServiceError("UNSUPPORTED", sentence)
+            raise ServiceError(Reason.UNSUPPORTED, sentence)
 
 
 async def _next_request(

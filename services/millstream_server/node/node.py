@@ -11,6 +11,7 @@ import structlog
 from prometheus_client import CollectorRegistry, Gauge, Info, ProcessCollector
 
 from millstream.transport.time_budget import TimeBudget
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_raft.directory_errors import REPLACE_DISK, RaftDirectoryError
 from millstream_raft.fail_stop import exit_process
 from millstream_raft.interfaces import FailStop
@@ -41,7 +42,6 @@ from millstream_server.runtime.network.channels import dial_plaintext, dialling_
 from millstream_server.runtime.network.tls import TlsError
 from millstream_server.runtime.network.tls_renewal import RenewedTls
 from millstream_server.runtime.rpc.callers import Callers, CertifiedCallers, UnknownCallers
-from millstream_server.runtime.rpc.errors import ServiceError
 from millstream_server.runtime.rpc.grpc_server import READY, STARTUP, GrpcServer
 from millstream_server.runtime.rpc.overload import OverloadMetrics
 from millstream_server.runtime.system.descriptors import DescriptorWatch, raise_descriptor_limit
@@ -420,7 +420,7 @@ class Node:
         try:
             return await attempt
         except ServiceError as error:
-            if error.reason in ("NODE_ID_IN_USE", "CLUSTER_MISMATCH"):
+            if error.reason in (Reason.NODE_ID_IN_USE, Reason.CLUSTER_MISMATCH):
                 raise NodeStartError(str(error)) from None
             _log.warning("waiting for the metadata quorum", reason=str(error))
             return None

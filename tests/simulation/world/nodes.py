@@ -14,6 +14,7 @@ import grpc
 from prometheus_client import CollectorRegistry
 
 from millstream_metadata.decision import ClusterDefaults
+from millstream_protocol.errors import ServiceError
 from millstream_server.broker.app import BrokerApp
 from millstream_server.broker.replicas.config import BrokerConfig
 from millstream_server.cluster.config import ClusterConfig
@@ -25,7 +26,6 @@ from millstream_server.kafka.routes import node_routes
 from millstream_server.metadata.app import MetadataApp
 from millstream_server.metadata.config import MetadataConfig
 from millstream_server.runtime.identity import NodeIdentity
-from millstream_server.runtime.rpc.errors import ServiceError
 from millstream_server.runtime.system.folders import make_durable_folder
 from millstream_server.storage.model.errors import StorageError
 from tests.fakes.memory_files import MemoryFiles

@@ -9,7 +9,7 @@ from millstream_metadata.commands import encode_entry
 from millstream_metadata.decide import decide
 from millstream_metadata.decide_reassignments import decommissioning
 from millstream_metadata.decision import ClusterDefaults
-from millstream_metadata.refusal import Refused
+from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 from millstream_raft.consensus import ENTRY_BYTES_MAX
@@ -28,7 +28,7 @@ def execute(image, request):
 
 
 def refusal(image, request):
-    with pytest.raises(Refused) as caught:
+    with pytest.raises(ServiceError) as caught:
         execute(image, request)
     return caught.value.reason
 

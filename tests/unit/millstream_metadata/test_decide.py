@@ -9,7 +9,7 @@ from millstream_metadata.commands import apply_entry, encode_entry
 from millstream_metadata.decide import decide
 from millstream_metadata.decision import ClusterDefaults
 from millstream_metadata.image import OFFSETS_TOPIC, Image
-from millstream_metadata.refusal import Refused
+from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from tests.fakes import metadata_images as images
 from tests.fakes import metadata_requests
@@ -34,8 +34,8 @@ def execute(
     return metadata_requests.execute(image, request, defaults=defaults, topic_id=topic_id)
 
 
-def refusal(image: Image, request: pb.ExecuteRequest, **more: object) -> Refused:
-    with pytest.raises(Refused) as caught:
+def refusal(image: Image, request: pb.ExecuteRequest, **more: object) -> ServiceError:
+    with pytest.raises(ServiceError) as caught:
         execute(image, request, **more)  # type: ignore[arg-type]
     return caught.value
 

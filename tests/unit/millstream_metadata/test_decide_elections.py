@@ -8,7 +8,7 @@ from millstream_metadata.commands import Applied
 from millstream_metadata.decide_elections import ELECTIONS_MAX, balancing, relieving, unbalanced
 from millstream_metadata.delta import CLEAN, PREFERRED, RECOVERED, UNCLEAN, LossyElection
 from millstream_metadata.image import Image, PartitionState
-from millstream_metadata.refusal import Refused
+from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 from tests.fakes import metadata_images as images
@@ -106,7 +106,7 @@ def test_each_named_partition_gets_a_result() -> None:
 def test_a_request_needs_a_kind_and_has_a_limit() -> None:
     image = cluster((1,))
     for request in (elect("UNSPECIFIED"), elect("PREFERRED", *[(0, None)] * 1001)):
-        with pytest.raises(Refused) as caught:
+        with pytest.raises(ServiceError) as caught:
             execute(image, request)
         assert caught.value.reason == "INVALID_REQUEST"
 

@@ -9,7 +9,7 @@ from millstream_metadata.decide import decide
 from millstream_metadata.decide_in_sync import PARTITIONS_PER_REQUEST_MAX
 from millstream_metadata.decision import ClusterDefaults
 from millstream_metadata.image import Image
-from millstream_metadata.refusal import Refused
+from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 from tests.fakes import metadata_images as images
@@ -198,7 +198,7 @@ def test_a_request_of_an_old_registration_is_refused_as_a_whole() -> None:
         request = pb.ExecuteRequest(
             alter_partitions=pb.AlterPartitions(node_id=node_id, node_epoch=epoch)
         )
-        with pytest.raises(Refused) as caught:
+        with pytest.raises(ServiceError) as caught:
             commands(image, request)
         assert caught.value.reason == "STALE_NODE_EPOCH"
 
@@ -206,7 +206,7 @@ def test_a_request_of_an_old_registration_is_refused_as_a_whole() -> None:
 def test_a_request_has_a_limit() -> None:
     image = cluster()
     many = [proposal(image, 1, 2)] * (PARTITIONS_PER_REQUEST_MAX + 1)
-    with pytest.raises(Refused) as caught:
+    with pytest.raises(ServiceError) as caught:
         commands(image, alter(image, 1, *many))
     assert caught.value.reason == "INVALID_REQUEST"
     largest = commands(cluster(*[(1, 2, 3)] * 1000), alter(image, 1, *many[:1]))

@@ -6,7 +6,7 @@ import pytest
 
 from millstream.v1 import metadata_service_pb2 as public
 from millstream_metadata.decide_reassignments import decommissioning
-from millstream_metadata.refusal import Refused
+from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 from tests.fakes import metadata_images as images
@@ -167,7 +167,7 @@ def test_decommissioning_continues_after_a_restart_and_can_be_cancelled() -> Non
 def test_decommissioning_is_refused_if_too_few_brokers_are_left() -> None:
     image = cluster((1, 2, 3, 4, 5))
     for node_id, reason in ((1, "INVALID_REPLICATION_FACTOR"), (9, "UNKNOWN_NODE")):
-        with pytest.raises(Refused) as caught:
+        with pytest.raises(ServiceError) as caught:
             execute(image, request(node_id))
         assert caught.value.reason == reason
 

@@ -5,8 +5,8 @@ import pytest
 from millstream.v1 import metadata_service_pb2 as public
 from millstream_metadata.decision import ClusterDefaults
 from millstream_metadata.image import Image
-from millstream_metadata.refusal import Refused
 from millstream_metadata.topic_config import effective
+from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from tests.fakes import metadata_images as images
 from tests.fakes.metadata_requests import NEW_TOPIC_ID, execute
@@ -20,8 +20,8 @@ def create(name: str = "logs", **fields: object) -> pb.ExecuteRequest:
     )
 
 
-def refusal(image: Image, request: pb.ExecuteRequest) -> Refused:
-    with pytest.raises(Refused) as caught:
+def refusal(image: Image, request: pb.ExecuteRequest) -> ServiceError:
+    with pytest.raises(ServiceError) as caught:
         execute(image, request)
     return caught.value
 

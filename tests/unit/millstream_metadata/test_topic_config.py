@@ -3,8 +3,8 @@
 import pytest
 
 from millstream_metadata import topic_config
-from millstream_metadata.refusal import Refused
 from millstream_metadata.stored_configs import ORIGINAL_TIMESTAMP_TYPE, as_set
+from millstream_protocol.errors import ServiceError
 
 
 def test_every_default_is_allowed_and_documented() -> None:
@@ -28,7 +28,7 @@ def test_every_default_is_allowed_and_documented() -> None:
     ],
 )
 def test_invalid_values_are_refused_with_a_reason(key: str, value: str, words: str) -> None:
-    with pytest.raises(Refused) as caught:
+    with pytest.raises(ServiceError) as caught:
         topic_config.validate({key: value})
     assert caught.value.reason == "INVALID_CONFIG"
     assert words in caught.value.message
@@ -94,7 +94,7 @@ def test_the_original_timestamp_type_survives_every_change_and_cannot_be_set():
     values = topic_config.settings(stored, {})
     assert (values.log_append_time, values.original_log_append_time) == (False, True)
     assert as_set(stored) == {"retention.ms": "1"}
-    with pytest.raises(Refused):
+    with pytest.raises(ServiceError):
         topic_config.altered(stored, {ORIGINAL_TIMESTAMP_TYPE: "CreateTime"}, (), {})
 
 

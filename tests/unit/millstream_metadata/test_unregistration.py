@@ -9,7 +9,7 @@ from millstream_metadata.decision import ClusterDefaults
 from millstream_metadata.delta import delta_between
 from millstream_metadata.image import OFFSETS_TOPIC, Image
 from millstream_metadata.image_codec import decode_image, encode_image
-from millstream_metadata.refusal import Refused
+from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 from tests.fakes import metadata_images as images
@@ -21,7 +21,7 @@ def decided(image: Image, node_id: int) -> tuple[command_pb.MetadataCommand, ...
 
 
 def refusal(image: Image, node_id: int) -> str:
-    with pytest.raises(Refused) as caught:
+    with pytest.raises(ServiceError) as caught:
         decided(image, node_id)
     return caught.value.reason
 

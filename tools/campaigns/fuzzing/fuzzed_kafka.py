@@ -3,7 +3,7 @@
 from contextlib import suppress
 from random import Random
 
-from millstream_server.broker.replicas.refusal import Refusal
+from millstream_protocol.errors import ServiceError
 from millstream_server.kafka.port.exchange import DirectRoute
 from millstream_server.kafka.port.frames import Frames
 from millstream_server.kafka.port.routes import Routes
@@ -32,7 +32,7 @@ def check_requests(data):
 def check_records(data):
     """Batches, given the right checksum. The SDK can read every record of one that is stored."""
     for batch in data.split(_SEPARATOR):
-        with suppress(Refusal):
+        with suppress(ServiceError):
             for stored, header in taken_in(changed(batch.ljust(_BATCH_HEADER_BYTES))):
                 converted = b"".join(part.data for part in to_columnar(stored, header))
                 offsets = [offset for offset, _ in read_by_sdk(converted)]

@@ -16,6 +16,7 @@ from typing import Any
 from prometheus_client import CollectorRegistry
 
 from millstream_metadata.decide_nodes import fence
+from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import metadata_command_pb2 as pb
 from millstream_raft.consensus import StateMachine
 from millstream_raft.directory import format_node, is_formatted
@@ -25,7 +26,6 @@ from millstream_server.metadata.app import MetadataApp
 from millstream_server.metadata.config import MetadataConfig
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.monitoring.logging_setup import configure_logging
-from millstream_server.runtime.rpc.errors import ServiceError
 from millstream_server.runtime.rpc.grpc_server import make_server
 from millstream_server.runtime.system.production import SystemClock, SystemFiles
 

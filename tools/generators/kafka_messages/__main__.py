@@ -1,5 +1,5 @@
 """``make kafka-messages``."""
 
-from tools.generators.kafka_messages.files import PACKAGE, generate
+from tools.generators.kafka_messages.files import ROOT, generate
 
-generate(PACKAGE)
+generate(ROOT)

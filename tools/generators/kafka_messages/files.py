@@ -1,4 +1,4 @@
-"""Writes the generated package into a folder."""
+"""Writes the modules for Kafka's messages and error codes."""
 
 import subprocess
 import sys
@@ -10,26 +10,29 @@ from kio.schema.index import api_key_map
 from tools.generators.kafka_messages.schemas import NEWEST_VERSIONS
 from tools.generators.kafka_messages.source import NOTE, Module
 
-_ROOT = Path(__file__).parents[3]
-PACKAGE = _ROOT / "services/millstream_server/kafka/protocol/messages"
+ROOT = Path(__file__).parents[3]
+PACKAGE = Path("services/millstream_server/kafka/protocol/messages")
+ERROR_CODES = Path("protos/python/millstream_protocol/kafka_error_codes.py")
 
 
-def generate(folder):
+def generate(root):
     names = {key: name.title().replace("_", "") for key, name in sorted(api_key_map.items())}
     texts = {
         "__init__": '"""Messages of Kafka\'s protocol, from the schemas of kio (Apache-2.0).\n\n'
         f'{NOTE}\n"""\n',
         "api_names": f'"""All requests of Kafka by their keys. {NOTE}"""\n\nAPI_NAMES = {names}\n',
-        "error_codes": f'"""Kafka\'s errors. {NOTE}"""\n\nimport enum\n\n'
-        "class ErrorCode(enum.IntEnum):\n"
-        + "".join(f"    {code.name.upper()} = {code.value}\n" for code in ErrorCode),
         **{api: Module(api).text() for api in NEWEST_VERSIONS},
     }
-    for stale in folder.glob("*.py"):
+    paths = {root / PACKAGE / f"{name}.py": text for name, text in texts.items()}
+    paths[root / ERROR_CODES] = (
+        f'"""Kafka\'s errors. {NOTE}"""\n\nimport enum\n\nclass ErrorCode(enum.IntEnum):\n'
+        + "".join(f"    {code.name.upper()} = {code.value}\n" for code in ErrorCode)
+    )
+    for stale in (root / PACKAGE).glob("*.py"):
         stale.unlink()
-    paths = [folder / f"{name}.py" for name in texts]
-    for path, text in zip(paths, texts.values(), strict=True):
+    for path, text in paths.items():
+        path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(text)
-    options = ["--quiet", "--no-cache", "--config", _ROOT / "pyproject.toml"]
+    options = ["--quiet", "--no-cache", "--config", ROOT / "pyproject.toml"]
     for command in (["check", "--fix", "--select", "F401"], ["format"]):
         subprocess.run([sys.executable, "-m", "ruff", *command, *options, *paths], check=True)

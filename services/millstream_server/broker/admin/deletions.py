@@ -2,8 +2,8 @@
 
 import asyncio
 
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.replicas.context import BrokerContext
-from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.replica import Replica
 
 _LIMIT_MS = 20_000
@@ -14,17 +14,18 @@ _POLL_S_MAX = 0.1
 
 async def until_deleted(context: BrokerContext, replica: Replica, before: int, epoch: int) -> None:
     """The leader itself has deleted the records already. A replica that is gone leaves the in-sync
-    set before long, and copies the new start when it comes back. Raises Refusal TIMED_OUT or
+    set before long, and copies the new start when it comes back. Raises ServiceError TIMED_OUT or
     NOT_LEADER."""
     state = replica.state
     state.check_epoch(epoch)
     until_ms, pause_s = context.clock.monotonic_ms() + _LIMIT_MS, _POLL_S
     while left := state.followers.still_have(state.in_sync.maximal - {state.node_id}, before):
         if context.clock.monotonic_ms() >= until_ms:
-            raise Refusal(
-                "TIMED_OUT",
+            raise ServiceError(
+                Reason.TIMED_OUT,
                 f"records before {before} are deleted here, but still stored on nodes {left}: if "
                 "one of these leads next, they are back",
+                indeterminate=False,
             )
         await asyncio.sleep(pause_s)
         state.check_epoch(epoch)

@@ -10,15 +10,15 @@ import grpc
 from millstream.transport.forwarding import forwarding
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_metadata.image import TopicState
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.admin.deletions import until_deleted
 from millstream_server.broker.forwarding.peers import Peers, unless_fenced
 from millstream_server.broker.forwarding.routing import Routing
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.jobs import run_job
-from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
-from millstream_server.runtime.rpc.errors import ServiceError, add_advice, error_of
+from millstream_server.runtime.rpc.errors import add_advice, error_of
 from millstream_server.runtime.text.time_formats import parse_moment_ms
 from millstream_server.storage.model.errors import StorageError
 
@@ -55,7 +55,7 @@ class Offsets:
                     remote.setdefault(leader, []).append(index)
                     continue
                 answers[index] = await self._look_up(topic, query)
-            except (ServiceError, Refusal) as error:
+            except ServiceError as error:
                 answers[index] = self._failed_answer(query, error)
 
         async def ask(leader: int, indexes: list[int]) -> None:
@@ -83,7 +83,9 @@ class Offsets:
             return self._routing.topic(query.topic)
         topic = self._routing.image.topics.get(query.topic_id)
         if topic is None:
-            raise ServiceError("UNKNOWN_TOPIC", f"there is no topic with id {query.topic_id.hex()}")
+            raise ServiceError(
+                Reason.UNKNOWN_TOPIC, f"there is no topic with id {query.topic_id.hex()}"
+            )
         return topic
 
     async def _look_up(self, topic: TopicState, query: pb.OffsetQuery) -> pb.OffsetAnswer:
@@ -100,15 +102,13 @@ class Offsets:
             leader_epoch=replica.state.leader_epoch,
         )
 
-    def _failed_answer(
-        self, query: pb.OffsetQuery, error: ServiceError | Refusal
-    ) -> pb.OffsetAnswer:
+    def _failed_answer(self, query: pb.OffsetQuery, error: ServiceError) -> pb.OffsetAnswer:
         self._context.counters.errors["list_offsets", error.reason] += 1
         return pb.OffsetAnswer(
             topic=query.topic,
             topic_id=query.topic_id,
             partition=query.partition,
-            error=number_of(error),
+            error=error.reason.number,
             message=error.message,
         )
 
@@ -122,12 +122,12 @@ class Offsets:
         async def answer(deletion: pb.RecordDeletion) -> pb.RecordDeletionResult:
             try:
                 return await self._delete(deletion, request.forwarded)
-            except (ServiceError, Refusal) as error:
+            except ServiceError as error:
                 self._context.counters.errors["delete_records", error.reason] += 1
                 return pb.RecordDeletionResult(
                     topic=deletion.topic,
                     partition=deletion.partition,
-                    error=number_of(error),
+                    error=error.reason.number,
                     message=error.message,
                 )
 
@@ -140,7 +140,7 @@ class Offsets:
     ) -> pb.RecordDeletionResult:
         topic = self._routing.topic(deletion.topic)
         if topic.internal:
-            raise ServiceError("INTERNAL_TOPIC", f"topic {topic.name} belongs to the system")
+            raise ServiceError(Reason.INTERNAL_TOPIC, f"topic {topic.name} belongs to the system")
         leader = self._routing.remote_leader(topic, deletion.partition, forwarded)
         if leader is not None:
             stub = self._peers.stub(self._routing.image, leader)
@@ -157,8 +157,8 @@ class Offsets:
         mark = replica.end_offset_for_clients()
         before = deletion.before_offset if deletion.HasField("before_offset") else mark
         if before > mark:
-            raise Refusal(
-                "OFFSET_OUT_OF_RANGE", f"offset {before} is beyond the high watermark {mark}"
+            raise ServiceError(
+                Reason.OFFSET_OUT_OF_RANGE, f"offset {before} is beyond the high watermark {mark}"
             )
         epoch = replica.state.leader_epoch
         start = await self._delete_before(replica, before)
@@ -190,16 +190,18 @@ class Offsets:
 def settle_position(position: pb.Position, now_ms: int) -> None:
     """Turn what people write into what every leader understands.
 
-    Raises Refusal INVALID_REQUEST for an invalid time or position.
+    Raises ServiceError INVALID_REQUEST for an invalid time or position.
     """
     kind = position.WhichOneof("kind")
     if kind in ("earliest", "latest") and not getattr(position, kind):
-        raise Refusal("INVALID_REQUEST", f"{kind} is false: set it to true, or another position")
+        raise ServiceError(
+            Reason.INVALID_REQUEST, f"{kind} is false: set it to true, or another position"
+        )
     if kind == "time":
         try:
             position.timestamp_ms = parse_moment_ms(position.time, now_ms)
         except ValueError as error:
-            raise Refusal("INVALID_REQUEST", f"time: {error}") from None
+            raise ServiceError(Reason.INVALID_REQUEST, f"time: {error}") from None
 
 
 async def resolve(
@@ -207,7 +209,7 @@ async def resolve(
 ) -> tuple[int | None, int | None]:
     """(offset, timestamp) of a position in a log that may be read up to ``end_offset``.
 
-    The offset is None when no record is as new as the time asked for. Raises Refusal.
+    The offset is None when no record is as new as the time asked for. Raises ServiceError.
     """
     kind = position.WhichOneof("kind")
     if kind == "earliest":
@@ -220,7 +222,7 @@ async def resolve(
         replica.check_offset(position.offset)
         return position.offset, None
     if kind is None:
-        raise Refusal("INVALID_REQUEST", "position: none is given")
+        raise ServiceError(Reason.INVALID_REQUEST, "position: none is given")
     find: Callable[[], Any] = partial(replica.log.find_offset, position.timestamp_ms, end_offset)
     try:
         found = await run_job(context.reads, find)
@@ -229,13 +231,6 @@ async def resolve(
     return (None, None) if found is None else (found.offset, found.timestamp_ms)
 
 
-def number_of(error: ServiceError | Refusal) -> Any:
-    """The reason's number, for ``error`` fields."""
-    if isinstance(error, Refusal):
-        error = ServiceError(error.reason, error.message)
-    return error.number
-
-
 def _check_count(count: int, field: str) -> None:
     if count > _ITEMS_MAX:
-        raise ServiceError("INVALID_REQUEST", f"{field}: at most {_ITEMS_MAX} are accepted")
+        raise ServiceError(Reason.INVALID_REQUEST, f"{field}: at most {_ITEMS_MAX} are accepted")

@@ -3,10 +3,10 @@
 from typing import Protocol
 
 from millstream.v1 import broker_service_pb2 as pb
+from millstream_protocol.errors import ServiceError
 from millstream_server.broker.fetch.fetch_wire import encode_entry, progress_header
 from millstream_server.broker.replicas.conversions import Conversions
 from millstream_server.broker.replicas.push_queue import PushedPartition
-from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.runs import Run
 
@@ -19,7 +19,7 @@ class CursorOwner(Protocol):
     def notify(self, cursor: "Cursor") -> None:
         """The partition's high watermark or log start moved."""
 
-    def fail(self, cursor: "Cursor", refusal: Refusal) -> None:
+    def fail(self, cursor: "Cursor", refusal: ServiceError) -> None:
         """The partition cannot be read here any more."""
 
 
@@ -50,7 +50,7 @@ class Cursor(PushedPartition):
         """See ``Reader``."""
         self.owner.notify(self)
 
-    def lost(self, refusal: Refusal) -> None:
+    def lost(self, refusal: ServiceError) -> None:
         """See ``Reader``."""
         self.owner.fail(self, refusal)
 

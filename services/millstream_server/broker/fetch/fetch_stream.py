@@ -12,16 +12,15 @@ import grpc
 
 from millstream.transport.client_tasks import start_subtask
 from millstream.v1 import broker_service_pb2 as pb
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.fetch.cursor import Cursor
 from millstream_server.broker.fetch.fetch_wire import encode_entry, error_header, join_entries
 from millstream_server.broker.fetch.nearest import nearest_replica
 from millstream_server.broker.fetch.position import TruncatedLog, check_position
 from millstream_server.broker.replicas.pending_progress import PendingProgress
 from millstream_server.broker.replicas.push_queue import PushQueue
-from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
-from millstream_server.runtime.rpc.errors import ServiceError, reason_number, retry_advice
 
 
 class FetchStream:
@@ -120,7 +119,7 @@ class FetchStream:
         key = (position.topic_id, position.partition)
         self._remove(key)
         if len(self._cursors) >= self._config.fetch_positions_max:
-            self._refuse(key, position.token, Refusal("THROTTLED", "too many positions"))
+            self._refuse(key, position.token, ServiceError(Reason.THROTTLED, "too many positions"))
             return
         try:
             replica = self._replicas.find_any(*key)
@@ -128,7 +127,7 @@ class FetchStream:
             cursor = Cursor(
                 replica, position, self, self._context.conversions, self._nearest(replica)
             )
-        except Refusal as refusal:
+        except ServiceError as refusal:
             self._refuse(key, position.token, refusal)
             return
         self._cursors[key] = cursor
@@ -150,14 +149,14 @@ class FetchStream:
             self._pushes.remove(cursor)
             self._progress.sent(cursor)
 
-    def _refuse(self, key: tuple[bytes, int], token: int, refusal: Refusal) -> None:
+    def _refuse(self, key: tuple[bytes, int], token: int, refusal: ServiceError) -> None:
         self._context.counters.errors["fetch", refusal.reason] += 1
         replica = self._replicas.by_key.get(key)
         header = error_header(
             *key,
             token,
-            error=reason_number(refusal.reason),
-            retry=retry_advice(refusal.reason),
+            error=refusal.reason.number,
+            retry=refusal.reason.retry,
             message=refusal.message,
             high_watermark=replica.state.high_watermark if replica is not None else 0,
             log_start_offset=replica.start_offset if replica is not None else 0,
@@ -179,7 +178,7 @@ class FetchStream:
             delay_s = self._config.watermark_push_ms / 1000 if cursor.pushed else 0.0
             self._progress.note(cursor, delay_s)
 
-    def fail(self, cursor: Cursor, refusal: Refusal) -> None:
+    def fail(self, cursor: Cursor, refusal: ServiceError) -> None:
         """The partition cannot be read here any more."""
         if not cursor.closed:
             self._remove(cursor.key)

@@ -6,12 +6,12 @@ from collections.abc import AsyncIterator, Sequence
 from functools import partial
 
 from millstream.v1 import broker_service_pb2 as pb
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.admin.offsets import resolve
 from millstream_server.broker.fetch.decoding import Decoded, Window, decode_run
 from millstream_server.broker.fetch.position import check_position
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.jobs import run_job
-from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.storage.model.errors import StorageError
 
@@ -50,13 +50,13 @@ class LocalReading:
         self._replicas = replicas
         self._request = request
         self._wake = asyncio.Event()
-        self._refusal: Refusal | None = None
+        self._refusal: ServiceError | None = None
 
     def moved(self) -> None:
         """See ``Reader``."""
         self._wake.set()
 
-    def lost(self, refusal: Refusal) -> None:
+    def lost(self, refusal: ServiceError) -> None:
         """See ``Reader``."""
         self._refusal = refusal
         self._wake.set()
@@ -65,7 +65,7 @@ class LocalReading:
         """The records of one run after the other, after an empty list once all positions are known;
         ends when every partition is at its stop.
 
-        Raises Refusal.
+        Raises ServiceError.
         """
         for replica in self._replicas:
             replica.readers[self] = None
@@ -140,7 +140,7 @@ class LocalReading:
         except StorageError as error:
             raise replica.read_refusal(error) from None
         except ValueError as error:
-            raise Refusal("LOG_DAMAGED", f"partition {number}: {error}") from None
+            raise ServiceError(Reason.LOG_DAMAGED, f"partition {number}: {error}") from None
         if cold:
             context.cold_reads.took(size, began_s, context.loop_time())
         replica.counters.bytes_out += size
@@ -152,7 +152,7 @@ def _check_history(replica: Replica, offset: int, last_epoch: int) -> None:
     """Refuse a reader whose last record is not in this log."""
     if last_epoch > replica.state.leader_epoch:
         # A leader that was deposed, and does not know yet, must not call a sound log truncated.
-        raise Refusal("NOT_LEADER", f"epoch {last_epoch} is newer than this broker knows")
+        raise ServiceError(Reason.NOT_LEADER, f"epoch {last_epoch} is newer than this broker knows")
     check_position(replica, pb.FetchPosition(offset=offset, last_epoch=last_epoch))
 
 

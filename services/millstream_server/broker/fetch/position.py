@@ -1,16 +1,16 @@
 """Whether a reader may read from where it asks to (KIP-320, invariant 18)."""
 
 from millstream.v1 import broker_service_pb2 as pb
-from millstream_server.broker.replicas.refusal import Refusal
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.replicas.replica import Replica
 
 
-class TruncatedLog(Refusal):
+class TruncatedLog(ServiceError):
     """What the reader has read is not in this log any more; ``offset`` is where they part."""
 
     def __init__(self, offset: int, position: pb.FetchPosition) -> None:
         super().__init__(
-            "LOG_TRUNCATED",
+            Reason.LOG_TRUNCATED,
             f"the log parts from what was read at offset {offset}, below {position.offset}",
         )
         self.offset = offset

@@ -14,14 +14,14 @@ from millstream.transport.client_tasks import start_subtask
 from millstream.transport.forwarding import forwarding
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_metadata.image import TopicState
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.admin.offsets import settle_position
 from millstream_server.broker.fetch.local_reading import LocalReading, Read
 from millstream_server.broker.fetch.newest import newest
 from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.forwarding.routing import READY_POLL_S, Routing, not_ready
-from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.registry import Replicas
-from millstream_server.runtime.rpc.errors import ServiceError, error_of
+from millstream_server.runtime.rpc.errors import error_of
 
 _QUEUED_MESSAGES_MAX = 4
 # Of the newest records of a topic: those asked for, and bytes of those looked at.
@@ -42,7 +42,7 @@ class Subscribing:
         self._peers = peers
 
     async def subscribe(self, request: pb.SubscribeRequest) -> AsyncIterator[pb.SubscribeResponse]:
-        """The records as messages. Raises ServiceError or Refusal."""
+        """The records as messages. Raises ServiceError."""
         for name in ("start", "stop"):
             if request.HasField(name):  # reading the field would set it
                 settle_position(getattr(request, name), self._context.clock.wall_ms())
@@ -51,13 +51,13 @@ class Subscribing:
         topic = self._routing.topic(request.topic)
         if request.topic_id not in (b"", topic.topic_id):
             raise ServiceError(
-                "UNKNOWN_TOPIC", f"topic {topic.name!r} has another id", {"topic": topic.name}
+                Reason.UNKNOWN_TOPIC, f"topic {topic.name!r} has another id", {"topic": topic.name}
             )
         numbers = sorted(set(request.partitions)) or range(len(topic.partitions))
         at_one_offset = len(numbers) == 1 and request.start.HasField("offset")
         if request.HasField("last_epoch") and not at_one_offset:
             raise ServiceError(
-                "INVALID_REQUEST", "last_epoch: needs one partition, and an offset as start"
+                Reason.INVALID_REQUEST, "last_epoch: needs one partition, and an offset as start"
             )
         for number in numbers:
             self._routing.partition(topic, number)
@@ -87,9 +87,13 @@ class Subscribing:
         """The newest records of all partitions. Raises ServiceError for a request that asks for
         something else too, or for very much."""
         if request.HasField("start") or request.HasField("stop") or request.max_records:
-            raise ServiceError("INVALID_REQUEST", "newest: needs no start, stop or max_records")
+            raise ServiceError(
+                Reason.INVALID_REQUEST, "newest: needs no start, stop or max_records"
+            )
         if request.newest > _NEWEST_MAX:
-            raise ServiceError("INVALID_REQUEST", f"newest: at most {_NEWEST_MAX} can be asked for")
+            raise ServiceError(
+                Reason.INVALID_REQUEST, f"newest: at most {_NEWEST_MAX} can be asked for"
+            )
         ends = pb.SubscribeRequest(
             topic=request.topic,
             topic_id=request.topic_id,
@@ -107,7 +111,7 @@ class Subscribing:
                     size += record.ByteSize()
                 if size > _NEWEST_BYTES_MAX:
                     raise ServiceError(
-                        "REQUEST_TOO_LARGE",
+                        Reason.REQUEST_TOO_LARGE,
                         f"newest: the last {request.newest} records of the partitions have more "
                         f"than {_NEWEST_BYTES_MAX} bytes; ask for fewer, or for fewer partitions",
                     )
@@ -137,7 +141,7 @@ class Subscribing:
                 async for records in self._source(topic, led, request):
                     begun = True
                     await queue.put(records)
-            except (ServiceError, Refusal) as error:
+            except ServiceError as error:
                 # Before it begins, a leader that is being elected, or opens its logs, gets time.
                 # Later a position such as "latest" would be another one, and records be skipped.
                 late = begun or self._context.clock.monotonic_ms() > end_ms

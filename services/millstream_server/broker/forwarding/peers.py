@@ -6,9 +6,9 @@ from typing import TypeVar
 
 from millstream.v1 import broker_service_pb2_grpc as pb_grpc
 from millstream_metadata.image import Image
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import replication_service_pb2_grpc as replication_pb_grpc
 from millstream_server.runtime.network.channels import NodeChannels
-from millstream_server.runtime.rpc.errors import ServiceError
 
 T = TypeVar("T")
 # How often a forwarded call checks whether its target has been fenced.
@@ -48,7 +48,9 @@ async def unless_fenced(call: Awaitable[T], node_id: int, image: Callable[[], Im
                 return pending.result()
             node = image().node(node_id)
             if node is None or node.fenced:
-                raise ServiceError("UNAVAILABLE", f"node {node_id} was fenced before it responded")
+                raise ServiceError(
+                    Reason.UNAVAILABLE, f"node {node_id} was fenced before it responded"
+                )
     finally:
         pending.cancel()
 
@@ -56,5 +58,5 @@ async def unless_fenced(call: Awaitable[T], node_id: int, image: Callable[[], Im
 def _address(image: Image, node_id: int) -> str:
     node = image.node(node_id)
     if node is None:
-        raise ServiceError("LEADER_NOT_AVAILABLE", f"node {node_id} is not registered")
+        raise ServiceError(Reason.LEADER_NOT_AVAILABLE, f"node {node_id} is not registered")
     return node.address

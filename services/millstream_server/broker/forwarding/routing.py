@@ -3,28 +3,27 @@
 import contextlib
 
 from millstream_metadata.image import Image, PartitionState, TopicState
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as controller_pb
 from millstream_server.broker.replicas.config import BrokerConfig
-from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.cluster.metadata_plane import NodePlane
 from millstream_server.cluster.topic_lookup import NamedPartitions, lacks_any
-from millstream_server.runtime.rpc.errors import ServiceError
 
 # Answers of a leader that is being elected, or does not know of its new partition yet.
 _NOT_READY = frozenset(
     {
-        "LEADER_NOT_AVAILABLE",
-        "NOT_LEADER",
-        "OFFSET_NOT_AVAILABLE",
-        "UNKNOWN_TOPIC",
-        "UNKNOWN_PARTITION",
+        Reason.LEADER_NOT_AVAILABLE,
+        Reason.NOT_LEADER,
+        Reason.OFFSET_NOT_AVAILABLE,
+        Reason.UNKNOWN_TOPIC,
+        Reason.UNKNOWN_PARTITION,
     }
 )
 # How often a call looks again whether the leader that it waits for is ready.
 READY_POLL_S = 0.02
 
 
-def not_ready(error: ServiceError | Refusal) -> bool:
+def not_ready(error: ServiceError) -> bool:
     """True if nothing happened, and a leader may be ready in a moment."""
     return error.reason in _NOT_READY and not error.indeterminate
 
@@ -57,14 +56,14 @@ class Routing:
         """The topic of a name. Raises ServiceError UNKNOWN_TOPIC."""
         topic = self.image.topic(name)
         if topic is None:
-            raise ServiceError("UNKNOWN_TOPIC", f"there is no topic {name!r}", {"topic": name})
+            raise ServiceError(Reason.UNKNOWN_TOPIC, f"there is no topic {name!r}", {"topic": name})
         return topic
 
     def partition(self, topic: TopicState, number: int) -> PartitionState:
         """A partition of a topic. Raises ServiceError UNKNOWN_PARTITION."""
         if number >= len(topic.partitions):
             raise ServiceError(
-                "UNKNOWN_PARTITION",
+                Reason.UNKNOWN_PARTITION,
                 f"topic {topic.name!r} has {len(topic.partitions)} partitions, not one numbered "
                 f"{number}",
                 {"topic": topic.name, "partition": str(number)},
@@ -76,7 +75,7 @@ class Routing:
         leader_id = self.partition(topic, number).leader_id
         if leader_id is None:
             raise ServiceError(
-                "LEADER_NOT_AVAILABLE",
+                Reason.LEADER_NOT_AVAILABLE,
                 f"partition {number} of topic {topic.name!r} has no leader at the moment",
                 {"topic": topic.name, "partition": str(number)},
             )
@@ -89,7 +88,7 @@ class Routing:
             return None
         if forwarded:
             raise ServiceError(
-                "NOT_LEADER",
+                Reason.NOT_LEADER,
                 f"node {leader_id} leads partition {number} of topic {topic.name!r}",
                 {"topic": topic.name, "partition": str(number)},
             )

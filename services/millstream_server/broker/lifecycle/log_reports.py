@@ -6,9 +6,9 @@ from typing import NamedTuple, TypeVar
 
 import structlog
 
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.broker.replicas.context import BrokerContext
-from millstream_server.runtime.rpc.errors import ServiceError
 
 _log = structlog.get_logger()
 # As many as the controller takes at once.
@@ -73,7 +73,7 @@ class LogReports:
                     await self._send_some()
                 delay_s = _RETRY_FIRST_S
             except ServiceError as error:
-                if error.reason == "STALE_NODE_EPOCH":
+                if error.reason == Reason.STALE_NODE_EPOCH:
                     if self._context.cluster.node_epoch != node_epoch:
                         self._wake.set()  # the reports may have come in under the new one
                         continue
@@ -110,11 +110,13 @@ class LogReports:
         unknown = {
             (answer.topic_id, answer.partition)
             for answer in response.altered_partitions.partitions
-            if answer.reason == "NOT_CONTROLLER"
+            if answer.reason == Reason.NOT_CONTROLLER
         }
         _forget(self._damaged, {key: sent[key] for key in sent if key not in unknown})
         if unknown:
-            raise ServiceError("NOT_CONTROLLER", "the controller knows less than the image here")
+            raise ServiceError(
+                Reason.NOT_CONTROLLER, "the controller knows less than the image here"
+            )
 
     async def _send_ends(self) -> None:
         sent = dict(list(self._recovered.items())[:_LOGS_PER_REPORT])

@@ -21,11 +21,11 @@ import structlog
 from millstream_metadata.delta import Delta
 from millstream_metadata.image import Image, PartitionState, TopicState
 from millstream_metadata.topic_config import TopicSettings, settings
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.lifecycle.log_reports import Damage, LogEnd, LogReports
 from millstream_server.broker.lifecycle.log_settings import log_config
 from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.partition import Partition, Role
-from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replication.followed_partitions import FollowedPartitions
@@ -387,7 +387,7 @@ class Reconciler:
         try:
             # Those who read from the leader should look for the nearest replica again.
             (replica.check_readable if led else partial(replica.check_fetchable, None))()
-        except Refusal as refusal:
+        except ServiceError as refusal:
             replica.lose_readers(refusal)
 
     def _drop(self, replica: Replica) -> None:
@@ -398,7 +398,7 @@ class Reconciler:
         self._damage_met.pop(key, None)
         self._followed.leave(key)
         replica.deliver(own.resign(None))
-        replica.lose_readers(Refusal("UNKNOWN_TOPIC", "the topic or partition is gone"))
+        replica.lose_readers(ServiceError(Reason.UNKNOWN_TOPIC, "the topic or partition is gone"))
 
     async def _delete(self, topic: TopicState) -> None:
         """A topic was deleted: take its logs out of use; they are removed after a while."""

@@ -6,24 +6,30 @@ all of them retry. So an error is permanent only if it is known to be, and any o
 
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_metadata.image import TopicState
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.produce.publishing import Publishing, results_of
 from millstream_server.broker.replicas.config import BrokerConfig
-from millstream_server.broker.replicas.refusal import Refusal
-from millstream_server.runtime.rpc.errors import ServiceError
 
-_PERMANENT_FOR_A_TOPIC = frozenset({"INTERNAL_TOPIC", "INVALID_TOPIC_NAME", "UNKNOWN_TOPIC"})
+_PERMANENT_FOR_A_TOPIC = frozenset(
+    {Reason.INTERNAL_TOPIC, Reason.INVALID_TOPIC_NAME, Reason.UNKNOWN_TOPIC}
+)
 _PERMANENT_FOR_A_RECORD = frozenset(
-    {"CORRUPT_BATCH", "INVALID_REQUEST", "RECORD_TOO_LARGE", "REQUEST_TOO_LARGE"}
+    {
+        Reason.CORRUPT_BATCH,
+        Reason.INVALID_REQUEST,
+        Reason.RECORD_TOO_LARGE,
+        Reason.REQUEST_TOO_LARGE,
+    }
 )
 # Records are published in portions of at most this size.
 _PORTION_RECORDS = 2_000
 _PORTION_BYTES = 1024 * 1024
 
 
-def unavailable(error: ServiceError | Refusal) -> ServiceError:
+def unavailable(error: ServiceError) -> ServiceError:
     """A temporary error, with the status that makes an exporter retry."""
     return ServiceError(
-        "UNAVAILABLE", f"{error.reason}: {error.message}", retry_after_ms=error.retry_after_ms
+        Reason.UNAVAILABLE, f"{error.reason}: {error.message}", retry_after_ms=error.retry_after_ms
     )
 
 
@@ -71,10 +77,11 @@ class Delivery:
         self._portion_records = self._portion_bytes = 0
         await results_of([self._publish(*place, records) for place, records in portion.items()])
 
-    def reject(self, count: int, error: ServiceError | Refusal) -> None:
+    def reject(self, count: int, error: ServiceError) -> None:
         """Count records that can never be stored."""
         self.rejected += count
-        self.first_error = self.first_error or ServiceError(error.reason, error.message)
+        # The traceback would keep the whole request in memory.
+        self.first_error = self.first_error or error.with_traceback(None)
 
     async def _publish(self, topic: str, partition: int, records: list[pb.PublishRecord]) -> None:
         """Publish records. If the leader rejects them for a bad one, each half is published alone,
@@ -84,7 +91,7 @@ class Delivery:
                 pb.PublishRequest(topic=topic, partition=partition, records=records)
             )
             return
-        except (ServiceError, Refusal) as error:
+        except ServiceError as error:
             if error.indeterminate or error.reason not in _PERMANENT_FOR_A_RECORD:
                 raise unavailable(error) from None
             if len(records) == 1:

@@ -22,6 +22,7 @@ from millstream.transport.client_tasks import give_way, time_is_up
 from millstream.v1.broker_service_pb2 import PublishRecord
 from millstream.v1.record_pb2 import Header
 from millstream_metadata.topic_config import TopicSettings, settings
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.otlp.delivery import Delivery, unavailable
 from millstream_server.broker.otlp.log_records import attributes_of, fields_of, line_of
 from millstream_server.broker.otlp.repair import TOO_DEEP, decode
@@ -31,9 +32,7 @@ from millstream_server.broker.produce.limits import ByteBudget
 from millstream_server.broker.produce.publishing import Publishing
 from millstream_server.broker.produce.validation import check_record_size
 from millstream_server.broker.replicas.config import BrokerConfig
-from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.runtime.network.channels import MESSAGE_BYTES_MAX
-from millstream_server.runtime.rpc.errors import ServiceError
 from millstream_server.runtime.system.interfaces import Clock
 
 EXPORT = otlp.DESCRIPTOR.services_by_name["LogsService"].methods_by_name["Export"]
@@ -62,10 +61,12 @@ class LogExports:
     async def export(self, request: bytes) -> otlp.ExportLogsServiceResponse:
         """Store the records of an encoded request. Raises ServiceError."""
         if not self._config.otlp_logs_topic:
-            raise ServiceError("UNSUPPORTED", "this broker takes no logs: otlp.logs.topic is empty")
+            raise ServiceError(
+                Reason.UNSUPPORTED, "this broker takes no logs: otlp.logs.topic is empty"
+            )
         try:
             self._budget.take(len(request), self._config.throttle_retry_ms)
-        except Refusal as refusal:
+        except ServiceError as refusal:
             raise unavailable(refusal) from None
         try:
             export = _Export(self._config, self._publishing, self._clock)
@@ -139,13 +140,13 @@ class _Export:
                     repeated_bytes += len(scope.begins) * (len(resource.shared) + len(scope.shared))
                     if count > _RECORDS_MAX or repeated_bytes > _REPEATED_BYTES_MAX:
                         raise ServiceError(
-                            "REQUEST_TOO_LARGE",
+                            Reason.REQUEST_TOO_LARGE,
                             f"an export may have {_RECORDS_MAX} records, whose resources and "
                             f"scopes take {_REPEATED_BYTES_MAX} bytes: send smaller batches",
                         )
         except ValueError as error:
             message = f"the bytes are not a message of type {EXPORT.input_type.name}: {error}"
-            raise ServiceError("INVALID_REQUEST", message) from None
+            raise ServiceError(Reason.INVALID_REQUEST, message) from None
         return count
 
     async def _resources(self, request: memoryview) -> AsyncIterator[_Group]:
@@ -185,8 +186,8 @@ class _Export:
         """The target of a resource, or the reason why its records can never be stored."""
         try:
             attributes = await self._convert(Resource, resource, attributes_of)
-        except Refusal as refusal:
-            return ServiceError(refusal.reason, refusal.message)
+        except ServiceError as error:
+            return error
         topic = await self._delivery.topic(topic_of(self._config.otlp_logs_topic, attributes))
         if isinstance(topic, ServiceError):
             return topic
@@ -204,7 +205,7 @@ class _Export:
     async def _add_scope(self, target: _Target, scope: _Group) -> None:
         try:
             scope_fields = await self._convert(InstrumentationScope, scope.shared, fields_of)
-        except Refusal as refusal:
+        except ServiceError as refusal:
             self._delivery.reject(len(scope.begins), refusal)
             return
         to_line = partial(line_of, scope_fields)
@@ -212,7 +213,7 @@ class _Export:
             try:
                 value, timestamp_ms = await self._convert(LogRecord, member, to_line)
                 self._check(target, value, timestamp_ms)
-            except Refusal as refusal:
+            except ServiceError as refusal:
                 self._delivery.reject(1, refusal)
                 continue
             record = PublishRecord(
@@ -224,25 +225,26 @@ class _Export:
             await self._delivery.add(target.topic, target.partition, record)
 
     def _check(self, target: _Target, value: bytes, timestamp_ms: int | None) -> None:
-        """Raises Refusal for a record that the leader would reject together with its portion."""
+        """Raises ServiceError for a record that the leader would reject together with its
+        portion."""
         check_record_size(target.shared_bytes + len(value), target.settings.max_message_bytes)
         bounds = target.settings.timestamp_bounds
         if bounds is None or timestamp_ms is None:
             return
         if violation := bounds.violation(timestamp_ms, self._clock.wall_ms()):
-            raise Refusal("INVALID_REQUEST", violation)
+            raise ServiceError(Reason.INVALID_REQUEST, violation)
 
     async def _convert(
         self, message_type: type[_Message], data: memoryview, convert: Callable[[_Message], _Result]
     ) -> _Result:
-        """Decode a message and convert it. Raises Refusal."""
+        """Decode a message and convert it. Raises ServiceError."""
         if len(data) <= _ON_LOOP_BYTES_MAX:
             if time_is_up():
                 await give_way()
             return self._converted(message_type, data, convert)
         if len(data) > MESSAGE_BYTES_MAX:  # the parser would hold the GIL for too long
-            raise Refusal(
-                "RECORD_TOO_LARGE",
+            raise ServiceError(
+                Reason.RECORD_TOO_LARGE,
                 f"a {message_type.__name__} has {len(data)} bytes, at most {MESSAGE_BYTES_MAX} "
                 "are accepted",
             )
@@ -255,6 +257,6 @@ class _Export:
             message, pruned = decode(message_type, data)
         except ValueError as error:
             problem = f"a {message_type.__name__} cannot be decoded: {error}"
-            raise Refusal("INVALID_REQUEST", problem) from None
+            raise ServiceError(Reason.INVALID_REQUEST, problem) from None
         self._pruned |= pruned
         return convert(message)

@@ -3,8 +3,8 @@
 import re
 from collections.abc import Mapping
 
-from millstream_metadata.refusal import Refused
 from millstream_metadata.topic_name import check_topic_name
+from millstream_protocol.errors import ServiceError
 
 _ATTRIBUTE = re.compile(rb"\{([^{}]+)\}")
 _NOT_IN_TOPICS = re.compile(rb"[^a-zA-Z0-9._-]")
@@ -37,6 +37,6 @@ def check_topic_template(template: str) -> str:
     if check_key_template(template):
         try:
             check_topic_name(topic_of(template, {}))
-        except Refused as refused:
+        except ServiceError as refused:
             raise ValueError(refused.message) from None
     return template

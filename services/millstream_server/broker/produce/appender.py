@@ -11,6 +11,7 @@ from millstream.record import CODEC_NUMBERS
 from millstream.record.batch import ATTRIBUTE_CONTROL
 from millstream.record.compression import NONE
 from millstream_metadata.image import OFFSETS_TOPIC
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.produce import kafka_intake
 from millstream_server.broker.produce.limits import ByteBudget
 from millstream_server.broker.produce.recoding import with_codec
@@ -22,7 +23,6 @@ from millstream_server.broker.produce.validation import (
 )
 from millstream_server.broker.replicas.appends import Append
 from millstream_server.broker.replicas.record_times import check_times
-from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.storage.model.appends import IncomingBatch
@@ -32,7 +32,7 @@ _CODECS = {**CODEC_NUMBERS, "uncompressed": NONE}
 
 
 def _passes_quickly(append: Append, record_bytes_max: int, codec: int | None) -> bool:
-    """Check the payloads; False if that is work for a thread. Raises Refusal."""
+    """Check the payloads; False if that is work for a thread. Raises ServiceError."""
     if append.from_kafka:
         return kafka_intake.passes_quickly(append.batches, record_bytes_max, codec)
     if codec is not None or any_slow_to_check(append.batches):
@@ -59,14 +59,14 @@ class Appender:
     def check_open(self) -> None:
         """Refuse when the broker is stopping."""
         if self._closed:
-            raise Refusal("NODE_SHUTTING_DOWN", "the broker is stopping")
+            raise ServiceError(Reason.NODE_SHUTTING_DOWN, "the broker is stopping")
 
     def newest_epoch(self, topic_id: bytes, partition: int) -> int:
         """Newest leader epoch known here."""
         return self._replicas.newest_epoch(topic_id, partition)
 
     def submit(self, append: Append) -> None:
-        """Check and append; ``append.done`` is called once, with a Refusal on failure."""
+        """Check and append; ``append.done`` is called once, with a ServiceError on failure."""
         try:
             self.check_open()  # a publish may have waited for its leader since it was taken in
             replica = self._replicas.find_any(append.topic_id, append.partition)
@@ -80,7 +80,7 @@ class Appender:
             if is_next and bounds is None and _passes_quickly(append, record_bytes_max, codec):
                 self._append(replica, append)
                 return
-        except Refusal as refusal:
+        except ServiceError as refusal:
             append.done(append, refusal)
             return
         replica.checking += 1
@@ -114,7 +114,9 @@ class Appender:
         """Only the owner of a shard writes its partition (invariant 28); the log itself knows the
         newest epoch. The producer id alone proves nothing: every reader of the topic sees it."""
         if not append.from_node:
-            raise Refusal("INTERNAL_TOPIC", f"{replica.state.topic} is written by nodes only")
+            raise ServiceError(
+                Reason.INTERNAL_TOPIC, f"{replica.state.topic} is written by nodes only"
+            )
         shards = self._context.cluster.image.shards
         number = replica.state.number
         permanent = None
@@ -124,18 +126,20 @@ class Appender:
         newest = known.epoch if known is not None else -1
         for _, header in append.batches:
             if permanent is None or header.producer_id != permanent:
-                raise Refusal(
-                    "INTERNAL_TOPIC",
+                raise ServiceError(
+                    Reason.INTERNAL_TOPIC,
                     f"partition {number} of {replica.state.topic} is written by its owner only",
                 )
             is_fence = header.attributes & ATTRIBUTE_CONTROL
             if header.producer_epoch > newest and not is_fence:
-                raise Refusal(
-                    "INVALID_PRODUCER_EPOCH",
+                raise ServiceError(
+                    Reason.INVALID_PRODUCER_EPOCH,
                     f"epoch {header.producer_epoch} of the shard has written no fence yet",
                 )
             if is_fence and header.base_sequence:
-                raise Refusal("INVALID_REQUEST", "base_sequence: a fence has sequence zero")
+                raise ServiceError(
+                    Reason.INVALID_REQUEST, "base_sequence: a fence has sequence zero"
+                )
             newest = max(newest, header.producer_epoch)
 
     def _checked(
@@ -147,15 +151,17 @@ class Appender:
     ) -> None:
         replica.checking -= 1
         try:
-            if isinstance(error, Refusal):
+            if isinstance(error, ServiceError):
                 raise error
             if error is not None:
-                raise Refusal("INTERNAL", f"{type(error).__name__}: {error}")
+                raise ServiceError(
+                    Reason.INTERNAL, f"{type(error).__name__}: {error}", indeterminate=False
+                )
             assert batches is not None
             append.batches = batches
             replica.check_append(append)  # much may have changed while a thread checked
             self._append(replica, append)
-        except Refusal as refusal:
+        except ServiceError as refusal:
             append.done(append, refusal)
 
     def _append(self, replica: Replica, append: Append) -> None:

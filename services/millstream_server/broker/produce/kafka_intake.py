@@ -29,8 +29,8 @@ from millstream.record.batch import (
     CODEC_MASK,
 )
 from millstream.record.compression import PayloadTooLargeError
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.produce.validation import TIMESTAMP_MS_MAX, check_record_size
-from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.storage.batches import kafka_batches, kafka_records
 from millstream_server.storage.batches.kafka_batches import (
     CHECKED_FROM,
@@ -56,55 +56,64 @@ _QUICK_HEADERS = 64
 
 def wrap(records: memoryview | bytes) -> list[bytes]:
     """Our batches for the ``records`` of one partition in a Produce request, with Kafka's checksums
-    verified. Raises Refusal."""
+    verified. Raises ServiceError."""
     rest = memoryview(records)
     batches: list[bytes] = []
     while rest:
         if len(batches) == _BATCHES_MAX:
-            raise Refusal("INVALID_REQUEST", f"more than {_BATCHES_MAX} batches for one partition")
+            raise ServiceError(
+                Reason.INVALID_REQUEST, f"more than {_BATCHES_MAX} batches for one partition"
+            )
         if len(rest) > MAGIC_AT and rest[MAGIC_AT] != MAGIC:
-            raise Refusal(
-                "UNSUPPORTED", f"message format {rest[MAGIC_AT]} is not supported, only {MAGIC}"
+            raise ServiceError(
+                Reason.UNSUPPORTED,
+                f"message format {rest[MAGIC_AT]} is not supported, only {MAGIC}",
             )
         if len(rest) < RECORDS_AT:
-            raise Refusal("CORRUPT_BATCH", f"batch of {len(rest)} bytes is shorter than its header")
+            raise ServiceError(
+                Reason.CORRUPT_BATCH, f"batch of {len(rest)} bytes is shorter than its header"
+            )
         _, length, _, _, crc = FRONT.unpack_from(rest)
         end = UNCOUNTED_BYTES + length
         if not RECORDS_AT <= end <= len(rest):
-            raise Refusal("CORRUPT_BATCH", f"batch says it has {end} bytes, {len(rest)} are there")
+            raise ServiceError(
+                Reason.CORRUPT_BATCH, f"batch says it has {end} bytes, {len(rest)} are there"
+            )
         covered = bytes(rest[CHECKED_FROM:end])  # the library takes no view
         if google_crc32c.value(covered) != crc:
-            raise Refusal("CORRUPT_BATCH", "crc does not match")
+            raise ServiceError(Reason.CORRUPT_BATCH, "crc does not match")
         header = kafka_batches.read_header(rest, 0)
         _check_header(header)
         batches.append(_wrapped(header, bytes(rest[:CHECKED_FROM]), covered))
         rest = rest[end:]
     if not batches:
-        raise Refusal("INVALID_REQUEST", "no batch is given for the partition")
+        raise ServiceError(Reason.INVALID_REQUEST, "no batch is given for the partition")
     return batches
 
 
 def _check_header(header: KafkaHeader) -> None:
     # These bits mean the same in both formats.
     if header.attributes & ATTRIBUTE_CONTROL:
-        raise Refusal("INVALID_REQUEST", "only the system writes control batches")
+        raise ServiceError(Reason.INVALID_REQUEST, "only the system writes control batches")
     if header.attributes & ATTRIBUTE_TRANSACTIONAL:
-        raise Refusal("UNSUPPORTED", "transactions are not supported")
+        raise ServiceError(Reason.UNSUPPORTED, "transactions are not supported")
     if header.attributes & ~CODEC_MASK:
-        raise Refusal("INVALID_REQUEST", f"attributes {header.attributes:#x} are not for producers")
+        raise ServiceError(
+            Reason.INVALID_REQUEST, f"attributes {header.attributes:#x} are not for producers"
+        )
     if header.record_count < 1 or header.last_offset_delta != header.record_count - 1:
-        raise Refusal(
-            "INVALID_REQUEST",
+        raise ServiceError(
+            Reason.INVALID_REQUEST,
             f"last offset delta is {header.last_offset_delta} for {header.record_count} records",
         )
     if header.producer_id > 0 and (header.producer_epoch < 0 or header.base_sequence < 0):
-        raise Refusal("INVALID_REQUEST", "a producer id without an epoch or a sequence")
+        raise ServiceError(Reason.INVALID_REQUEST, "a producer id without an epoch or a sequence")
     _check_time(header.base_timestamp_ms)
 
 
 def _check_time(timestamp_ms: int) -> None:
     if abs(timestamp_ms) > TIMESTAMP_MS_MAX:
-        raise Refusal("INVALID_REQUEST", f"timestamp {timestamp_ms} is out of range")
+        raise ServiceError(Reason.INVALID_REQUEST, f"timestamp {timestamp_ms} is out of range")
 
 
 def _wrapped(header: KafkaHeader, *pieces: bytes) -> bytes:
@@ -148,7 +157,7 @@ def checked(
     batches: Sequence[IncomingBatch], record_bytes_max: int, codec: int | None
 ) -> list[IncomingBatch]:
     """Wrapped batches as they are to be stored: with this codec, unless it is None, and with the
-    largest timestamp put right. Raises Refusal."""
+    largest timestamp put right. Raises ServiceError."""
     out = []
     bytes_left = UNCOMPRESSED_BYTES_MAX
     for batch in batches:
@@ -159,12 +168,12 @@ def checked(
             if not _is_plain(records, 0, header, record_bytes_max, len(records)):
                 max_ms = _check_all(records, header, record_bytes_max)
         except PayloadTooLargeError:
-            raise Refusal(
-                "REQUEST_TOO_LARGE",
+            raise ServiceError(
+                Reason.REQUEST_TOO_LARGE,
                 f"the records for a partition exceed {UNCOMPRESSED_BYTES_MAX} bytes uncompressed",
             ) from None
         except (CorruptRecordsError, DecompressionError) as error:
-            raise Refusal("INVALID_REQUEST", str(error)) from None
+            raise ServiceError(Reason.INVALID_REQUEST, str(error)) from None
         bytes_left -= len(records)
         out.append(_rewritten(batch, records, header.codec if codec is None else codec, max_ms))
     return out
@@ -190,7 +199,8 @@ def _is_plain(
 
 
 def _check_all(records: bytes, header: BatchHeader, record_bytes_max: int) -> int:
-    """Check every record; returns the largest timestamp. Raises Refusal, CorruptRecordsError."""
+    """Check every record; returns the largest timestamp. Raises ServiceError,
+    CorruptRecordsError."""
     kept = kafka_records.NAMES_KEPT
     keys, values, times, headers, _ = kafka_records.decode(
         records, header.record_count, kept, strict=True

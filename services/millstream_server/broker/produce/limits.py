@@ -1,6 +1,6 @@
 """How many produced bytes may be unanswered, per broker and per connection (invariant 40)."""
 
-from millstream_server.broker.replicas.refusal import Refusal
+from millstream_protocol.errors import Reason, ServiceError
 
 # While more than this is unanswered on a broker, each connection sends one request at a time, as on
 # Kafka. A longer queue would add no throughput: it would only make every request wait longer.
@@ -23,14 +23,14 @@ class ByteBudget:
         self.throttled = 0
 
     def take(self, size: int, retry_after_ms: int) -> None:
-        """Take bytes here and above, or raise Refusal THROTTLED and take none.
+        """Take bytes here and above, or raise ServiceError THROTTLED and take none.
 
         A budget that is empty gives way to one request of any size, or it could never be served.
         """
         if self.used and self.used + size > self._limit:
             self.throttled += 1
-            raise Refusal(
-                "THROTTLED",
+            raise ServiceError(
+                Reason.THROTTLED,
                 f"{self.used} bytes wait for their answer on this {self._what}, "
                 f"at most {self._limit} may",
                 retry_after_ms=retry_after_ms,

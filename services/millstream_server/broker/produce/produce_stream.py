@@ -13,12 +13,11 @@ import grpc
 
 from millstream.transport.client_tasks import start_subtask
 from millstream.v1 import broker_service_pb2 as pb
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.produce.appender import Appender
 from millstream_server.broker.produce.limits import ByteBudget
 from millstream_server.broker.produce.validation import check_conditions
 from millstream_server.broker.replicas.appends import Append
-from millstream_server.broker.replicas.refusal import Refusal
-from millstream_server.runtime.rpc.errors import ServiceError, reason_number, retry_advice
 from millstream_server.runtime.rpc.requests import unknown_field_at_top
 
 _ACKS = frozenset(pb.Acks.values())
@@ -91,7 +90,7 @@ class ProduceStream:
                 return
             size, request = received
             if request is None:
-                raise ServiceError("INVALID_REQUEST", "the message is not a ProduceRequest")
+                raise ServiceError(Reason.INVALID_REQUEST, "the message is not a ProduceRequest")
             if request.acks == pb.ACKS_NONE:
                 await self._wait_for_room(size)
             self.handle(size, request)
@@ -121,7 +120,7 @@ class ProduceStream:
         try:
             self._admit(size, request)
             pending.size = size
-        except Refusal as refusal:
+        except ServiceError as refusal:
             for entry in request.partitions:
                 self._answer(pending, entry.topic_id, entry.partition, refusal, None)
             return
@@ -129,35 +128,37 @@ class ProduceStream:
         for entry in request.partitions:
             key = (entry.topic_id, entry.partition)
             if key in seen:
-                twice = Refusal("INVALID_REQUEST", "partitions: the partition appears twice")
+                twice = ServiceError(
+                    Reason.INVALID_REQUEST, "partitions: the partition appears twice"
+                )
                 self._answer(pending, *key, twice, None)
                 continue
             seen.add(key)
             try:
                 check_conditions(entry)
                 if sentence := unknown_field_at_top(entry):
-                    raise Refusal("UNSUPPORTED", sentence)
-            except Refusal as refusal:
+                    raise ServiceError(Reason.UNSUPPORTED, sentence)
+            except ServiceError as refusal:
                 self._answer(pending, *key, refusal, None)
                 continue
             self._submit(pending, request, entry)
 
     def _admit(self, size: int, request: Any) -> None:
         if size > self._config.request_bytes_max:
-            raise Refusal(
-                "REQUEST_TOO_LARGE",
+            raise ServiceError(
+                Reason.REQUEST_TOO_LARGE,
                 f"the request has {size} bytes, at most {self._config.request_bytes_max} are "
                 "accepted",
             )
         if sentence := unknown_field_at_top(request):
-            raise Refusal("UNSUPPORTED", sentence)
+            raise ServiceError(Reason.UNSUPPORTED, sentence)
         if request.acks not in _ACKS:
-            raise Refusal("INVALID_REQUEST", f"acks: {request.acks} is not known")
+            raise ServiceError(Reason.INVALID_REQUEST, f"acks: {request.acks} is not known")
         self._appender.check_open()
         self._budget.take(size, self._config.throttle_retry_ms)
 
     def _submit(self, pending: _Pending, request: Any, entry: Any) -> None:
-        def done(append: Append, refusal: Refusal | None) -> None:
+        def done(append: Append, refusal: ServiceError | None) -> None:
             self._answer(pending, append.topic_id, append.partition, refusal, append)
 
         self._appender.submit(
@@ -179,14 +180,14 @@ class ProduceStream:
         pending: _Pending,
         topic_id: bytes,
         partition: int,
-        refusal: Refusal | None,
+        refusal: ServiceError | None,
         append: Append | None,
     ) -> None:
         pending.left -= 1
         now_s = self._loop.time()
         if refusal is not None:
             self._counters.errors["produce", refusal.reason] += 1
-            if refusal.reason == "THROTTLED":
+            if refusal.reason == Reason.THROTTLED:
                 self._counters.throttle_ms += refusal.retry_after_ms
         if not pending.silent and not self._closed:
             if not self._results:
@@ -208,7 +209,7 @@ class ProduceStream:
         correlation_id: int,
         topic_id: bytes,
         partition: int,
-        refusal: Refusal | None,
+        refusal: ServiceError | None,
         append: Append | None,
     ) -> pb.ProduceResult:
         if refusal is not None:
@@ -216,12 +217,12 @@ class ProduceStream:
                 correlation_id=correlation_id,
                 topic_id=topic_id,
                 partition=partition,
-                error=reason_number(refusal.reason),
+                error=refusal.reason.number,
                 message=refusal.message,
                 leader_epoch=self._appender.newest_epoch(topic_id, partition),
                 retry_after_ms=refusal.retry_after_ms,
                 indeterminate=refusal.indeterminate,
-                retry=retry_advice(refusal.reason),
+                retry=refusal.reason.retry,
             )
         assert append is not None
         if append.base_offset is None:
@@ -229,11 +230,11 @@ class ProduceStream:
                 correlation_id=correlation_id,
                 topic_id=topic_id,
                 partition=partition,
-                error=reason_number("DUPLICATE_SEQUENCE"),
+                error=Reason.DUPLICATE_SEQUENCE.number,
                 message="the batches were appended before, too long ago to know where",
                 durability=append.durability,
                 leader_epoch=append.acknowledged_epoch,
-                retry=retry_advice("DUPLICATE_SEQUENCE"),
+                retry=Reason.DUPLICATE_SEQUENCE.retry,
             )
         return pb.ProduceResult(
             correlation_id=correlation_id,

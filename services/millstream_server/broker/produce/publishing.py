@@ -15,14 +15,14 @@ from millstream.transport.client_tasks import start_subtask
 from millstream.transport.forwarding import forwarding
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_metadata.image import TopicState
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.forwarding.peers import Peers, unless_fenced
 from millstream_server.broker.forwarding.routing import READY_POLL_S, Routing, not_ready
 from millstream_server.broker.produce.appender import Appender
 from millstream_server.broker.produce.validation import TIMESTAMP_MS_MAX, check_conditions
 from millstream_server.broker.replicas.appends import Append
 from millstream_server.broker.replicas.config import BrokerConfig
-from millstream_server.broker.replicas.refusal import Refusal
-from millstream_server.runtime.rpc.errors import ServiceError, error_of
+from millstream_server.runtime.rpc.errors import error_of
 from millstream_server.runtime.system.interfaces import Clock
 
 _DELTA_MS_MIN = -(1 << 31)
@@ -75,7 +75,7 @@ class Publishing:
         self._random = random
 
     async def publish(self, request: pb.PublishRequest) -> pb.PublishResponse:
-        """Append the records. Raises ServiceError, or Refusal with the reason of the first record
+        """Append the records. Raises ServiceError with the reason of the first record
         that failed."""
         size = request.ByteSize()
         self._check(request, size)
@@ -114,38 +114,44 @@ class Publishing:
         if topic is None:
             topic = await self._routing.create(name)
         if topic.internal:
-            raise ServiceError("INTERNAL_TOPIC", f"topic {topic.name} is written by its owner only")
+            raise ServiceError(
+                Reason.INTERNAL_TOPIC, f"topic {topic.name} is written by its owner only"
+            )
         return topic
 
     def _check(self, request: pb.PublishRequest, size: int) -> None:
         if size > self._config.request_bytes_max:
             raise ServiceError(
-                "REQUEST_TOO_LARGE",
+                Reason.REQUEST_TOO_LARGE,
                 f"the request has {size} bytes, at most {self._config.request_bytes_max} are "
                 "accepted",
             )
         if len(request.records) > self._config.publish_records_max:
             raise ServiceError(
-                "REQUEST_TOO_LARGE",
+                Reason.REQUEST_TOO_LARGE,
                 f"records: {len(request.records)} are given, at most "
                 f"{self._config.publish_records_max} are accepted",
             )
         check_conditions(request)
         if not request.records:
-            raise ServiceError("INVALID_REQUEST", "records: there is none")
+            raise ServiceError(Reason.INVALID_REQUEST, "records: there is none")
         if request.acks not in pb.Acks.values():
-            raise ServiceError("INVALID_REQUEST", f"acks: {request.acks} is not known")
+            raise ServiceError(Reason.INVALID_REQUEST, f"acks: {request.acks} is not known")
         if request.base_sequence >= SEQUENCE_MODULUS:
-            raise ServiceError("INVALID_REQUEST", "base_sequence: out of range")
+            raise ServiceError(Reason.INVALID_REQUEST, "base_sequence: out of range")
         if not request.producer_id and (request.producer_epoch or request.base_sequence):
-            raise ServiceError("INVALID_REQUEST", "producer_id: not given, but epoch or sequence")
+            raise ServiceError(
+                Reason.INVALID_REQUEST, "producer_id: not given, but epoch or sequence"
+            )
         if request.producer_id and not request.HasField("partition"):
-            raise ServiceError("INVALID_REQUEST", "partition: an idempotent producer must name it")
+            raise ServiceError(
+                Reason.INVALID_REQUEST, "partition: an idempotent producer must name it"
+            )
         for record in request.records:
             if record.HasField("timestamp_ms") and not (
                 0 <= record.timestamp_ms <= TIMESTAMP_MS_MAX
             ):
-                raise ServiceError("INVALID_REQUEST", "records.timestamp_ms: out of range")
+                raise ServiceError(Reason.INVALID_REQUEST, "records.timestamp_ms: out of range")
 
     def _partition(self, request: pb.PublishRequest, topic: TopicState) -> dict[int, list[int]]:
         """Indexes of the records by partition, in order."""
@@ -173,7 +179,7 @@ class Publishing:
             try:
                 newest = self._routing.image.topics.get(topic.topic_id, topic)
                 return await self._publish_to(newest, number, indexes, request)
-            except (ServiceError, Refusal) as error:
+            except ServiceError as error:
                 late = self._clock.monotonic_ms() > end_ms
                 if request.forwarded or late or not not_ready(error):
                     raise
@@ -240,7 +246,7 @@ class Publishing:
         # The append is not its result, which would make a reference cycle of every call.
         future: asyncio.Future[None] = loop.create_future()
 
-        def done(append: Append, refusal: Refusal | None) -> None:
+        def done(append: Append, refusal: ServiceError | None) -> None:
             if future.done():  # the caller went away
                 return
             if refusal is not None:

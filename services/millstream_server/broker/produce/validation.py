@@ -30,7 +30,7 @@ from millstream.record.batch import (
     broker_fields_are_zero,
 )
 from millstream.record.compression import CODEC_NAMES
-from millstream_server.broker.replicas.refusal import Refusal
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.storage.model.appends import IncomingBatch
 
 # Beyond the year 5000; a timestamp outside cannot be a time, and would upset retention by time.
@@ -44,22 +44,25 @@ _TOP_BIT = b"\0\0\0\x80"
 
 def check_conditions(request: Any) -> None:
     """Refuse requests with conditions, which are not supported yet: to append in spite of one would
-    be worse. Raises Refusal UNSUPPORTED."""
+    be worse. Raises ServiceError UNSUPPORTED."""
     for name in ("expected_offset", "fencing_token"):
         if request.HasField(name):
-            raise Refusal("UNSUPPORTED", f"{name}: appending on a condition is not supported yet")
+            raise ServiceError(
+                Reason.UNSUPPORTED, f"{name}: appending on a condition is not supported yet"
+            )
 
 
 def parse_batches(encoded: Sequence[bytes]) -> list[IncomingBatch]:
-    """Read the headers; cheap. Raises Refusal CORRUPT_BATCH, UNSUPPORTED or INVALID_REQUEST."""
+    """Read the headers; cheap. Raises ServiceError CORRUPT_BATCH, UNSUPPORTED or
+    INVALID_REQUEST."""
     if not encoded:
-        raise Refusal("INVALID_REQUEST", "batches: no batch is given for the partition")
+        raise ServiceError(Reason.INVALID_REQUEST, "batches: no batch is given for the partition")
     try:
         return [IncomingBatch(data, parse_header(data)) for data in encoded]
     except NewerBatchError as error:
-        raise Refusal("UNSUPPORTED", str(error)) from None
+        raise ServiceError(Reason.UNSUPPORTED, str(error)) from None
     except CorruptBatchError as error:
-        raise Refusal("CORRUPT_BATCH", str(error)) from None
+        raise ServiceError(Reason.CORRUPT_BATCH, str(error)) from None
 
 
 def check_headers(
@@ -69,32 +72,32 @@ def check_headers(
     acks_all: bool,
     from_kafka: bool = False,
 ) -> None:
-    """Check the headers. Raises Refusal with the reason."""
+    """Check the headers. Raises ServiceError with the reason."""
     for _, header in batches:
         _check_attributes(header, control_allowed)
         if header.is_kafka != from_kafka:
-            raise Refusal(
-                "UNSUPPORTED", "attributes: Kafka's batches come by Kafka's protocol only"
+            raise ServiceError(
+                Reason.UNSUPPORTED, "attributes: Kafka's batches come by Kafka's protocol only"
             )
         if not broker_fields_are_zero(header):
-            raise Refusal("CORRUPT_BATCH", "a field that brokers set is not zero")
+            raise ServiceError(Reason.CORRUPT_BATCH, "a field that brokers set is not zero")
         if header.record_count < 1:
-            raise Refusal("CORRUPT_BATCH", "record_count is zero")
+            raise ServiceError(Reason.CORRUPT_BATCH, "record_count is zero")
         if header.record_count > RECORD_COUNT_MAX:
-            raise Refusal(
-                "CORRUPT_BATCH",
+            raise ServiceError(
+                Reason.CORRUPT_BATCH,
                 f"record_count is {header.record_count}, at most {RECORD_COUNT_MAX} are accepted",
             )
         if header.last_offset_delta != header.record_count - 1:
-            raise Refusal(
-                "CORRUPT_BATCH",
+            raise ServiceError(
+                Reason.CORRUPT_BATCH,
                 f"last_offset_delta is {header.last_offset_delta} "
                 f"for {header.record_count} records",
             )
         in_order = 0 <= header.base_timestamp_ms <= header.max_timestamp_ms <= TIMESTAMP_MS_MAX
         if not (in_order or from_kafka):  # ``kafka_intake`` has rules of its own
-            raise Refusal(
-                "CORRUPT_BATCH",
+            raise ServiceError(
+                Reason.CORRUPT_BATCH,
                 f"timestamps {header.base_timestamp_ms} to {header.max_timestamp_ms} "
                 "are out of range or out of order",
             )
@@ -103,23 +106,33 @@ def check_headers(
 
 def _check_attributes(header: BatchHeader, control_allowed: bool) -> None:
     if header.attributes & CODEC_MASK not in CODEC_NAMES:
-        raise Refusal("UNSUPPORTED_CODEC", f"unknown codec {header.codec}")
+        raise ServiceError(Reason.UNSUPPORTED_CODEC, f"unknown codec {header.codec}")
     if header.attributes & ATTRIBUTE_TRANSACTIONAL:
-        raise Refusal("UNSUPPORTED", "transactions are not supported")
+        raise ServiceError(Reason.UNSUPPORTED, "transactions are not supported")
     if header.attributes & ATTRIBUTE_CONTROL and not control_allowed:
-        raise Refusal("INVALID_REQUEST", "attributes: only the system writes control batches")
+        raise ServiceError(
+            Reason.INVALID_REQUEST, "attributes: only the system writes control batches"
+        )
 
 
 def _check_producer(header: BatchHeader, acks_all: bool) -> None:
     if header.base_sequence >= SEQUENCE_MODULUS:
-        raise Refusal("INVALID_REQUEST", f"base_sequence {header.base_sequence} is out of range")
+        raise ServiceError(
+            Reason.INVALID_REQUEST, f"base_sequence {header.base_sequence} is out of range"
+        )
     if header.producer_id:
         if header.producer_id > _PRODUCER_ID_MAX:
-            raise Refusal("INVALID_REQUEST", f"producer_id {header.producer_id} is out of range")
+            raise ServiceError(
+                Reason.INVALID_REQUEST, f"producer_id {header.producer_id} is out of range"
+            )
         if not acks_all:
-            raise Refusal("INVALID_REQUEST", "acks: an idempotent producer needs acks all")
+            raise ServiceError(
+                Reason.INVALID_REQUEST, "acks: an idempotent producer needs acks all"
+            )
     elif header.producer_epoch or header.base_sequence:
-        raise Refusal("INVALID_REQUEST", "producer_epoch or base_sequence without producer_id")
+        raise ServiceError(
+            Reason.INVALID_REQUEST, "producer_epoch or base_sequence without producer_id"
+        )
 
 
 def any_slow_to_check(batches: Sequence[IncomingBatch]) -> bool:
@@ -132,7 +145,7 @@ def any_slow_to_check(batches: Sequence[IncomingBatch]) -> bool:
 
 
 def check_payloads(batches: Sequence[IncomingBatch], record_bytes_max: int) -> None:
-    """Check checksums, counts, columns and record sizes. Raises Refusal with the reason.
+    """Check checksums, counts, columns and record sizes. Raises ServiceError with the reason.
 
     Safe to run on any thread.
     """
@@ -145,11 +158,11 @@ def check_payloads(batches: Sequence[IncomingBatch], record_bytes_max: int) -> N
             if len(payload) > record_bytes_max:  # else no record in it can exceed the limit
                 _check_record_sizes(records, header.record_count, record_bytes_max)
         except UnsupportedCodecError as error:
-            raise Refusal("UNSUPPORTED_CODEC", str(error)) from None
+            raise ServiceError(Reason.UNSUPPORTED_CODEC, str(error)) from None
         except (CorruptBatchError, CorruptRecordsError, DecompressionError) as error:
-            raise Refusal("CORRUPT_BATCH", str(error)) from None
+            raise ServiceError(Reason.CORRUPT_BATCH, str(error)) from None
         if records.offset_deltas:
-            raise Refusal("CORRUPT_BATCH", "offset_deltas are written by compaction only")
+            raise ServiceError(Reason.CORRUPT_BATCH, "offset_deltas are written by compaction only")
 
 
 def _check_columns(records: Any) -> None:
@@ -204,10 +217,10 @@ def _check_record_sizes(records: Any, count: int, record_bytes_max: int) -> None
 
 
 def check_record_size(size: int, record_bytes_max: int) -> None:
-    """Raises Refusal if key, value and headers of a record have too many bytes together."""
+    """Raises ServiceError if key, value and headers of a record have too many bytes together."""
     if size > record_bytes_max:
-        raise Refusal(
-            "RECORD_TOO_LARGE",
+        raise ServiceError(
+            Reason.RECORD_TOO_LARGE,
             f"a record of {size} bytes exceeds max.message.bytes={record_bytes_max}",
         )
 

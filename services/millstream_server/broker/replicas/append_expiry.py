@@ -4,9 +4,9 @@ import asyncio
 from collections.abc import Callable
 from typing import Protocol
 
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.replicas.appends import Outcome
 from millstream_server.broker.replicas.partition import Partition
-from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.cluster.metadata_plane import NodePlane
 from millstream_server.runtime.system.interfaces import Clock
 
@@ -61,7 +61,7 @@ class AppendExpiry:
         if self._stalled.get(replica) is None:
             return
         if self._is_stalled(replica):
-            raise Refusal("NOT_LEADER", _WHY)
+            raise ServiceError(Reason.NOT_LEADER, _WHY)
         del self._stalled[replica]
 
     def _is_stalled(self, replica: Appending) -> bool:
@@ -82,7 +82,9 @@ class AppendExpiry:
                 self._expecting[replica] = (state.high_watermark, now_ms)
             elif now_ms - since_ms >= self._stall_ms:
                 self._stalled[replica] = mark
-                replica.deliver(state.fail_waiting(Refusal("NOT_LEADER", _WHY, indeterminate=True)))
+                replica.deliver(
+                    state.fail_waiting(ServiceError(Reason.NOT_LEADER, _WHY, indeterminate=True))
+                )
             if not state.waiting:
                 self._expecting.pop(replica, None)
         self._stalled = {

@@ -6,11 +6,11 @@ from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from millstream.v1 import broker_service_pb2 as pb
-from millstream_server.broker.replicas.refusal import Refusal
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.storage.model.appends import IncomingBatch
 from millstream_server.storage.model.producers import Verdict
 
-AppendDone = Callable[["Append", Refusal | None], None]
+AppendDone = Callable[["Append", ServiceError | None], None]
 
 
 class Append:
@@ -96,7 +96,7 @@ class Outcome(NamedTuple):
     """The end of a wait: acknowledged, or failed for a reason."""
 
     append: Append
-    failure: Refusal | None
+    failure: ServiceError | None
 
 
 def _last_offset(append: Append) -> int:
@@ -133,7 +133,7 @@ class WaitingAppends:
                 outcomes.append(Outcome(waiting.popleft(), None))
         return outcomes
 
-    def fail(self, failure: Refusal, *, only_for_all: bool = False) -> list[Outcome]:
+    def fail(self, failure: ServiceError, *, only_for_all: bool = False) -> list[Outcome]:
         """Fail everything, or everything that waits for all in-sync replicas."""
         outcomes: list[Outcome] = []
         for waiting in (self._for_all,) if only_for_all else (self._for_all, self._for_leader):
@@ -141,7 +141,7 @@ class WaitingAppends:
             waiting.clear()
         return outcomes
 
-    def cut(self, end_offset: int, failure: Refusal) -> list[Outcome]:
+    def cut(self, end_offset: int, failure: ServiceError) -> list[Outcome]:
         """Fail what waits for offsets that were taken back."""
         outcomes: list[Outcome] = []
         for waiting in (self._for_all, self._for_leader):
@@ -167,8 +167,8 @@ class WaitingAppends:
             kept = [append for append in waiting if append.deadline_ms > now_ms]
             waiting.clear()
             waiting.extend(kept)
-            failure = Refusal(
-                "TIMED_OUT", "the append was not acknowledged in time", indeterminate=True
+            failure = ServiceError(
+                Reason.TIMED_OUT, "the append was not acknowledged in time", indeterminate=True
             )
             outcomes += [Outcome(append, failure) for append in late]
         return outcomes

@@ -2,6 +2,7 @@
 
 import asyncio
 
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.replicas.append_expiry import AppendExpiry
 from millstream_server.broker.replicas.cold_reads import ColdReads
 from millstream_server.broker.replicas.config import BrokerConfig
@@ -9,7 +10,6 @@ from millstream_server.broker.replicas.conversions import Conversions
 from millstream_server.broker.replicas.counters import BrokerCounters
 from millstream_server.broker.replicas.disk import Disk
 from millstream_server.broker.replicas.read_pool import ReadPool
-from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.cluster.metadata_plane import NodePlane
 from millstream_server.runtime.system.interfaces import Clock, Executor
 from millstream_server.storage.directory import LogDirectory
@@ -60,6 +60,7 @@ class BrokerContext:
     def check_session(self) -> None:
         """Refuse outside of the session: another leader may exist already (invariant 3)."""
         if not self.cluster.in_session():
-            raise Refusal(
-                "NOT_LEADER", "this broker has lost touch with the controller; it may be replaced"
+            raise ServiceError(
+                Reason.NOT_LEADER,
+                "this broker has lost touch with the controller; it may be replaced",
             )

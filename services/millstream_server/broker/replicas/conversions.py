@@ -21,7 +21,7 @@ from millstream.record import (
 )
 from millstream.record.batch import Frame
 from millstream_metadata.topic_config import TopicSettings
-from millstream_server.broker.replicas.refusal import Refusal
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.replicas.runs import Run
 from millstream_server.storage.batches.converted_batches import Part, to_columnar, to_kafka
 from millstream_server.storage.batches.kafka_batches import unwrap
@@ -61,7 +61,8 @@ class Conversions:
 
     def for_kafka(self, replica: Source, run: Run) -> tuple[list[bytes | memoryview], int]:
         """The run as Kafka's batches, in pieces, and the offset after them: only its first batches
-        if it is much work. They may be larger than the run. Raises StorageError and Refusal."""
+        if it is much work. They may be larger than the run. Raises StorageError and
+        ServiceError."""
         log, dated = replica.log, run.has_append_time(replica.settings)
         pieces: list[bytes | memoryview] = []
         size = records = 0
@@ -89,7 +90,7 @@ class Conversions:
 
     def for_grpc(self, replica: Source, run: Run, bytes_max: int, stop_offset: int) -> Run:
         """The run as columnar batches, from the one that was asked for: at most ``bytes_max``
-        bytes, but at least one batch. Raises StorageError and Refusal."""
+        bytes, but at least one batch. Raises StorageError and ServiceError."""
         taken: list[Part] = []
         for part in self._columnar(replica.log, run):
             bytes_max -= len(part.data)
@@ -158,12 +159,17 @@ def _convert(log: Log, run: Run, frame: Frame, key: _Key) -> list[Part]:
     except CorruptBatchError:
         _damaged(log, run)
     except ValueError as error:
-        raise Refusal(
-            "CORRUPT_BATCH", f"the batch at offset {header.base_offset} cannot be read: {error}"
+        raise ServiceError(
+            Reason.CORRUPT_BATCH,
+            f"the batch at offset {header.base_offset} cannot be read: {error}",
         ) from None
 
 
 def _damaged(log: Log, run: Run) -> NoReturn:
     """Let the log find the damage itself, so that it goes offline as after any read."""
     log.read(run.read_offset, len(run.data), log.written_end_offset, verified=True)
-    raise Refusal("STORAGE_ERROR", f"what was read at offset {run.read_offset} is damaged")
+    raise ServiceError(
+        Reason.STORAGE_ERROR,
+        f"what was read at offset {run.read_offset} is damaged",
+        indeterminate=False,
+    )

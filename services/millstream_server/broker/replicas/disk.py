@@ -9,9 +9,9 @@ from collections.abc import Callable
 
 import structlog
 
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.replicas.config import BrokerConfig
 from millstream_server.broker.replicas.read_pool import ReadPool
-from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.runtime.system.interfaces import Clock
 from millstream_server.storage.directory import LogDirectory
 from millstream_server.storage.model.errors import DiskFullError, DiskRefusedError, StorageError
@@ -40,9 +40,9 @@ class DiskRoom:
     def check(self, now_ms: int, *, essential: bool) -> None:
         """Refuse while there is no room. ``essential`` appends may use the reserve."""
         if self._full_until_ms > now_ms:
-            raise Refusal("DISK_FULL", self._full, retry_after_ms=self._retry_ms)
+            raise ServiceError(Reason.DISK_FULL, self._full, retry_after_ms=self._retry_ms)
         if self._low and not essential:
-            raise Refusal("DISK_FULL", self._low, retry_after_ms=self._retry_ms)
+            raise ServiceError(Reason.DISK_FULL, self._low, retry_after_ms=self._retry_ms)
 
     def note_full(self, message: str, now_ms: int) -> bool:
         """The disk refused a write: try again later. True if it had not before."""

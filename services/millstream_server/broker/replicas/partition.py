@@ -15,10 +15,10 @@ import enum
 from collections.abc import Iterable, Mapping
 
 from millstream_metadata.image import FLUSH_FSYNC, PartitionState
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.replicas.appends import Append, Outcome, WaitingAppends
 from millstream_server.broker.replicas.followers import Followers
 from millstream_server.broker.replicas.in_sync import InSyncSet, high_watermark, may_join
-from millstream_server.broker.replicas.refusal import Refusal
 
 
 class Role(enum.Enum):
@@ -166,8 +166,8 @@ class Partition:
             return []
         outcomes = self._advance()
         if not self.in_sync.enough:
-            failure = Refusal(
-                "NOT_ENOUGH_REPLICAS_AFTER_APPEND",
+            failure = ServiceError(
+                Reason.NOT_ENOUGH_REPLICAS_AFTER_APPEND,
                 f"{len(self.in_sync.committed)} in-sync replicas are left, "
                 f"min.insync.replicas is {self.in_sync.min_size}",
                 indeterminate=True,
@@ -193,14 +193,14 @@ class Partition:
         self.in_sync.set_joiners(frozenset())
         epoch = self.leader_epoch if state is None else state.leader_epoch
         # Never completed by a later high watermark of another epoch (invariant 11).
-        failure = Refusal(
-            "NOT_LEADER",
+        failure = ServiceError(
+            Reason.NOT_LEADER,
             f"leadership was lost while the append waited; the leader epoch is {epoch} now",
             indeterminate=True,
         )
         return self.fail_waiting(failure)
 
-    def fail_waiting(self, failure: Refusal) -> list[Outcome]:
+    def fail_waiting(self, failure: ServiceError) -> list[Outcome]:
         """Fail everything that waits."""
         return self._waiting.fail(failure)
 
@@ -210,29 +210,31 @@ class Partition:
         """Refuse unless this replica leads under the epoch that the caller believes in (13)."""
         if leader_epoch is not None and leader_epoch != self.leader_epoch:
             if leader_epoch < self.leader_epoch:
-                raise Refusal(
-                    "FENCED_LEADER_EPOCH",
+                raise ServiceError(
+                    Reason.FENCED_LEADER_EPOCH,
                     f"leader epoch {leader_epoch} is over, it is {self.leader_epoch} now",
                 )
-            raise Refusal(
-                "UNKNOWN_LEADER_EPOCH",
+            raise ServiceError(
+                Reason.UNKNOWN_LEADER_EPOCH,
                 f"leader epoch {leader_epoch} is not known here yet, only {self.leader_epoch}",
             )
         if self.role is Role.LEADING:
             return
         if self.role is Role.STARTING:
-            raise Refusal("LEADER_NOT_AVAILABLE", "the elected leader is not ready yet")
+            raise ServiceError(Reason.LEADER_NOT_AVAILABLE, "the elected leader is not ready yet")
         if self.leader_id is None:
-            raise Refusal("LEADER_NOT_AVAILABLE", "the partition has no leader at the moment")
-        raise Refusal("NOT_LEADER", f"node {self.leader_id} leads the partition")
+            raise ServiceError(
+                Reason.LEADER_NOT_AVAILABLE, "the partition has no leader at the moment"
+            )
+        raise ServiceError(Reason.NOT_LEADER, f"node {self.leader_id} leads the partition")
 
     def check_produce(self, leader_epoch: int | None, acks_all: bool) -> None:
         """Refuse a produce before anything is appended (invariants 11, 13)."""
         # If another node leads, say that rather than that the epoch is over.
         self.check_epoch(leader_epoch if self.leading else None)
         if acks_all and not self.in_sync.enough:
-            raise Refusal(
-                "NOT_ENOUGH_REPLICAS",
+            raise ServiceError(
+                Reason.NOT_ENOUGH_REPLICAS,
                 f"{len(self.in_sync.committed)} replicas are in sync, "
                 f"min.insync.replicas is {self.in_sync.min_size}",
             )
@@ -250,7 +252,7 @@ class Partition:
         # What another role writes counts only after its own election.
         return self._advance() if self.leading else []
 
-    def cut(self, end_offset: int, failure: Refusal) -> list[Outcome]:
+    def cut(self, end_offset: int, failure: ServiceError) -> list[Outcome]:
         """A failed append was taken back: nothing beyond ``end_offset`` was ever counted.
 
         Whoever waits for an offset there fails, repeats of the append too: the next append gets
@@ -370,8 +372,9 @@ class Partition:
         """The end offset that clients may be given (invariant 18). Refuses after an election until
         the high watermark has reached the start of the epoch."""
         if self.high_watermark < self.epoch_start_offset:
-            raise Refusal(
-                "OFFSET_NOT_AVAILABLE", "a new leader does not know yet how far records are safe"
+            raise ServiceError(
+                Reason.OFFSET_NOT_AVAILABLE,
+                "a new leader does not know yet how far records are safe",
             )
         return self.high_watermark
 

@@ -14,10 +14,10 @@ from collections.abc import Iterator
 from typing import Generic, TypeVar
 
 from millstream.record import iterate_frames
+from millstream_protocol.errors import ServiceError
 from millstream_server.broker.replicas.cold_reads import ColdReads
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.credit import Credit
-from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.runs import VERIFIED_BYTES, Run
 from millstream_server.storage.model.errors import StorageError
@@ -73,7 +73,7 @@ class PushedPartition(ABC):
 
     @abstractmethod
     def read(self, offset: int, bytes_max: int) -> Run:
-        """What is to be pushed from ``read_offset`` on. Any thread. Raises Refusal and
+        """What is to be pushed from ``read_offset`` on. Any thread. Raises ServiceError and
         StorageError."""
 
     def read_at_once(self, offset: int, bytes_max: int) -> Run | None:
@@ -81,7 +81,7 @@ class PushedPartition(ABC):
         return self.read(offset, bytes_max)
 
     @abstractmethod
-    def lost(self, refusal: Refusal) -> None:
+    def lost(self, refusal: ServiceError) -> None:
         """The partition cannot be read here any more."""
 
     @property
@@ -206,7 +206,7 @@ class PushQueue(Generic[P]):
             return None
         try:
             read = one.read_at_once(offset, size)
-        except (Refusal, StorageError) as error:
+        except (ServiceError, StorageError) as error:
             one.lost(one.replica.read_refusal(error))
             return None
         if read is None:

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from millstream_metadata.topic_config import TimestampBounds
-from millstream_server.broker.replicas.refusal import Refusal
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.storage.batches.payloads import times_of, uncompressed
 from millstream_server.storage.model.appends import IncomingBatch
 
@@ -14,11 +14,11 @@ _AHEAD_MS_MAX = 3600 * 1000
 _SECONDS_MAX = 100_000_000_000
 
 
-class InvalidTimestamp(Refusal):
+class InvalidTimestamp(ServiceError):
     """A timestamp is outside of the topic's bounds. Kafka's protocol has an error code for this."""
 
     def __init__(self, message: str) -> None:
-        super().__init__("INVALID_REQUEST", message)
+        super().__init__(Reason.INVALID_REQUEST, message)
 
 
 def check_times(batches: Sequence[IncomingBatch], bounds: TimestampBounds, now_ms: int) -> None:

@@ -1,7 +1,7 @@
 """All replicas on this broker."""
 
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.replicas.context import BrokerContext
-from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.replica import Replica, refusal_of
 from millstream_server.storage.model.errors import StorageError
 
@@ -24,35 +24,37 @@ class Replicas:
         context.disk.on_offline = self._disk_failed
 
     def find(self, topic_id: bytes, partition: int) -> Replica:
-        """The replica if it may serve as leader. Raises Refusal with the reason if not."""
+        """The replica if it may serve as leader. Raises ServiceError with the reason if not."""
         replica = self.find_any(topic_id, partition)
         replica.check_readable()
         return replica
 
     def find_any(self, topic_id: bytes, partition: int) -> Replica:
-        """The replica, whatever its role. Raises Refusal if it is not here."""
+        """The replica, whatever its role. Raises ServiceError if it is not here."""
         replica = self.by_key.get((topic_id, partition))
         if replica is not None:
             return replica
         image = self.context.cluster.image
         topic = image.topics.get(topic_id)
         if topic is None:
-            raise Refusal("UNKNOWN_TOPIC", f"there is no topic with id {topic_id.hex()}")
+            raise ServiceError(Reason.UNKNOWN_TOPIC, f"there is no topic with id {topic_id.hex()}")
         state = image.partition(topic_id, partition)
         if state is None:
-            raise Refusal(
-                "UNKNOWN_PARTITION",
+            raise ServiceError(
+                Reason.UNKNOWN_PARTITION,
                 f"topic {topic.name!r} has no partition {partition}, only {len(topic.partitions)}",
             )
         if state.leader_id is None:
-            raise Refusal("LEADER_NOT_AVAILABLE", "the partition has no leader at the moment")
+            raise ServiceError(
+                Reason.LEADER_NOT_AVAILABLE, "the partition has no leader at the moment"
+            )
         if state.leader_id == self.context.node_id:
-            raise Refusal(
-                "LEADER_NOT_AVAILABLE",
+            raise ServiceError(
+                Reason.LEADER_NOT_AVAILABLE,
                 "the leader is opening the partition",
                 retry_after_ms=min(_OPENING_MS_MAX, self.opening * _OPENING_MS),
             )
-        raise Refusal("NOT_LEADER", f"node {state.leader_id} leads the partition")
+        raise ServiceError(Reason.NOT_LEADER, f"node {state.leader_id} leads the partition")
 
     def newest_epoch(self, topic_id: bytes, partition: int) -> int:
         """Newest leader epoch known here; 0 for a partition that is not known."""

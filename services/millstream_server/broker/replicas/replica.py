@@ -12,12 +12,12 @@ import structlog
 
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_metadata.topic_config import TopicSettings
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.replicas.appends import Append, Outcome
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.counters import TopicCounters
 from millstream_server.broker.replicas.partition import Partition, Role
 from millstream_server.broker.replicas.record_times import doubt_times
-from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.runs import Run, measure, of_one_timestamp_type
 from millstream_server.storage.batches.timestamp_types import retyped
 from millstream_server.storage.log.log import Log
@@ -33,15 +33,15 @@ from millstream_server.storage.model.producers import Decision, Verdict
 _log = structlog.get_logger()
 _REASON_BY_DECISION = {
     Decision.UNKNOWN_PRODUCER: (
-        "UNKNOWN_PRODUCER",
+        Reason.UNKNOWN_PRODUCER,
         "the producer id is not known here and the sequence is not zero",
     ),
     Decision.OUT_OF_ORDER: (
-        "OUT_OF_ORDER_SEQUENCE",
+        Reason.OUT_OF_ORDER_SEQUENCE,
         "the sequence is neither a repeat nor the next one",
     ),
     Decision.INVALID_EPOCH: (
-        "INVALID_PRODUCER_EPOCH",
+        Reason.INVALID_PRODUCER_EPOCH,
         "a newer epoch of the producer id exists",
     ),
 }
@@ -53,7 +53,7 @@ class Reader(Protocol):
     def moved(self) -> None:
         """The high watermark or the log start moved."""
 
-    def lost(self, refusal: Refusal) -> None:
+    def lost(self, refusal: ServiceError) -> None:
         """The partition cannot be read here any more."""
 
 
@@ -63,15 +63,15 @@ class Copy(Protocol):
     def moved(self) -> None:
         """The written end, the high watermark, the log start or the leadership changed."""
 
-    def lost(self, refusal: Refusal) -> None:
+    def lost(self, refusal: ServiceError) -> None:
         """The partition cannot be read here any more."""
 
 
-def refusal_of(error: BaseException) -> Refusal:
+def refusal_of(error: BaseException) -> ServiceError:
     """The refusal behind an error of the storage; anything else is a bug here."""
     if isinstance(error, StorageError):
-        return Refusal(error.reason, str(error), indeterminate=error.indeterminate)
-    return Refusal("INTERNAL", f"{type(error).__name__}: {error}", indeterminate=True)
+        return ServiceError(Reason(error.reason), str(error), indeterminate=error.indeterminate)
+    return ServiceError(Reason.INTERNAL, f"{type(error).__name__}: {error}", indeterminate=True)
 
 
 class Replica:
@@ -124,15 +124,15 @@ class Replica:
         else:
             context.check_session()
         if state.waiting >= context.config.waiters_max:
-            raise Refusal(
-                "THROTTLED",
+            raise ServiceError(
+                Reason.THROTTLED,
                 f"{state.waiting} appends of the partition wait already",
                 retry_after_ms=context.config.throttle_retry_ms,
             )
 
     def append(self, append: Append) -> None:
         """Append checked batches, right after ``check_append``; ``append.done`` is called when they
-        are acknowledged. Raises Refusal if nothing was appended."""
+        are acknowledged. Raises ServiceError if nothing was appended."""
         context, state = self._context, self.state
         append.acknowledged_epoch = state.leader_epoch
         append.log_start_offset = self.log.start_offset
@@ -172,11 +172,11 @@ class Replica:
             append.last_offset = max((one.last_offset or 0 for one in append.repeats), default=0)
         return new
 
-    def _sequence_refusal(self, verdict: Verdict, producer_id: int) -> Refusal:
+    def _sequence_refusal(self, verdict: Verdict, producer_id: int) -> ServiceError:
         reason, message = _REASON_BY_DECISION.get(
             verdict.decision, _REASON_BY_DECISION[Decision.OUT_OF_ORDER]
         )
-        return Refusal(reason, f"producer {producer_id}: {message}")
+        return ServiceError(reason, f"producer {producer_id}: {message}")
 
     def _write(self, append: Append, new: int) -> None:
         context, state, log = self._context, self.state, self.log
@@ -235,10 +235,10 @@ class Replica:
             return
         self.deliver(self.state.written(self.log.written_end_offset, synced_end))
 
-    def _answer(self, append: Append, failure: Refusal | None) -> None:
+    def _answer(self, append: Append, failure: ServiceError | None) -> None:
         context = self._context
         if failure is not None and append.forgotten:  # what was repeated may well be stored
-            failure = Refusal(
+            failure = ServiceError(
                 failure.reason,
                 failure.message,
                 indeterminate=True,
@@ -247,8 +247,8 @@ class Replica:
         if failure is None and not append.acks_all:
             try:
                 context.check_session()
-            except Refusal as refusal:
-                failure = Refusal(refusal.reason, refusal.message, indeterminate=True)
+            except ServiceError as refusal:
+                failure = ServiceError(refusal.reason, refusal.message, indeterminate=True)
         if failure is None:
             append.durability = self._durability(append.acks_all)
             if append.appended_at_s:
@@ -280,7 +280,7 @@ class Replica:
         if self._copies:
             self._notify_copies()
 
-    def lose_readers(self, refusal: Refusal) -> None:
+    def lose_readers(self, refusal: ServiceError) -> None:
         """Nothing can be read here any more, by followers either."""
         readers, self.readers = tuple(self.readers), {}
         for reader in readers:
@@ -318,7 +318,7 @@ class Replica:
 
     # Failures
 
-    def note_failure(self, error: StorageError) -> Refusal:
+    def note_failure(self, error: StorageError) -> ServiceError:
         """Draw the consequences of an error of the storage; returns what to answer the caller."""
         disk, directory = self._context.disk, self._context.directory
         refusal = self.refusal_of(error)
@@ -337,19 +337,19 @@ class Replica:
             lost = self.refusal_of(self.log.failure)
             self.lose_readers(lost)
             # What waits was appended, and may be read from another replica later.
-            waiting = Refusal(lost.reason, lost.message, indeterminate=True)
+            waiting = ServiceError(lost.reason, lost.message, indeterminate=True)
             self.deliver(self.state.fail_waiting(waiting))
             self._on_log_failed(self)
         return refusal
 
-    def refusal_of(self, error: BaseException) -> Refusal:
+    def refusal_of(self, error: BaseException) -> ServiceError:
         """The answer to clients after an error. If there are other replicas, one of them takes over
         when this log is damaged; only the damage of a single copy is reported as such."""
         if isinstance(error, LogDamagedError) and len(self.state.replicas) > 1:
-            return Refusal("NOT_LEADER", f"another replica is to lead: {error}")
+            return ServiceError(Reason.NOT_LEADER, f"another replica is to lead: {error}")
         return refusal_of(error)
 
-    def _offline_refusal(self, failure: StorageError, leader_epoch: int | None) -> Refusal:
+    def _offline_refusal(self, failure: StorageError, leader_epoch: int | None) -> ServiceError:
         """The answer to a request for a log that is offline. Damage is no longer final once an
         operator has elected this replica: the log is read and cut, which can take minutes. A caller
         with a newer epoch may have heard of that election before this node."""
@@ -358,7 +358,9 @@ class Replica:
         if isinstance(failure, LogDamagedError) and known is not None:
             elected = known.leader_id == own.node_id and known.recovering
             if elected or (leader_epoch or 0) > known.leader_epoch:
-                return Refusal("LEADER_NOT_AVAILABLE", "the elected leader is not ready yet")
+                return ServiceError(
+                    Reason.LEADER_NOT_AVAILABLE, "the elected leader is not ready yet"
+                )
         return self.refusal_of(failure)
 
     # Reading
@@ -384,21 +386,23 @@ class Replica:
         have, its leader may have (KIP-392)."""
         if offset < self.log.start_offset:
             if self.state.role is Role.FOLLOWING:
-                raise Refusal("OFFSET_NOT_AVAILABLE", f"offset {offset} was deleted here")
-            raise Refusal(
-                "OFFSET_OUT_OF_RANGE",
+                raise ServiceError(Reason.OFFSET_NOT_AVAILABLE, f"offset {offset} was deleted here")
+            raise ServiceError(
+                Reason.OFFSET_OUT_OF_RANGE,
                 f"offset {offset} is below the log start {self.log.start_offset}",
             )
         if offset > self.state.end_offset:
             if self.state.role is Role.FOLLOWING:
-                raise Refusal("OFFSET_NOT_AVAILABLE", f"offset {offset} is not copied yet")
+                raise ServiceError(
+                    Reason.OFFSET_NOT_AVAILABLE, f"offset {offset} is not copied yet"
+                )
             if self.state.high_watermark < self.state.epoch_start_offset:
-                raise Refusal(
-                    "OFFSET_NOT_AVAILABLE",
+                raise ServiceError(
+                    Reason.OFFSET_NOT_AVAILABLE,
                     f"offset {offset} is ahead of what may be read so soon after an election",
                 )
-            raise Refusal(
-                "OFFSET_OUT_OF_RANGE",
+            raise ServiceError(
+                Reason.OFFSET_OUT_OF_RANGE,
                 f"offset {offset} is beyond the log end {self.state.end_offset}",
             )
 
@@ -408,7 +412,7 @@ class Replica:
         latest = self.log.epochs.latest
         behind = last_epoch > (latest or 0) or offset > self.state.high_watermark
         if self.state.role is Role.FOLLOWING and behind:
-            raise Refusal("OFFSET_NOT_AVAILABLE", f"epoch {last_epoch} is not copied yet")
+            raise ServiceError(Reason.OFFSET_NOT_AVAILABLE, f"epoch {last_epoch} is not copied yet")
         end = self.log.epochs.end_of(last_epoch, self.log.end_offset)
         if end is None:  # older than all epochs that are known still: nothing here is of it
             return self.log.start_offset if offset > self.log.start_offset else None
@@ -439,19 +443,20 @@ class Replica:
         run = measure(data, offset)
         return of_one_timestamp_type(run) if self.settings.was_retyped else run
 
-    def read_refusal(self, error: BaseException) -> Refusal:
+    def read_refusal(self, error: BaseException) -> ServiceError:
         """The answer to a reader whose read failed."""
-        if isinstance(error, Refusal):
+        if isinstance(error, ServiceError):
             return error
         if isinstance(error, OffsetOutOfRangeError):
             following = self.state.role is Role.FOLLOWING  # its leader may have it
-            return Refusal("OFFSET_NOT_AVAILABLE" if following else error.reason, str(error))
+            reason = Reason.OFFSET_NOT_AVAILABLE if following else Reason.OFFSET_OUT_OF_RANGE
+            return ServiceError(reason, str(error))
         if isinstance(error, StorageError):
             return self.note_failure(error)
         return refusal_of(error)
 
     def end_offset_for_clients(self) -> int:
-        """The end offset, only within the session (invariants 3, 18). Raises Refusal."""
+        """The end offset, only within the session (invariants 3, 18). Raises ServiceError."""
         self.check_readable()
         self._context.check_session()
         return self.state.readable_end()

@@ -16,9 +16,9 @@ from typing import Any, Protocol
 
 import structlog
 
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import replication_service_pb2 as pb
 from millstream_server.broker.replicas.context import BrokerContext
-from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replication.bulk_writes import BulkWrites
 from millstream_server.broker.replication.follower_lane import FollowerLane
@@ -29,7 +29,6 @@ from millstream_server.broker.replication.follower_rules import (
     end_epoch,
     truncation_target,
 )
-from millstream_server.runtime.rpc.errors import reason_name
 from millstream_server.storage.model.appends import AppendDone
 from millstream_server.storage.model.errors import (
     LogDamagedError,
@@ -47,7 +46,12 @@ _EPOCH_RETRY_S_MAX = 1.0
 # After what will not be over so soon: a full disk, a damaged push, a leader without its log.
 _TROUBLE_RETRY_S = 0.5
 _EPOCH_REASONS = frozenset(
-    {"UNKNOWN_LEADER_EPOCH", "NOT_LEADER", "LEADER_NOT_AVAILABLE", "FENCED_LEADER_EPOCH"}
+    {
+        Reason.UNKNOWN_LEADER_EPOCH,
+        Reason.NOT_LEADER,
+        Reason.LEADER_NOT_AVAILABLE,
+        Reason.FENCED_LEADER_EPOCH,
+    }
 )
 
 
@@ -241,7 +245,7 @@ class FollowedPartition:
             lane.give_back(size)
             return
         if push.error:
-            self._refused(reason_name(push.error), push)
+            self._refused(Reason.of_number(push.error), push)
         elif push.leader_epoch != self.leader_epoch:
             # One of the two images is behind; the image decides who leads.
             lane.give_back(size)
@@ -322,7 +326,7 @@ class FollowedPartition:
             except StorageError as error:
                 self._trouble(error)
                 return
-            except Refusal as refusal:  # the disk is full
+            except ServiceError as refusal:  # the disk is full
                 _log.debug("copying waits", **self._place(), reason=refusal.message)
                 self._begin_later(_TROUBLE_RETRY_S)
                 return
@@ -391,7 +395,7 @@ class FollowedPartition:
     def _refused(self, reason: str, push: Any) -> None:
         log, start = self._log, push.log_start_offset
         empty = log.start_offset == log.end_offset
-        if reason == "OFFSET_OUT_OF_RANGE" and (empty or start >= log.end_offset):
+        if reason == Reason.OFFSET_OUT_OF_RANGE and (empty or start >= log.end_offset):
             # The leader has deleted what would come next here, or everything that is here; or an
             # empty log began in a batch, or knows epochs that the leader has forgotten.
             self._run_cut(partial(log.restart, start))
@@ -441,7 +445,7 @@ class FollowedPartition:
             # The ends are read from the log, since a job may fail after its cut.
             if self._log.end_offset < state.high_watermark:
                 # Other records will be written there, so readers must not simply go on.
-                lost = Refusal("OFFSET_NOT_AVAILABLE", "the log was cut after a loss")
+                lost = ServiceError(Reason.OFFSET_NOT_AVAILABLE, "the log was cut after a loss")
                 self.replica.lose_readers(lost)
             state.cut_copy(self._log.start_offset, self._log.end_offset)
             end = self._log.end_offset

@@ -8,8 +8,8 @@ when to ask again.
 import asyncio
 from typing import Protocol
 
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import replication_service_pb2 as pb
-from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replication.added_copies import AddedCopies
@@ -25,13 +25,14 @@ from millstream_server.broker.replication.transfers import (
     LeaderLog,
     divergence_of,
 )
-from millstream_server.runtime.rpc.errors import ServiceError
 
 _Key = tuple[bytes, int]
 # Reasons that go away once this broker's image has caught up, or the partition is open; and how
 # long a follower waits for that before it is refused. Otherwise thousands would ask again and
 # again.
-_AHEAD_REASONS = frozenset({"UNKNOWN_LEADER_EPOCH", "LEADER_NOT_AVAILABLE", "NOT_LEADER"})
+_AHEAD_REASONS = frozenset(
+    {Reason.UNKNOWN_LEADER_EPOCH, Reason.LEADER_NOT_AVAILABLE, Reason.NOT_LEADER}
+)
 _AHEAD_S = 1.0
 
 
@@ -71,7 +72,7 @@ class FollowerSession:
         # Entries that need no credit: errors and divergences.
         self._notices: Entries = []
         # Rounds that began before this broker leads, and why they would be refused now.
-        self._ahead: dict[_Key, tuple[pb.FollowerPosition, Refusal]] = {}
+        self._ahead: dict[_Key, tuple[pb.FollowerPosition, ServiceError]] = {}
         self._ahead_timer: asyncio.TimerHandle | None = None
 
     @property
@@ -101,7 +102,7 @@ class FollowerSession:
         if request.credit_bytes:
             self._pushes.grant(lane, request.credit_bytes)
         if request.positions and lane is not Lane.TAIL:
-            raise ServiceError("INVALID_REQUEST", "positions: not on the lane for catching up")
+            raise ServiceError(Reason.INVALID_REQUEST, "positions: not on the lane for catching up")
         for position in request.positions:
             if position.leave:
                 self._drop((position.topic_id, position.partition))
@@ -111,11 +112,11 @@ class FollowerSession:
                     self._begin(position)
                 else:
                     self._report(position)
-            except Refusal as refusal:
+            except ServiceError as refusal:
                 if not self._may_wait(position, refusal):
                     self._refuse(position, refusal)
 
-    def _may_wait(self, position: pb.FollowerPosition, refusal: Refusal) -> bool:
+    def _may_wait(self, position: pb.FollowerPosition, refusal: ServiceError) -> bool:
         """True if the follower's image is ahead of what is served here: its round begins by itself
         once this broker leads, or knows what the follower does."""
         key = (position.topic_id, position.partition)
@@ -142,7 +143,7 @@ class FollowerSession:
             position, _ = self._ahead.pop(key)
             try:
                 self._begin(position)
-            except Refusal as refusal:
+            except ServiceError as refusal:
                 if not self._may_wait(position, refusal):
                     self._refuse(position, refusal)
 
@@ -152,23 +153,28 @@ class FollowerSession:
         self._drop(key)
         if self._context.cluster.image.partition(*key) is None:
             # The follower's image is ahead; so soon after a topic was created that is common.
-            raise Refusal("UNKNOWN_LEADER_EPOCH", "the partition is not known here yet")
+            raise ServiceError(Reason.UNKNOWN_LEADER_EPOCH, "the partition is not known here yet")
         replica = self._replicas.find(*key)
         state = replica.state
         state.check_epoch(position.leader_epoch)
         if self.follower_id not in state.replicas:
             # One of the two images is behind.
-            raise Refusal(
-                "LEADER_NOT_AVAILABLE", f"node {self.follower_id} has no replica of the partition"
+            raise ServiceError(
+                Reason.LEADER_NOT_AVAILABLE,
+                f"node {self.follower_id} has no replica of the partition",
             )
         outside = self.follower_id not in state.in_sync.committed
         if outside and position.begin.partition_epoch > state.in_sync.partition_epoch:
             # It could join only once this is known here, and would have to be looked at again.
-            raise Refusal("UNKNOWN_LEADER_EPOCH", "the partition epoch is not known here yet")
+            raise ServiceError(
+                Reason.UNKNOWN_LEADER_EPOCH, "the partition epoch is not known here yet"
+            )
         last_epoch = position.begin.last_epoch if position.begin.HasField("last_epoch") else None
         end, synced_end = position.end_offset, position.synced_end_offset
         if synced_end > end:
-            raise Refusal("INVALID_REQUEST", f"synced_end_offset: {synced_end} is beyond {end}")
+            raise ServiceError(
+                Reason.INVALID_REQUEST, f"synced_end_offset: {synced_end} is beyond {end}"
+            )
         log = LeaderLog(replica.log.epochs, replica.start_offset, state.written_end_offset)
         complete = self.follower_id in state.complete
         found = divergence_of(last_epoch, end, log, complete=complete)
@@ -220,7 +226,7 @@ class FollowerSession:
         if began or self.follower_id not in state.in_sync.committed:
             self._watch.candidate_reported(replica)
 
-    def _refuse(self, position: pb.FollowerPosition, refusal: Refusal) -> None:
+    def _refuse(self, position: pb.FollowerPosition, refusal: ServiceError) -> None:
         key = (position.topic_id, position.partition)
         copy = self._copies.get(key)
         round_number = position.begin.round
@@ -229,7 +235,7 @@ class FollowerSession:
             self._drop(key)
         self._note_error(key, round_number, refusal)
 
-    def _note_error(self, key: _Key, round_number: int, refusal: Refusal) -> None:
+    def _note_error(self, key: _Key, round_number: int, refusal: ServiceError) -> None:
         self._context.counters.errors["replicate", refusal.reason] += 1
         replica = self._replicas.by_key.get(key)
         start_offset = replica.start_offset if replica is not None else 0
@@ -259,12 +265,12 @@ class FollowerSession:
         if not state.leading or state.leader_epoch != leader_epoch:
             try:
                 state.check_epoch(leader_epoch)
-            except Refusal as refusal:
+            except ServiceError as refusal:
                 self.fail(copy, refusal)
                 return
         self._pushes.moved(copy)
 
-    def fail(self, copy: FollowerCopy, refusal: Refusal) -> None:
+    def fail(self, copy: FollowerCopy, refusal: ServiceError) -> None:
         """The partition cannot be pushed from here any more."""
         if not copy.closed:
             self._drop(copy.key)

@@ -13,19 +13,21 @@ import structlog
 
 from millstream_metadata.delta import Delta
 from millstream_metadata.image import Image
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replication.in_sync_changes import Brokers, wanted_in_sync
-from millstream_server.runtime.rpc.errors import ServiceError
 
 _log = structlog.get_logger()
 _PROPOSALS_MAX = 1_000
 # Nothing of the request was done; after any other error that is not known.
-_DEFINITE = frozenset({"INVALID_REQUEST", "STALE_NODE_EPOCH", "UNSUPPORTED"})
+_DEFINITE = frozenset({Reason.INVALID_REQUEST, Reason.STALE_NODE_EPOCH, Reason.UNSUPPORTED})
 # The partition is at a newer epoch, or the controller at an older one: an earlier
 # try of this call may have taken effect, and its answer been lost (invariant 8).
-_UNDECIDED = frozenset({"FENCED_LEADER_EPOCH", "INVALID_UPDATE_VERSION", "NOT_CONTROLLER"})
+_UNDECIDED = frozenset(
+    {Reason.FENCED_LEADER_EPOCH, "INVALID_UPDATE_VERSION", Reason.NOT_CONTROLLER}
+)
 _Key = tuple[bytes, int]
 
 

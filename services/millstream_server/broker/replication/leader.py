@@ -5,11 +5,11 @@ from dataclasses import dataclass
 import structlog
 
 from millstream_metadata.delta import Delta
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replication.added_copies import AddedCopies
 from millstream_server.broker.replication.follower_session import CandidateWatch, FollowerSession
 from millstream_server.broker.replication.transfers import Lane
-from millstream_server.runtime.rpc.errors import ServiceError
 
 _log = structlog.get_logger()
 
@@ -56,12 +56,12 @@ class Leader:
         registration yet.
         """
         if self._stopping:
-            raise ServiceError("NODE_SHUTTING_DOWN", "the broker is stopping")
+            raise ServiceError(Reason.NODE_SHUTTING_DOWN, "the broker is stopping")
         self._check(hello)
         session = self.sessions.get(hello.follower_id)
         if session is None or session.session_id != hello.session_id:
             if session is not None:
-                session.end(ServiceError("UNAVAILABLE", "the follower began another session"))
+                session.end(ServiceError(Reason.UNAVAILABLE, "the follower began another session"))
             session = FollowerSession(
                 self._replicas,
                 self._watch,
@@ -73,31 +73,32 @@ class Leader:
             self.sessions[hello.follower_id] = session
             _log.info("follower connected", follower_id=hello.follower_id)
         if hello.lane in session.open_lanes or session.node_epoch != hello.follower_epoch:
-            raise ServiceError("INVALID_REQUEST", "hello: the session has this lane already")
+            raise ServiceError(Reason.INVALID_REQUEST, "hello: the session has this lane already")
         session.open_lanes[hello.lane] = None
         return session
 
     def _check(self, hello: Hello) -> None:
         if hello.cluster_id != self._cluster_id:
             raise ServiceError(
-                "CLUSTER_MISMATCH", f"this is cluster {self._cluster_id}, not {hello.cluster_id}"
+                Reason.CLUSTER_MISMATCH,
+                f"this is cluster {self._cluster_id}, not {hello.cluster_id}",
             )
         if hello.leader_id != self._context.node_id:
             raise ServiceError(
-                "INVALID_REQUEST", f"leader_id: this is node {self._context.node_id}"
+                Reason.INVALID_REQUEST, f"leader_id: this is node {self._context.node_id}"
             )
         if hello.follower_id == self._context.node_id or not hello.session_id:
-            raise ServiceError("INVALID_REQUEST", "hello: no follower, or no session")
+            raise ServiceError(Reason.INVALID_REQUEST, "hello: no follower, or no session")
         node = self._context.cluster.image.node(hello.follower_id)
         known = node.epoch if node is not None else 0
         if known > hello.follower_epoch:
             raise ServiceError(
-                "STALE_NODE_EPOCH",
+                Reason.STALE_NODE_EPOCH,
                 f"node {hello.follower_id} registered again, with epoch {known}",
             )
         if known < hello.follower_epoch:
             raise ServiceError(
-                "UNAVAILABLE",
+                Reason.UNAVAILABLE,
                 f"epoch {hello.follower_epoch} of node {hello.follower_id} is not known here yet",
             )
 
@@ -114,11 +115,13 @@ class Leader:
         for session in list(self.sessions.values()):
             node = delta.image.node(session.follower_id)
             if node is None or node.epoch != session.node_epoch:
-                reason = ServiceError("STALE_NODE_EPOCH", "the follower's registration is over")
+                reason = ServiceError(
+                    Reason.STALE_NODE_EPOCH, "the follower's registration is over"
+                )
                 self.close(session, reason)
 
     def stop(self) -> None:
         """End all sessions, and refuse new ones."""
         self._stopping = True
         for session in list(self.sessions.values()):
-            self.close(session, ServiceError("NODE_SHUTTING_DOWN", "the broker is stopping"))
+            self.close(session, ServiceError(Reason.NODE_SHUTTING_DOWN, "the broker is stopping"))

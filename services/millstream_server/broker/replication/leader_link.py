@@ -8,11 +8,12 @@ from typing import TYPE_CHECKING, Any
 import grpc
 import structlog
 
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import replication_service_pb2 as pb
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replication.followed_partition import FollowedPartition
 from millstream_server.broker.replication.follower_lane import FollowerLane
-from millstream_server.runtime.rpc.errors import ServiceError, error_of
+from millstream_server.runtime.rpc.errors import error_of
 
 if TYPE_CHECKING:
     from millstream_protocol.v1 import replication_service_pb2_grpc as pb_grpc
@@ -200,9 +201,11 @@ class LeaderLink:
         await _write_to(call, pb.ReplicateRequest(hello=hello, credit_bytes=credit_bytes))
         welcome = await call.read()
         if welcome is grpc.aio.EOF:
-            raise ServiceError("UNAVAILABLE", f"node {self.leader_id} ended the session at once")
+            raise ServiceError(
+                Reason.UNAVAILABLE, f"node {self.leader_id} ended the session at once"
+            )
         if not welcome.HasField("welcome"):
-            raise ServiceError("INTERNAL", "the first answer to a hello was no welcome")
+            raise ServiceError(Reason.INTERNAL, "the first answer to a hello was no welcome")
 
     async def _write(self, call: Any, number: pb.ReplicationLane.ValueType) -> None:
         lane = self._lanes[number]
@@ -233,7 +236,7 @@ class LeaderLink:
         while True:
             response = await call.read()
             if response is grpc.aio.EOF:
-                raise ServiceError("UNAVAILABLE", f"node {self.leader_id} ended the session")
+                raise ServiceError(Reason.UNAVAILABLE, f"node {self.leader_id} ended the session")
             for push in response.partitions:
                 followed = self._followed.get((push.topic_id, push.partition))
                 if followed is None:

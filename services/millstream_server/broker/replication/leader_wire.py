@@ -8,10 +8,9 @@ header              serialised ReplicatedPartition without frames
 from collections.abc import Sequence
 
 from millstream.record.wire import encode_varint
+from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import replication_service_pb2 as pb
-from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replication.transfers import Transfer
-from millstream_server.runtime.rpc.errors import reason_number
 from millstream_server.storage.model.epochs import EpochEnd
 
 _ENTRY_TAG = b"\x12"
@@ -93,7 +92,7 @@ def divergence_entry(
 
 
 def error_entry(
-    key: Key, round_number: int, leader_epoch: int, refusal: Refusal, log_start_offset: int
+    key: Key, round_number: int, leader_epoch: int, refusal: ServiceError, log_start_offset: int
 ) -> tuple[bytes, ...]:
     """Why nothing is pushed."""
     return _entry(
@@ -103,7 +102,7 @@ def error_entry(
             leader_epoch=leader_epoch,
             round=round_number,
             log_start_offset=log_start_offset,
-            error=reason_number(refusal.reason),
+            error=refusal.reason.number,
             message=refusal.message,
         ).SerializeToString()
     )

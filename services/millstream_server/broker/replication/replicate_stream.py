@@ -7,13 +7,13 @@ from typing import Any
 
 import grpc
 
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import replication_service_pb2 as pb
 from millstream_server.broker.replication.follower_session import FollowerSession
 from millstream_server.broker.replication.leader import Hello, Leader
 from millstream_server.broker.replication.leader_wire import welcome_message
 from millstream_server.broker.replication.transfers import Lane
 from millstream_server.runtime.rpc.callers import Callers
-from millstream_server.runtime.rpc.errors import ServiceError
 
 _Context = grpc.aio.ServicerContext[Any, Any]
 _HELLO_TIMEOUT_S = 5.0
@@ -35,16 +35,17 @@ class ReplicateStream:
             async with asyncio.timeout(_HELLO_TIMEOUT_S):
                 first = await _read(context)
         except TimeoutError:
-            raise ServiceError("INVALID_REQUEST", "hello: it did not come") from None
+            raise ServiceError(Reason.INVALID_REQUEST, "hello: it did not come") from None
         if first is None:
             return
         hello = _hello(first)
         if not self._callers.is_node(context, hello.follower_id):
             raise ServiceError(
-                "PERMISSION_DENIED", f"the certificate does not belong to node {hello.follower_id}"
+                Reason.PERMISSION_DENIED,
+                f"the certificate does not belong to node {hello.follower_id}",
             )
         session = self._leader.open(hello)
-        reason = ServiceError("UNAVAILABLE", "a lane of the session ended")
+        reason = ServiceError(Reason.UNAVAILABLE, "a lane of the session ended")
         try:
             await context.write(welcome_message(self._leader.node_epoch))
             session.handle(hello.lane, first)
@@ -91,19 +92,19 @@ async def _read(context: _Context) -> pb.ReplicateRequest | None:
     if request is grpc.aio.EOF:
         return None
     if request is None:
-        raise ServiceError("INVALID_REQUEST", "the message is not a ReplicateRequest")
+        raise ServiceError(Reason.INVALID_REQUEST, "the message is not a ReplicateRequest")
     assert isinstance(request, pb.ReplicateRequest)
     return request
 
 
 def _hello(request: pb.ReplicateRequest) -> Hello:
     if not request.HasField("hello"):
-        raise ServiceError("INVALID_REQUEST", "hello: the first message must have it")
+        raise ServiceError(Reason.INVALID_REQUEST, "hello: the first message must have it")
     hello = request.hello
     try:
         lane = Lane(hello.lane)
     except ValueError:
-        raise ServiceError("INVALID_REQUEST", f"lane: {hello.lane} is not known") from None
+        raise ServiceError(Reason.INVALID_REQUEST, f"lane: {hello.lane} is not known") from None
     return Hello(
         cluster_id=hello.cluster_id,
         follower_id=hello.follower_id,

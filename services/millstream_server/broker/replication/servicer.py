@@ -7,12 +7,13 @@ from typing import Any
 
 import grpc
 
+from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import replication_service_pb2 as pb
 from millstream_server.broker.replicas.counters import BrokerCounters
 from millstream_server.broker.replication.leader import Leader
 from millstream_server.broker.replication.replicate_stream import ReplicateStream
 from millstream_server.runtime.rpc.callers import Callers
-from millstream_server.runtime.rpc.errors import ServiceError, abort
+from millstream_server.runtime.rpc.errors import abort
 from millstream_server.runtime.rpc.requests import parser_of
 
 _SERVICE = pb.DESCRIPTOR.services_by_name["ReplicationService"]

@@ -3,11 +3,11 @@
 from collections.abc import Callable
 from typing import Protocol
 
+from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import replication_service_pb2 as pb
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.pending_progress import PendingProgress
 from millstream_server.broker.replicas.push_queue import PushedPartition, PushQueue
-from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.runs import Run, from_within, measure
 from millstream_server.broker.replication.added_copies import AddedCopies
@@ -35,7 +35,7 @@ class CopySession(Protocol):
     def moved(self, copy: "FollowerCopy") -> None:
         """Written end, high watermark, log start or leadership changed."""
 
-    def fail(self, copy: "FollowerCopy", refusal: Refusal) -> None:
+    def fail(self, copy: "FollowerCopy", refusal: ServiceError) -> None:
         """The partition cannot be pushed from here any more."""
 
 
@@ -109,7 +109,7 @@ class FollowerCopy(PushedPartition):
         """See ``Copy``."""
         self.session.moved(self)
 
-    def lost(self, refusal: Refusal) -> None:
+    def lost(self, refusal: ServiceError) -> None:
         """See ``Copy``."""
         self.session.fail(self, refusal)
 

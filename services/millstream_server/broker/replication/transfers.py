@@ -9,7 +9,7 @@ the leader epoch, the session, or an error. Within it offsets only grow::
 import enum
 from typing import NamedTuple
 
-from millstream_server.broker.replicas.refusal import Refusal
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.storage.model.epochs import EpochEnd, EpochHistory
 
 
@@ -62,14 +62,15 @@ def divergence_of(
     return None
 
 
-class BeginElsewhere(Refusal):
+class BeginElsewhere(ServiceError):
     """The follower's end is no place to push from: records are missing there, it lies within a
     batch, or it is not known whether the logs agree up to there. ``offset`` is where an empty log
     may begin, at a batch of which only the last records may be left."""
 
     def __init__(self, end_offset: int, offset: int) -> None:
         super().__init__(
-            "OFFSET_OUT_OF_RANGE", f"a log that ends at {end_offset} has to begin again at {offset}"
+            Reason.OFFSET_OUT_OF_RANGE,
+            f"a log that ends at {end_offset} has to begin again at {offset}",
         )
         self.offset = offset
 
@@ -119,16 +120,17 @@ class Transfer:
         self.next_offset = next_offset
 
     def reported(self, end_offset: int, synced_end_offset: int) -> None:
-        """The follower has it up to here. Raises Refusal INVALID_REQUEST for what cannot be."""
+        """The follower has it up to here. Raises ServiceError INVALID_REQUEST for what cannot
+        be."""
         if not self.reported_end <= end_offset <= self.next_offset:
-            raise Refusal(
-                "INVALID_REQUEST",
+            raise ServiceError(
+                Reason.INVALID_REQUEST,
                 f"end_offset: {end_offset} is not between {self.reported_end}, reported before, "
                 f"and {self.next_offset}, pushed so far",
             )
         if not self.reported_synced_end <= synced_end_offset <= end_offset:
-            raise Refusal(
-                "INVALID_REQUEST",
+            raise ServiceError(
+                Reason.INVALID_REQUEST,
                 f"synced_end_offset: {synced_end_offset} is not between "
                 f"{self.reported_synced_end}, reported before, and {end_offset}",
             )

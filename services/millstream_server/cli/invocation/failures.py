@@ -62,11 +62,11 @@ class Finished(Exception):
 
 def exit_code_of(error: "MillstreamError") -> int:
     """64 + the gRPC code for errors of servers, 1 for the client's own."""
-    # Imported here, because importing gRPC is slow and most commands succeed.
-    from millstream_server.runtime.rpc.errors import ServiceError, status_of
+    # Imported here, because importing Protobuf is slow and most commands succeed.
+    from millstream_protocol.errors import Reason
 
     try:
-        return EXIT_RPC + int(status_of(ServiceError(error.code, "")).code)
+        return EXIT_RPC + Reason[error.code].grpc_code
     except KeyError:
         return EXIT_FAILED
 

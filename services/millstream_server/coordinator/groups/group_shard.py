@@ -17,7 +17,12 @@ from millstream_server.coordinator.groups.handlers.membership import Membership
 from millstream_server.coordinator.groups.handlers.offset_requests import OffsetRequests
 from millstream_server.coordinator.groups.handlers.polling_membership import PollingMembership
 from millstream_server.coordinator.groups.handlers.rebalancing import RebalanceObserver, Rebalancer
-from millstream_server.coordinator.groups.state.changes import Changes, Moment, Reason, Result
+from millstream_server.coordinator.groups.state.changes import (
+    AssignmentReason,
+    Changes,
+    Moment,
+    Result,
+)
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.group import Group
 from millstream_server.coordinator.groups.state.records import (
@@ -101,7 +106,7 @@ class GroupShard:
                 self.sessions.open(group.group_id, member_id, session)
                 self._rebalancer.watch_release(group, member_id, now)
             if group.members and group.group_epoch > group.target_epoch:
-                self._rebalancer.expect_target(group, Reason.RECONNECTED, now)
+                self._rebalancer.expect_target(group, AssignmentReason.RECONNECTED, now)
             if group.members:
                 self._rebalancer.start_grace(group, now)
             self._classic_rebalancer.loaded(group, changes, now)
@@ -119,7 +124,7 @@ class GroupShard:
                 # The assignment that is about to be made takes these changes into account.
                 names = self._changed_topics(group, former, _partition_counts(group, former))
                 if names:
-                    self._rebalancer.note(group, Reason.TOPICS_CHANGED, now, topics=names)
+                    self._rebalancer.note(group, AssignmentReason.TOPICS_CHANGED, now, topics=names)
         self._rebalance_where_topics_changed(created, former, changes, now)
         return changes.result(None)
 
@@ -170,7 +175,7 @@ class GroupShard:
                 note_created(group, self._subscribed(group), changes)
                 self._rebalancer.request(
                     group,
-                    Reason.TOPICS_CHANGED,
+                    AssignmentReason.TOPICS_CHANGED,
                     changes,
                     now,
                     # Since the last assignment, maybe one that another owner of the shard made.

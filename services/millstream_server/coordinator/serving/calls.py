@@ -9,18 +9,17 @@ import grpc
 from google.protobuf.message import Message
 
 from millstream.v1 import group_coordinator_service_pb2 as pb
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.cluster.group_front import group_page
 from millstream_server.coordinator.groups.handlers.admission import Admission
 from millstream_server.coordinator.groups.state.committed_offsets import OffsetCommit
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.records import Partition
-from millstream_server.coordinator.groups.state.refusal import Refusal
 from millstream_server.coordinator.serving import messages
 from millstream_server.coordinator.serving.end_offsets import EndOffsets
 from millstream_server.coordinator.serving.member_session_stream import MemberSessionStream
 from millstream_server.coordinator.serving.sdk_offsets import fetch_offsets, prepare_commits
 from millstream_server.coordinator.shards.owned_shards import Shards
-from millstream_server.runtime.rpc.errors import ServiceError
 
 _Context = grpc.aio.ServicerContext[Any, Any]
 
@@ -57,15 +56,12 @@ class CoordinatorCalls:
 
     async def answer(self, method: str, request: Any) -> Message:
         """See ``LocalCoordinator``."""
-        try:
-            return await self._unary[method](request)
-        except Refusal as refusal:
-            raise ServiceError(refusal.reason, refusal.message) from None
+        return await self._unary[method](request)
 
     async def session(self, first: pb.SessionRequest, client: str, context: _Context) -> None:
         """See ``LocalCoordinator``."""
         if self._streams >= self._config.streams_max:
-            raise ServiceError("THROTTLED", "too many members are connected")
+            raise ServiceError(Reason.THROTTLED, "too many members are connected")
         self._stream_number += 1
         self._streams += 1
         stream = MemberSessionStream(
@@ -102,12 +98,12 @@ class CoordinatorCalls:
     async def _reset_offsets(self, request: pb.ResetOffsetsRequest) -> pb.ResetOffsetsResponse:
         if not request.HasField("to"):
             if request.topics:
-                raise ServiceError("INVALID_REQUEST", "topics: `to` must be set as well")
+                raise ServiceError(Reason.INVALID_REQUEST, "topics: `to` must be set as well")
             return pb.ResetOffsetsResponse(
                 results=await self._change_offsets(request.group_id, request.offsets, reset=True)
             )
         if request.offsets:
-            raise ServiceError("INVALID_REQUEST", "offsets: cannot be combined with `to`")
+            raise ServiceError(Reason.INVALID_REQUEST, "offsets: cannot be combined with `to`")
         self._admission.check_group_id(request.group_id)
         partitions = await self._partitions_to_reset(request)
         self._admission.check_offset_count(len(partitions))
@@ -134,7 +130,7 @@ class CoordinatorCalls:
         topics = self._shards.topics
         unknown = [name for name in request.topics if name not in topics.by_name]
         if unknown:
-            raise ServiceError("UNKNOWN_TOPIC", f"there is no topic {unknown[0]!r}")
+            raise ServiceError(Reason.UNKNOWN_TOPIC, f"there is no topic {unknown[0]!r}")
         if request.topics:
             return [
                 (topics.by_name[name].topic_id, number)
@@ -147,7 +143,7 @@ class CoordinatorCalls:
         found = [partition for partition, _ in committed if partition[0] in topics.by_id]
         if not found:
             raise ServiceError(
-                "NO_COMMITTED_OFFSET",
+                Reason.NO_COMMITTED_OFFSET,
                 f"group {request.group_id!r} has no committed offset: name the topics to reset",
             )
         return found

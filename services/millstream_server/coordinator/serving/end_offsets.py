@@ -14,13 +14,14 @@ import grpc
 from millstream.v1 import broker_service_pb2 as pb
 from millstream.v1 import broker_service_pb2_grpc as pb_grpc
 from millstream_metadata.image import Image
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.groups.state.committed_offsets import LogBounds, OffsetCommit
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.records import Partition
 from millstream_server.coordinator.serving.end_offset_history import EndOffsetHistory
 from millstream_server.coordinator.shards.log_client import BrokerChannels
 from millstream_server.coordinator.shards.log_interfaces import LogUnavailable
-from millstream_server.runtime.rpc.errors import ServiceError, error_of, reason_name
+from millstream_server.runtime.rpc.errors import error_of
 from millstream_server.runtime.system.interfaces import Clock
 
 _QUERIES_PER_CALL = 1_000
@@ -138,13 +139,13 @@ class EndOffsets:
                 timeout_s = self._config.write_timeout_ms / 1000
                 answers += (await stub.ListOffsets(request, timeout=timeout_s)).answers
         except LogUnavailable as error:
-            raise ServiceError("LEADER_NOT_AVAILABLE", str(error)) from None
+            raise ServiceError(Reason.LEADER_NOT_AVAILABLE, str(error)) from None
         except grpc.RpcError as error:
             raise error_of(error) from None
         for answer in answers:
             if answer.error:
                 raise ServiceError(
-                    reason_name(answer.error),
+                    Reason.of_number(answer.error),
                     f"partition {answer.partition} of {answer.topic or answer.topic_id.hex()}: "
                     f"{answer.message}",
                 )

@@ -16,25 +16,24 @@ import grpc
 
 from millstream.transport.client_tasks import start_subtask
 from millstream.v1 import group_coordinator_service_pb2 as pb
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.groups.group_shard import GroupShard
 from millstream_server.coordinator.groups.handlers.admission import Admission
 from millstream_server.coordinator.groups.handlers.membership import HeartbeatRequest, JoinReply
 from millstream_server.coordinator.groups.state.changes import (
     AssignmentPush,
+    AssignmentReason,
     Moment,
-    Reason,
     Result,
 )
 from millstream_server.coordinator.groups.state.committed_offsets import OffsetCommit
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
-from millstream_server.coordinator.groups.state.refusal import Refusal
 from millstream_server.coordinator.serving import messages
 from millstream_server.coordinator.serving.end_offsets import EndOffsets
 from millstream_server.coordinator.serving.sdk_offsets import prepare_commits
 from millstream_server.coordinator.shards.owned_shards import Shards
 from millstream_server.coordinator.shards.runtime import ShardRuntime
 from millstream_server.runtime.network.addresses import peer_host
-from millstream_server.runtime.rpc.errors import ServiceError
 
 _Context = grpc.aio.ServicerContext[Any, Any]
 
@@ -97,7 +96,7 @@ class MemberSessionStream:
     def _send(self, response: pb.SessionResponse) -> None:
         if len(self._out) >= self._config.stream_unsent_max:
             self._out.clear()
-            self.end(ServiceError("THROTTLED", "the member does not read its stream"))
+            self.end(ServiceError(Reason.THROTTLED, "the member does not read its stream"))
             return
         self._out.append(response)
         self._wake.set()
@@ -148,10 +147,8 @@ class MemberSessionStream:
                 request = await context.read()
         except ServiceError as error:
             self.end(error)
-        except Refusal as refusal:
-            self.end(ServiceError(refusal.reason, refusal.message))
         except Exception as bug:  # noqa: BLE001 - the member must get the error, not wait
-            self.end(ServiceError("INTERNAL", f"{type(bug).__name__}: {bug}"))
+            self.end(ServiceError(Reason.INTERNAL, f"{type(bug).__name__}: {bug}"))
         self._ending = True
         self._wake.set()
 
@@ -163,7 +160,7 @@ class MemberSessionStream:
             return False
         shard = self._shard
         if shard is None:
-            raise ServiceError("INVALID_REQUEST", "kind: the first message must be a join")
+            raise ServiceError(Reason.INVALID_REQUEST, "kind: the first message must be a join")
         if kind == "heartbeat":
             self._heartbeat(shard, request.correlation_id, request.heartbeat)
         elif kind == "commit":
@@ -172,17 +169,17 @@ class MemberSessionStream:
             self._leave(shard, request.correlation_id, request.leave)
             return True
         else:
-            raise ServiceError("INVALID_REQUEST", "kind: not set, or unknown to this version")
+            raise ServiceError(Reason.INVALID_REQUEST, "kind: not set, or unknown to this version")
         return False
 
     def _join(self, correlation_id: int, message: pb.Join) -> None:
         if self._shard is not None and message.group_id != self._group_id:
-            raise ServiceError("INVALID_REQUEST", "group_id: a stream belongs to one group")
+            raise ServiceError(Reason.INVALID_REQUEST, "group_id: a stream belongs to one group")
         request = self._admission.check_join(
             messages.join_request(message, self._client_host, self._shards.topics)
         )
         if self._member_id and request.member_id != self._member_id:
-            raise ServiceError("INVALID_REQUEST", "member_id: a stream belongs to one member")
+            raise ServiceError(Reason.INVALID_REQUEST, "member_id: a stream belongs to one member")
         shard = self._shards.of_group(request.group_id)
 
         def handler(core: GroupShard, now: Moment) -> Result[JoinReply]:
@@ -262,14 +259,16 @@ class MemberSessionStream:
                 instance_id=self._instance_id,
                 stream=self._number,
                 now=now,
-                reason=Reason.POLL_INTERVAL_EXCEEDED if overdue else Reason.MEMBER_LEFT,
+                reason=AssignmentReason.POLL_INTERVAL_EXCEEDED
+                if overdue
+                else AssignmentReason.MEMBER_LEFT,
             ),
             self._answering(correlation_id, lambda _: pb.SessionResponse(left=pb.Left())),
         )
 
     def _check_member(self, member_id: str) -> None:
         if member_id != self._member_id:
-            raise ServiceError("UNKNOWN_MEMBER", "member_id: not the member of this stream")
+            raise ServiceError(Reason.UNKNOWN_MEMBER, "member_id: not the member of this stream")
 
     def _leave_shard(self) -> None:
         shard = self._shard

@@ -4,6 +4,7 @@ ids."""
 from collections.abc import Iterable, Sequence
 
 from millstream.v1 import group_coordinator_service_pb2 as pb
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.cluster.topic_lookup import NamedPartitions
 from millstream_server.coordinator.groups.handlers.group_requests import (
     GroupDescription,
@@ -20,9 +21,8 @@ from millstream_server.coordinator.groups.state.records import (
     Partitions,
     by_topic,
 )
-from millstream_server.coordinator.groups.state.refusal import Refusal
 from millstream_server.coordinator.groups.state.topics import TopicIndex
-from millstream_server.runtime.rpc.errors import add_advice, reason_number
+from millstream_server.runtime.rpc.errors import add_advice
 
 _STATES = {
     GroupState.EMPTY: pb.GROUP_STATE_EMPTY,
@@ -49,7 +49,7 @@ def partitions_of(entries: Iterable[pb.TopicPartitions], topics: TopicIndex) -> 
     """The partitions in a message. Topics without an id are looked up by name; unknown names are
     skipped.
 
-    Raises Refusal INVALID_REQUEST.
+    Raises ServiceError INVALID_REQUEST.
     """
     partitions: set[Partition] = set()
     for entry in entries:
@@ -60,10 +60,10 @@ def partitions_of(entries: Iterable[pb.TopicPartitions], topics: TopicIndex) -> 
                 continue
             topic_id = topic.topic_id
         if len(topic_id) != _TOPIC_ID_BYTES:
-            raise Refusal("INVALID_REQUEST", "topic_id: not 16 bytes long")
+            raise ServiceError(Reason.INVALID_REQUEST, "topic_id: not 16 bytes long")
         partitions.update((topic_id, number) for number in entry.partitions)
         if len(partitions) > _PARTITIONS_MAX:
-            raise Refusal("INVALID_REQUEST", f"more than {_PARTITIONS_MAX} partitions")
+            raise ServiceError(Reason.INVALID_REQUEST, f"more than {_PARTITIONS_MAX} partitions")
     return frozenset(partitions)
 
 
@@ -84,7 +84,7 @@ def name_of(topic_id: bytes, topics: TopicIndex) -> str:
 
 
 def join_request(message: pb.Join, client_host: str, topics: TopicIndex) -> JoinRequest:
-    """Convert a join. Raises Refusal INVALID_REQUEST."""
+    """Convert a join. Raises ServiceError INVALID_REQUEST."""
     return JoinRequest(
         message.group_id,
         message.member_id,
@@ -125,8 +125,8 @@ def assignment(push: AssignmentPush, topics: TopicIndex) -> pb.Assignment:
     )
 
 
-def offset_commit(entry: pb.OffsetCommit, topics: TopicIndex) -> OffsetCommit | Refusal:
-    """Convert an offset to commit; returns a Refusal if its partition does not exist."""
+def offset_commit(entry: pb.OffsetCommit, topics: TopicIndex) -> OffsetCommit | ServiceError:
+    """Convert an offset to commit; returns a ServiceError if its partition does not exist."""
     topic_id = entry.topic_id
     if topic_id:
         topic = topics.by_id.get(topic_id)
@@ -134,10 +134,10 @@ def offset_commit(entry: pb.OffsetCommit, topics: TopicIndex) -> OffsetCommit | 
         topic = topics.by_name.get(entry.topic)
     if topic is None:
         shown = entry.topic or topic_id.hex()
-        return Refusal("UNKNOWN_TOPIC", f"there is no topic {shown}")
+        return ServiceError(Reason.UNKNOWN_TOPIC, f"there is no topic {shown}")
     if entry.partition >= topic.partition_count:
-        return Refusal(
-            "UNKNOWN_PARTITION", f"topic {topic.name} has no partition {entry.partition}"
+        return ServiceError(
+            Reason.UNKNOWN_PARTITION, f"topic {topic.name} has no partition {entry.partition}"
         )
     return OffsetCommit(
         topic.topic_id,
@@ -152,21 +152,21 @@ def offset_commit(entry: pb.OffsetCommit, topics: TopicIndex) -> OffsetCommit | 
 
 def commit_results(
     entries: Sequence[pb.OffsetCommit],
-    commits: Sequence[OffsetCommit | Refusal],
-    outcomes: Iterable[Refusal | None],
+    commits: Sequence[OffsetCommit | ServiceError],
+    outcomes: Iterable[ServiceError | None],
 ) -> list[pb.OffsetCommitResult]:
     """One result per entry. ``outcomes`` has those of the entries that could be converted."""
     remaining = iter(outcomes)
     results = []
     for entry, commit in zip(entries, commits, strict=True):
-        refusal = commit if isinstance(commit, Refusal) else next(remaining)
+        refusal = commit if isinstance(commit, ServiceError) else next(remaining)
         result = pb.OffsetCommitResult(
             topic=entry.topic, topic_id=entry.topic_id, partition=entry.partition
         )
         if isinstance(commit, OffsetCommit):
             result.topic_id = commit.topic_id
         if refusal is not None:
-            result.error = reason_number(refusal.reason)
+            result.error = refusal.reason.number
             result.message = refusal.message
         results.append(result)
     add_advice(results)
@@ -192,11 +192,13 @@ def committed_offset(
 
 
 def group_states(numbers: Iterable[pb.GroupState.ValueType]) -> list[GroupState]:
-    """The states to list. Raises Refusal INVALID_REQUEST for an unknown state."""
+    """The states to list. Raises ServiceError INVALID_REQUEST for an unknown state."""
     try:
         return [_STATE_BY_NUMBER[number] for number in numbers]
     except KeyError as error:
-        raise Refusal("INVALID_REQUEST", f"states: {error.args[0]} is not known") from None
+        raise ServiceError(
+            Reason.INVALID_REQUEST, f"states: {error.args[0]} is not known"
+        ) from None
 
 
 def group_summary(summary: GroupSummary) -> pb.GroupSummary:

@@ -13,6 +13,7 @@ import grpc
 from millstream.record.wire import RawFetchResponse, RawProducePartition, RawProduceRequest
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_metadata.image import OFFSETS_TOPIC, Image
+from millstream_protocol.errors import Reason
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.shards.log_interfaces import (
     LogChunk,
@@ -22,7 +23,6 @@ from millstream_server.coordinator.shards.log_interfaces import (
     WriteLink,
 )
 from millstream_server.runtime.network.channels import NodeChannels
-from millstream_server.runtime.rpc.errors import reason_name
 
 _SERVICE = "/millstream.v1.BrokerService/"
 _READ_TIMEOUT_S = 10.0
@@ -130,14 +130,14 @@ class _BrokerShardLog:
                 if response is grpc.aio.EOF:
                     raise LogUnavailable("the leader ended the fetch")
                 for entry in response.partitions:
-                    if entry.error and reason_name(entry.error) == "OFFSET_OUT_OF_RANGE":
+                    if entry.error and Reason.of_number(entry.error) == Reason.OFFSET_OUT_OF_RANGE:
                         if entry.log_start_offset <= offset:
                             raise LogUnavailable(entry.message)
                         offset = entry.log_start_offset
                         await call.write(self._position(topic_id, offset, 0))
                         continue
                     if entry.error:
-                        raise LogUnavailable(f"{reason_name(entry.error)}: {entry.message}")
+                        raise LogUnavailable(f"{Reason.of_number(entry.error)}: {entry.message}")
                     yield LogChunk(entry.batches, entry.high_watermark, entry.log_start_offset)
                     used = sum(map(len, entry.batches))
                     if used:
@@ -202,7 +202,7 @@ class _BrokerLink:
         return [
             WriteAnswer(
                 result.correlation_id,
-                reason_name(result.error) if result.error else "",
+                Reason.of_number(result.error) if result.error else "",
                 result.message,
             )
             for result in response.results

@@ -15,13 +15,13 @@ from typing import Any
 
 from millstream.record.batch import SEQUENCE_MODULUS
 from millstream_metadata.image import ShardLease
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.groups.state.changes import Result
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.record_codec import encode_record
 from millstream_server.coordinator.groups.state.records import CommittedOffsetRecord
 from millstream_server.coordinator.shards.batches import EncodedRecord, records_batch
 from millstream_server.coordinator.shards.writer import ShardWriter
-from millstream_server.runtime.rpc.errors import ServiceError
 from millstream_server.runtime.system.interfaces import Clock
 
 # Called once, with None when the result and everything before it is stored, else with the error.
@@ -120,13 +120,13 @@ class ShardOutbox:
             for finish in waiting.finish:
                 finish(
                     ServiceError(
-                        "UNAVAILABLE",
+                        Reason.UNAVAILABLE,
                         "the coordinator gave up the shard; the change may have been stored",
                         {"indeterminate": "true"},
                     )
                 )
         for finish in unsent.finish:
-            finish(ServiceError("NOT_COORDINATOR", "the coordinator gave up the shard"))
+            finish(ServiceError(Reason.NOT_COORDINATOR, "the coordinator gave up the shard"))
 
     def _flush(self) -> None:
         self._flush_planned = False

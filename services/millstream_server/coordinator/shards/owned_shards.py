@@ -11,6 +11,7 @@ import structlog
 
 from millstream_metadata.delta import Delta
 from millstream_metadata.image import Image
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.cluster.fresh_images import FreshImages
 from millstream_server.cluster.metadata_plane import NodePlane
 from millstream_server.cluster.topic_lookup import NamedPartitions, lacks_any
@@ -22,7 +23,6 @@ from millstream_server.coordinator.groups.state.topics import TopicIndex, index_
 from millstream_server.coordinator.shards.log_interfaces import ShardLogs
 from millstream_server.coordinator.shards.runtime import ShardPhase, ShardRuntime
 from millstream_server.runtime.identity import NodeIdentity
-from millstream_server.runtime.rpc.errors import ServiceError
 from millstream_server.runtime.system.interfaces import Clock
 
 _log = structlog.get_logger()
@@ -57,13 +57,15 @@ class Shards:
         image = self._cluster.image
         number = image.shard_of_group(group_id)
         if number is None:
-            raise ServiceError("COORDINATOR_LOADING", "no group has been used in this cluster yet")
+            raise ServiceError(
+                Reason.COORDINATOR_LOADING, "no group has been used in this cluster yet"
+            )
         runtime = self._runtimes.get(number)
         if runtime is not None:
             return runtime
         if self._owned_epoch(image, number) is not None and not self._stopping:
-            raise ServiceError("COORDINATOR_LOADING", f"shard {number} is being taken over")
-        raise ServiceError("NOT_COORDINATOR", f"shard {number} belongs to another coordinator")
+            raise ServiceError(Reason.COORDINATOR_LOADING, f"shard {number} is being taken over")
+        raise ServiceError(Reason.NOT_COORDINATOR, f"shard {number} belongs to another coordinator")
 
     async def catch_up(self, wanted: NamedPartitions) -> None:
         """Bring ``topics`` up to date if it lacks one of these topics or partitions, so that a
@@ -74,7 +76,9 @@ class Shards:
         """
         if lacks_any(self._cluster.image, wanted) and not await self._images.catch_up():
             raise ServiceError(
-                "COORDINATOR_LOADING" if self._cluster.in_session() else "NOT_COORDINATOR",
+                Reason.COORDINATOR_LOADING
+                if self._cluster.in_session()
+                else Reason.NOT_COORDINATOR,
                 "this coordinator does not know a topic or partition of the request, and cannot "
                 "reach the controller to check whether it exists",
             )
@@ -89,7 +93,7 @@ class Shards:
         """Raise ServiceError UNKNOWN_GROUP if no group has ever been used in this cluster. Unlike
         joining, asking for a group does not create the topic that stores groups."""
         if self._cluster.image.shard_of_group(group_id) is None:
-            raise ServiceError("UNKNOWN_GROUP", f"there is no group {group_id!r}")
+            raise ServiceError(Reason.UNKNOWN_GROUP, f"there is no group {group_id!r}")
 
     def serving(self) -> Iterator[ShardRuntime]:
         """The shards that are being served."""
@@ -107,7 +111,7 @@ class Shards:
         ServiceError."""
         loading = self.count()[1]
         if loading:  # the list would lack their groups
-            raise ServiceError("COORDINATOR_LOADING", f"{loading} shards are being loaded")
+            raise ServiceError(Reason.COORDINATOR_LOADING, f"{loading} shards are being loaded")
         groups = [
             summary
             for shard in list(self.serving())

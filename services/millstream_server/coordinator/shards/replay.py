@@ -7,6 +7,7 @@ import structlog
 
 from millstream.record.batch import SEQUENCE_MODULUS
 from millstream_metadata.image import ShardLease
+from millstream_protocol.errors import Reason
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.record_codec import UnknownRecordError
 from millstream_server.coordinator.groups.state.records import Record
@@ -94,4 +95,4 @@ class ShardReplay:
 
     def _check_epoch(self, epoch: int) -> None:
         if epoch > self._lease.shard_epoch:
-            raise WriteRefused("INVALID_PRODUCER_EPOCH", "a newer owner took over the shard")
+            raise WriteRefused(Reason.INVALID_PRODUCER_EPOCH, "a newer owner took over the shard")

@@ -19,17 +19,16 @@ from typing import Any, Protocol, TypeVar
 import structlog
 
 from millstream_metadata.image import ShardLease
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.groups.group_shard import GroupShard
 from millstream_server.coordinator.groups.state.changes import AssignmentPush, Moment, Push, Result
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
-from millstream_server.coordinator.groups.state.refusal import Refusal
 from millstream_server.coordinator.groups.state.topics import TopicIndex
 from millstream_server.coordinator.shards.batches import fence_batch
 from millstream_server.coordinator.shards.log_interfaces import LogUnavailable, ShardLog
 from millstream_server.coordinator.shards.outbox import ShardOutbox
 from millstream_server.coordinator.shards.replay import ShardReplay
 from millstream_server.coordinator.shards.writer import ShardWriter, WriteRefused
-from millstream_server.runtime.rpc.errors import ServiceError
 from millstream_server.runtime.system.interfaces import Clock
 
 _log = structlog.get_logger()
@@ -118,12 +117,12 @@ class ShardRuntime:
     def _handle(self, handler: Handler[T], done: Done) -> None:
         try:
             result = handler(self.core, self._now())
-        except Refusal as refusal:
-            failure = ServiceError(refusal.reason, refusal.message)
+        except ServiceError as error:
+            failure = error.with_traceback(None)
             self._outbox.put(Result(None), lambda lost: done(None, lost or failure))
             return
         except Exception as bug:  # noqa: BLE001 - the state cannot be trusted any more
-            done(None, ServiceError("INTERNAL", f"{type(bug).__name__}: {bug}"))
+            done(None, ServiceError(Reason.INTERNAL, f"{type(bug).__name__}: {bug}"))
             self._fail(bug)
             return
         self._outbox.put(result, partial(self._finish, result, done))
@@ -174,15 +173,19 @@ class ShardRuntime:
 
     def _check_serving(self, *, essential: bool) -> None:
         if self.phase is ShardPhase.CLOSED or self._draining:
-            raise ServiceError("NOT_COORDINATOR", f"this node gave up shard {self.lease.shard}")
+            raise ServiceError(
+                Reason.NOT_COORDINATOR, f"this node gave up shard {self.lease.shard}"
+            )
         if self.phase is not ShardPhase.SERVING:
-            raise ServiceError("COORDINATOR_LOADING", f"shard {self.lease.shard} is being loaded")
+            raise ServiceError(
+                Reason.COORDINATOR_LOADING, f"shard {self.lease.shard} is being loaded"
+            )
         if not self._in_session():
             raise ServiceError(
-                "NOT_COORDINATOR", "this coordinator has no session with the controller"
+                Reason.NOT_COORDINATOR, "this coordinator has no session with the controller"
             )
         if not essential and self._outbox.waiting_bytes >= self._config.pending_bytes_max:
-            raise ServiceError("THROTTLED", f"shard {self.lease.shard} is waiting for its log")
+            raise ServiceError(Reason.THROTTLED, f"shard {self.lease.shard} is waiting for its log")
 
     # Taking over and failing
 
@@ -290,10 +293,10 @@ class ShardRuntime:
         streams, self.streams = self.streams, {}
         for stream in streams.values():
             stream.end(
-                ServiceError("NOT_COORDINATOR", f"shard {self.lease.shard} is not served here")
+                ServiceError(Reason.NOT_COORDINATOR, f"shard {self.lease.shard} is not served here")
             )
         for done in self._held.values():
-            done(None, ServiceError("UNAVAILABLE", "the coordinator gave up the shard"))
+            done(None, ServiceError(Reason.UNAVAILABLE, "the coordinator gave up the shard"))
 
     # Results and timers
 
@@ -315,8 +318,8 @@ class ShardRuntime:
         stream = self.streams.get(push.stream)
         if stream is None:
             return
-        if isinstance(push.message, Refusal):
-            stream.end(ServiceError(push.message.reason, push.message.message))
+        if isinstance(push.message, ServiceError):
+            stream.end(push.message)
         else:
             stream.push(push.message)
 

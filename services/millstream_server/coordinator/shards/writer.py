@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 
 import structlog
 
+from millstream_protocol.errors import Reason
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.shards.log_interfaces import (
     LogUnavailable,
@@ -27,29 +28,29 @@ _log = structlog.get_logger()
 # Errors after which the same batch may still be accepted.
 _TRANSIENT = frozenset(
     {
-        "NOT_LEADER",
-        "LEADER_NOT_AVAILABLE",
-        "FENCED_LEADER_EPOCH",
-        "UNKNOWN_LEADER_EPOCH",
-        "NOT_ENOUGH_REPLICAS",
-        "NOT_ENOUGH_REPLICAS_AFTER_APPEND",
-        "UNKNOWN_TOPIC",
-        "UNKNOWN_PARTITION",
-        "INTERNAL",
-        "INTERNAL_TOPIC",
-        "THROTTLED",
-        "TIMED_OUT",
-        "NODE_SHUTTING_DOWN",
-        "STORAGE_ERROR",
-        "DISK_FULL",
-        "LOG_DAMAGED",
-        "UNAVAILABLE",
+        Reason.NOT_LEADER,
+        Reason.LEADER_NOT_AVAILABLE,
+        Reason.FENCED_LEADER_EPOCH,
+        Reason.UNKNOWN_LEADER_EPOCH,
+        Reason.NOT_ENOUGH_REPLICAS,
+        Reason.NOT_ENOUGH_REPLICAS_AFTER_APPEND,
+        Reason.UNKNOWN_TOPIC,
+        Reason.UNKNOWN_PARTITION,
+        Reason.INTERNAL,
+        Reason.INTERNAL_TOPIC,
+        Reason.THROTTLED,
+        Reason.TIMED_OUT,
+        Reason.NODE_SHUTTING_DOWN,
+        Reason.STORAGE_ERROR,
+        Reason.DISK_FULL,
+        Reason.LOG_DAMAGED,
+        Reason.UNAVAILABLE,
     }
 )
 
 
 # Answers for a stored batch. DUPLICATE_SEQUENCE means that it was stored a while ago.
-_STORED = frozenset({"", "DUPLICATE_SEQUENCE"})
+_STORED = frozenset({"", Reason.DUPLICATE_SEQUENCE})
 
 
 class WriteRefused(Exception):

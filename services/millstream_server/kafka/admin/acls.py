@@ -4,8 +4,8 @@ Tools such as MirrorMaker 2 take SECURITY_DISABLED to mean that there are no ACL
 request is not supported at all.
 """
 
+from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_server.kafka.protocol.messages import create_acls, delete_acls, describe_acls
-from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
 from millstream_server.kafka.protocol.route import Call, Route
 
 _CODE = ErrorCode.SECURITY_DISABLED

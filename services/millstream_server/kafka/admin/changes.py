@@ -10,15 +10,14 @@ from typing import Protocol, TypeVar
 from google.protobuf.message import Message
 
 from millstream_metadata.image import Image
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.fresh_images import FreshImages
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.cluster.watch_streams import out_of_touch
-from millstream_server.kafka.protocol.errors import code_of
 from millstream_server.kafka.protocol.route import Call
 from millstream_server.runtime.rpc.audit import audited
-from millstream_server.runtime.rpc.errors import ServiceError
 
 T = TypeVar("T")
 
@@ -62,7 +61,9 @@ class Change:
         """Raises ServiceError TIMED_OUT if no time is left."""
         left_ms = round((self._deadline_s - asyncio.get_running_loop().time()) * 1000)
         if left_ms <= 0:
-            raise ServiceError("TIMED_OUT", "the request's time was over before this was begun")
+            raise ServiceError(
+                Reason.TIMED_OUT, "the request's time was over before this was begun"
+            )
         return left_ms
 
     def topic_name(self, topic_id: bytes) -> str:
@@ -73,7 +74,7 @@ class Change:
     def _check_in_touch(self) -> None:
         if not self._plane.in_touch():
             # After this error clients look for another node.
-            raise ServiceError("NOT_CONTROLLER", out_of_touch().message)
+            raise ServiceError(Reason.NOT_CONTROLLER, out_of_touch().message)
 
 
 class Changes:
@@ -106,7 +107,7 @@ def errors_into(*results: Result) -> Iterator[None]:
         yield
     except ServiceError as error:
         for result in results:
-            result.error_code, result.error_message = code_of(error.reason), error.message
+            result.error_code, result.error_message = error.reason.kafka_code, error.message
 
 
 def counted(parts: Iterable[T], key: Callable[[T], Hashable]) -> list[tuple[T, int]]:
@@ -119,13 +120,15 @@ def counted(parts: Iterable[T], key: Callable[[T], Hashable]) -> list[tuple[T, i
 def check_once(count: int, what: str) -> None:
     """Raises ServiceError if a request names something more than once."""
     if count > 1:
-        raise ServiceError("INVALID_REQUEST", f"the request names {what} {count} times")
+        raise ServiceError(Reason.INVALID_REQUEST, f"the request names {what} {count} times")
 
 
 def check_replica_ids(node_ids: Iterable[int]) -> None:
     """Raises ServiceError for lists that a twin cannot carry. The controller checks the rest."""
     lowest = min(node_ids, default=None)
     if lowest is None:
-        raise ServiceError("INVALID_REPLICA_ASSIGNMENT", "a partition needs at least one replica")
+        raise ServiceError(
+            Reason.INVALID_REPLICA_ASSIGNMENT, "a partition needs at least one replica"
+        )
     if lowest < 0:
-        raise ServiceError("INVALID_REPLICA_ASSIGNMENT", f"there is no broker {lowest}")
+        raise ServiceError(Reason.INVALID_REPLICA_ASSIGNMENT, f"there is no broker {lowest}")

@@ -8,6 +8,7 @@ from millstream.v1 import metadata_service_pb2 as public
 from millstream_metadata import topic_config
 from millstream_metadata.image import Image, TopicState
 from millstream_metadata.stored_configs import as_set
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.fresh_images import FreshImages
@@ -18,7 +19,6 @@ from millstream_server.kafka.protocol.messages import alter_configs as whole
 from millstream_server.kafka.protocol.messages import describe_configs as describe
 from millstream_server.kafka.protocol.messages import incremental_alter_configs as incremental
 from millstream_server.kafka.protocol.route import Call, Route
-from millstream_server.runtime.rpc.errors import ServiceError
 
 # Kafka's numbers for kinds of resources, and for operations on a key.
 _TOPIC, _BROKER = 2, 4
@@ -79,7 +79,7 @@ class Configs:
             return []
         if name != str(self._node_id):
             raise ServiceError(
-                "INVALID_REQUEST", f"this is node {self._node_id}, not {name!r}: ask that one"
+                Reason.INVALID_REQUEST, f"this is node {self._node_id}, not {name!r}: ask that one"
             )
         return node_entries(self._config, image)
 
@@ -107,14 +107,16 @@ class Configs:
         """The key's value after the operation."""
         operation = asked.config_operation
         if operation not in (_SET, _APPEND, _SUBTRACT):
-            raise ServiceError("INVALID_REQUEST", f"there is no operation {operation}")
+            raise ServiceError(Reason.INVALID_REQUEST, f"there is no operation {operation}")
         if asked.value is None:
-            raise ServiceError("INVALID_REQUEST", f"{asked.name} has no value")
+            raise ServiceError(Reason.INVALID_REQUEST, f"{asked.name} has no value")
         if operation == _SET:
             return asked.value
         key = topic_config.TOPIC_CONFIG_KEYS.get(asked.name)
         if key is None or not key.several:
-            raise ServiceError("INVALID_CONFIG", f"{asked.name} is not a list that can be changed")
+            raise ServiceError(
+                Reason.INVALID_CONFIG, f"{asked.name} is not a list that can be changed"
+            )
         values = topic_config.effective(topic.configs, self._config.topic_configs)
         now = _words(values.get(key.name, key.default))
         given = _words(asked.value)
@@ -149,7 +151,7 @@ def _words(text: str) -> list[str]:
 
 def _check_kind(kind: int) -> None:
     if kind not in (_TOPIC, _BROKER):
-        raise ServiceError("INVALID_REQUEST", "only topics and brokers have a configuration")
+        raise ServiceError(Reason.INVALID_REQUEST, "only topics and brokers have a configuration")
 
 
 def _check_alteration(
@@ -165,7 +167,8 @@ def _check_alteration(
     # Removing what was never set is fine: Kafka's tool does so after every reassignment.
     if resource.resource_type == _BROKER and sets:
         raise ServiceError(
-            "INVALID_REQUEST", "a running node cannot be configured: change its file and restart it"
+            Reason.INVALID_REQUEST,
+            "a running node cannot be configured: change its file and restart it",
         )
 
 

@@ -14,9 +14,9 @@ from contextlib import suppress
 
 from millstream_metadata.delta import Delta
 from millstream_metadata.image import Image, NodeState, TopicState
+from millstream_protocol.errors import ServiceError
 from millstream_server.cluster.dead_nodes import DeadNodes
 from millstream_server.cluster.metadata_plane import MetadataPlane
-from millstream_server.runtime.rpc.errors import ServiceError
 
 # librdkafka asks once a second while its leader is down.
 _LISTED_S = 3.0

@@ -11,8 +11,9 @@ import structlog
 
 from millstream_metadata.delta import Delta
 from millstream_metadata.image import OFFSETS_TOPIC, Image
-from millstream_metadata.refusal import Refused
 from millstream_metadata.topic_name import check_topic_name
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_server.cluster.dead_nodes import DeadNodes
 from millstream_server.cluster.fresh_images import FreshImages
 from millstream_server.cluster.metadata_plane import MetadataPlane
@@ -21,11 +22,8 @@ from millstream_server.kafka.admin import listing
 from millstream_server.kafka.admin.departures import Departures
 from millstream_server.kafka.protocol.encoding.api import Api
 from millstream_server.kafka.protocol.encoding.wire import NO_UUID, Pieces
-from millstream_server.kafka.protocol.errors import code_of
 from millstream_server.kafka.protocol.messages import describe_cluster, metadata
-from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
 from millstream_server.kafka.protocol.route import Call, Route
-from millstream_server.runtime.rpc.errors import ServiceError
 
 _log = structlog.get_logger()
 # Longest time that one request spends creating topics. The client asks again for the rest.
@@ -168,8 +166,8 @@ class Discovery:
                     for name in names:
                         await auto_create(self._plane, name)
         except ServiceError as error:
-            if error.reason == "UNKNOWN_TOPIC" or error.reason.startswith("INVALID_"):
-                return code_of(error.reason)
+            if error.reason == Reason.UNKNOWN_TOPIC or error.reason.startswith("INVALID_"):
+                return error.reason.kafka_code
         return ErrorCode.LEADER_NOT_AVAILABLE
 
     def _report_missing_listeners(self) -> None:
@@ -222,7 +220,7 @@ def _why_missing(wanted: _Wanted) -> ErrorCode:
         return ErrorCode.UNKNOWN_TOPIC_ID
     try:
         check_topic_name(wanted)
-    except Refused:
+    except ServiceError:
         return ErrorCode.INVALID_TOPIC_EXCEPTION
     return ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 

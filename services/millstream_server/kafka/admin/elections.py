@@ -5,6 +5,8 @@ from collections.abc import Iterable
 from millstream.v1 import metadata_service_pb2 as public
 from millstream_metadata.decide_elections import ELECTIONS_MAX
 from millstream_metadata.image import Image
+from millstream_protocol.errors import ServiceError
+from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.kafka.admin.changes import Change, Changes, errors_into
 from millstream_server.kafka.admin.partition_results import (
@@ -14,16 +16,13 @@ from millstream_server.kafka.admin.partition_results import (
     find_partition,
     portions,
 )
-from millstream_server.kafka.protocol.errors import code_of
 from millstream_server.kafka.protocol.messages.elect_leaders import (
     ElectLeadersRequest,
     ElectLeadersResponse,
     PartitionResult,
     ReplicaElectionResult,
 )
-from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
 from millstream_server.kafka.protocol.route import Call
-from millstream_server.runtime.rpc.errors import ServiceError
 
 _PREFERRED, _UNCLEAN = 0, 1
 _KINDS = {_PREFERRED: public.ELECTION_KIND_PREFERRED, _UNCLEAN: public.ELECTION_KIND_UNCLEAN}
@@ -45,7 +44,7 @@ async def elect_leaders(
         try:
             places = _in_need(change.image, kind)
         except ServiceError as error:
-            return ElectLeadersResponse(error_code=code_of(error.reason))
+            return ElectLeadersResponse(error_code=error.reason.kafka_code)
     results = {place: PartitionResult(partition_id=place[1]) for place in places}
     targets = {}
     for place, result in results.items():

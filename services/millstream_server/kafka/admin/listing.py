@@ -6,7 +6,7 @@ Coordinators count as brokers, because clients keep connections only to nodes th
 from collections.abc import Collection, Sequence
 
 from millstream_metadata.image import Image, NodeState, TopicState
-from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
+from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_server.kafka.protocol.messages.metadata import (
     MetadataResponsePartition,
     MetadataResponseTopic,

@@ -6,6 +6,8 @@ from collections.abc import Iterable
 
 from millstream.v1 import broker_service_pb2 as public
 from millstream_metadata import topic_config
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_server.broker.admin import log_dirs
 from millstream_server.broker.app import BrokerApp
 from millstream_server.cluster.config import ClusterConfig
@@ -17,12 +19,9 @@ from millstream_server.kafka.admin.partition_results import (
     find_partition,
     portions,
 )
-from millstream_server.kafka.protocol.errors import code_of
 from millstream_server.kafka.protocol.messages import delete_records as delete
 from millstream_server.kafka.protocol.messages import describe_log_dirs as describe
-from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
 from millstream_server.kafka.protocol.route import Call, Route
-from millstream_server.runtime.rpc.errors import ServiceError, reason_name
 
 # In place of an offset: all records.
 _HIGH_WATERMARK = -1
@@ -74,10 +73,10 @@ class Logs:
             try:
                 answers = list((await self._delete(change, portion.values())).results)
             except ServiceError as error:
-                answers = [public.RecordDeletionResult(error=error.number)] * len(portion)
+                answers = [public.RecordDeletionResult(error=error.reason.number)] * len(portion)
             for place, answer in zip(portion, answers, strict=True):
                 if answer.error:
-                    results[place].error_code = code_of(reason_name(answer.error))
+                    results[place].error_code = Reason.of_number(answer.error).kafka_code
                 else:
                     results[place].low_watermark = answer.log_start_offset
         return delete.DeleteRecordsResponse(
@@ -92,7 +91,7 @@ class Logs:
         try:
             topic = image.topics[find_partition(image, place)[0]]
         except ServiceError as error:
-            return code_of(error.reason)
+            return error.reason.kafka_code
         if offset < _HIGH_WATERMARK:
             return ErrorCode.OFFSET_OUT_OF_RANGE
         # Kafka's programs count on this refusal to protect the last values of keys.
@@ -108,12 +107,14 @@ class Logs:
 
         async def work() -> public.DeleteRecordsResponse:
             if self._broker is None:
-                raise ServiceError("NOT_LEADER", "this node only coordinates groups")
+                raise ServiceError(Reason.NOT_LEADER, "this node only coordinates groups")
             try:
                 async with asyncio.timeout(change.left_ms() / 1000):
                     return await self._broker.offsets.delete_records(twin)
             except TimeoutError:
-                raise ServiceError("TIMED_OUT", "not all replicas have deleted in time") from None
+                raise ServiceError(
+                    Reason.TIMED_OUT, "not all replicas have deleted in time"
+                ) from None
 
         return await change.audited("DeleteRecords", twin, work)
 

@@ -5,9 +5,8 @@ from typing import TypeVar
 
 from millstream.v1 import metadata_service_pb2 as public
 from millstream_metadata.image import Image, PartitionState
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.kafka.admin.changes import Result
-from millstream_server.kafka.protocol.errors import code_of
-from millstream_server.runtime.rpc.errors import ServiceError, reason_name
 
 T = TypeVar("T")
 # A topic's name and the number of one of its partitions.
@@ -21,7 +20,7 @@ def find_partition(image: Image, place: Place) -> tuple[bytes, PartitionState]:
     partition = image.partition(topic_id, number)
     if partition is None:
         # Without the name, which may be long, and would be repeated for each partition.
-        raise ServiceError("UNKNOWN_PARTITION", "there is no such topic or partition")
+        raise ServiceError(Reason.UNKNOWN_PARTITION, "there is no such topic or partition")
     return topic_id, partition
 
 
@@ -39,7 +38,7 @@ def copy_errors(
     """Give each result the error of the controller's answer at the same position."""
     for answer, result in zip(answers, results, strict=True):
         if answer.error:
-            result.error_code = code_of(reason_name(answer.error))
+            result.error_code = Reason.of_number(answer.error).kafka_code
             result.error_message = answer.message
 
 

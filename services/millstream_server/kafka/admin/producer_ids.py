@@ -3,16 +3,16 @@
 import structlog
 
 from millstream.v1 import metadata_service_pb2 as public
+from millstream_protocol.errors import ServiceError
+from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_protocol.shortening import shortened
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.cluster.metadata_plane import MetadataPlane
-from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
 from millstream_server.kafka.protocol.messages.init_producer_id import (
     InitProducerIdRequest,
     InitProducerIdResponse,
 )
 from millstream_server.kafka.protocol.route import Call
-from millstream_server.runtime.rpc.errors import ServiceError
 
 _log = structlog.get_logger()
 _TIMEOUT_MS = 5_000

@@ -5,13 +5,12 @@ because the other nodes follow the image and not the log.
 """
 
 from millstream.v1 import metadata_service_pb2 as public
+from millstream_protocol.errors import ServiceError
+from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_server.cluster.metadata_plane import MetadataPlane
-from millstream_server.kafka.protocol.errors import code_of
 from millstream_server.kafka.protocol.messages import describe_quorum as describe
-from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
 from millstream_server.kafka.protocol.route import Call
 from millstream_server.runtime.network.addresses import split_address
-from millstream_server.runtime.rpc.errors import ServiceError
 
 _TOPIC = "__cluster_metadata"
 _UNKNOWN = -1
@@ -31,7 +30,7 @@ async def describe_quorum(
     try:
         quorum = (await plane.describe_quorum()).quorum
     except ServiceError as error:
-        return describe.DescribeQuorumResponse(code_of(error.reason), error.message)
+        return describe.DescribeQuorumResponse(error.reason.kafka_code, error.message)
     return describe.DescribeQuorumResponse(
         topics=[describe.TopicData(_TOPIC, [_partition(quorum)])],
         nodes=[

@@ -5,6 +5,8 @@ from collections.abc import Iterable, Sequence
 from millstream.v1 import metadata_service_pb2 as public
 from millstream_metadata.decide_reassignments import REASSIGNMENTS_MAX
 from millstream_metadata.image import Image
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.cluster.fresh_images import FreshImages
 from millstream_server.cluster.metadata_plane import MetadataPlane
@@ -18,9 +20,7 @@ from millstream_server.kafka.admin.partition_results import (
 )
 from millstream_server.kafka.protocol.messages import alter_partition_reassignments as alter
 from millstream_server.kafka.protocol.messages import list_partition_reassignments as ongoing
-from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
 from millstream_server.kafka.protocol.route import Call
-from millstream_server.runtime.rpc.errors import ServiceError
 
 
 async def alter_reassignments(
@@ -61,7 +61,7 @@ def _move(
         check_replica_ids(replicas)
         if not any_factor and len(replicas) != len(partition.target):
             raise ServiceError(
-                "INVALID_REPLICATION_FACTOR",
+                Reason.INVALID_REPLICATION_FACTOR,
                 f"the request does not allow to go from {len(partition.target)} replicas to "
                 f"{len(replicas)}",
             )

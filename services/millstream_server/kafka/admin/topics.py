@@ -5,6 +5,8 @@ from functools import partial
 from operator import attrgetter
 
 from millstream.v1 import metadata_service_pb2 as public
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 from millstream_server.cluster.topic_lookup import topic_by_id, topic_by_name
@@ -21,9 +23,7 @@ from millstream_server.kafka.protocol.encoding.wire import NO_UUID
 from millstream_server.kafka.protocol.messages import create_partitions as grow
 from millstream_server.kafka.protocol.messages import create_topics as create
 from millstream_server.kafka.protocol.messages import delete_topics as delete
-from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
 from millstream_server.kafka.protocol.route import Call, Route
-from millstream_server.runtime.rpc.errors import ServiceError
 
 # In place of a number of partitions or replicas: as configured, or as the assignments have.
 _NOT_GIVEN = -1
@@ -121,7 +121,7 @@ async def _create(
         _check_numbers(asked)
         for one in asked.configs:
             if one.value is None:
-                raise ServiceError("INVALID_CONFIG", f"{one.name} has no value")
+                raise ServiceError(Reason.INVALID_CONFIG, f"{one.name} has no value")
         write = pb.ExecuteRequest(create_topic=twin)
         if chosen:
             replicas = _assignments(one.broker_ids for one in chosen)
@@ -134,28 +134,29 @@ async def _create(
 
 def _check_numbers(asked: create.CreatableTopic) -> None:
     for number, reason, what in (
-        (asked.replication_factor, "INVALID_REPLICATION_FACTOR", "replicas"),
-        (asked.num_partitions, "INVALID_PARTITION_COUNT", "partitions"),
+        (asked.replication_factor, Reason.INVALID_REPLICATION_FACTOR, "replicas"),
+        (asked.num_partitions, Reason.INVALID_PARTITION_COUNT, "partitions"),
     ):
         if number == _NOT_GIVEN:
             continue
         if asked.assignments:
             raise ServiceError(
-                "INVALID_REQUEST", f"with assignments, the number of {what} must be -1"
+                Reason.INVALID_REQUEST, f"with assignments, the number of {what} must be -1"
             )
         if number < 1:
             raise ServiceError(reason, f"{number} {what}: give at least 1, or -1 for the default")
     numbers = sorted(one.partition_index for one in asked.assignments)
     if numbers != list(range(len(numbers))):
         raise ServiceError(
-            "INVALID_REPLICA_ASSIGNMENT", "number the partitions from 0, without gaps or repeats"
+            Reason.INVALID_REPLICA_ASSIGNMENT,
+            "number the partitions from 0, without gaps or repeats",
         )
 
 
 async def _delete(change: Change, asked: delete.DeleteTopicState) -> tuple[str, bytes]:
     """Returns the name and the id that the topic had."""
     if (asked.name is None) == (asked.topic_id == NO_UUID):
-        raise ServiceError("INVALID_REQUEST", "give either the name or the id of a topic")
+        raise ServiceError(Reason.INVALID_REQUEST, "give either the name or the id of a topic")
     if asked.name is None:
         topic = topic_by_id(change.image, asked.topic_id)
     else:

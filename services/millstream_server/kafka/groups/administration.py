@@ -3,6 +3,7 @@
 from functools import partial
 
 from millstream.v1 import group_coordinator_service_pb2 as pb
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.groups.group_shard import GroupShard
 from millstream_server.coordinator.groups.handlers.group_requests import GroupSummary, classic_type
 from millstream_server.coordinator.groups.state.changes import Moment, Result
@@ -13,7 +14,6 @@ from millstream_server.coordinator.groups.state.consumer_protocol import (
 )
 from millstream_server.coordinator.groups.state.group import Group, GroupState
 from millstream_server.coordinator.groups.state.records import Partitions, by_topic
-from millstream_server.coordinator.groups.state.refusal import Refusal
 from millstream_server.coordinator.groups.state.topics import TopicIndex
 from millstream_server.kafka.groups.errors import code_for
 from millstream_server.kafka.groups.local_groups import LocalGroups, each
@@ -47,7 +47,7 @@ async def list_groups(
     """The groups of this node; clients ask all nodes."""
     try:
         summaries = await groups.summaries()
-    except Refusal as refusal:
+    except ServiceError as refusal:
         return ListGroupsResponse(error_code=code_for(refusal))
     states = {name.strip().lower() for name in request.states_filter}
     types = {name.strip().lower() for name in request.types_filter}
@@ -82,8 +82,8 @@ async def describe(
             found = await groups.call(
                 group_id, partial(_as_classic_group, group_id), allow_empty_id=True
             )
-        except Refusal as refusal:
-            unknown = refusal.reason == "UNKNOWN_GROUP"
+        except ServiceError as refusal:
+            unknown = refusal.reason == Reason.UNKNOWN_GROUP
             found = classic.DescribedGroup(group_id=group_id, group_state="Dead" if unknown else "")
             if not unknown or call.version >= 6:
                 found.error_code, found.error_message = code_for(refusal), refusal.message
@@ -146,7 +146,7 @@ async def describe_consumers(
     async def answer(group_id: str) -> consumer.DescribedGroup:
         try:
             found = await groups.call(group_id, partial(_consumer_group, group_id))
-        except Refusal as refusal:
+        except ServiceError as refusal:
             return consumer.DescribedGroup(
                 group_id=group_id, error_code=code_for(refusal), error_message=refusal.message
             )
@@ -163,7 +163,7 @@ def _consumer_group(
 ) -> Result[consumer.DescribedGroup]:
     group = core.groups.known(group_id)
     if classic_type(group) is not None:
-        raise Refusal("UNKNOWN_GROUP", f"group {group_id!r} is a classic group")
+        raise ServiceError(Reason.UNKNOWN_GROUP, f"group {group_id!r} is a classic group")
     members = [
         consumer.Member(
             member_id=member_id,
@@ -220,7 +220,7 @@ async def delete(
                 call,
                 allow_empty_id=True,
             )
-        except Refusal as refusal:
+        except ServiceError as refusal:
             return DeletableGroupResult(group_id=group_id, error_code=code_for(refusal))
         return DeletableGroupResult(group_id=group_id)
 

@@ -1,5 +1,7 @@
 """JoinGroup, SyncGroup, Heartbeat and LeaveGroup."""
 
+from millstream_protocol.errors import ServiceError
+from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_server.coordinator.groups.group_shard import GroupShard
 from millstream_server.coordinator.groups.handlers.classic_membership import (
     ClassicJoin,
@@ -7,12 +9,10 @@ from millstream_server.coordinator.groups.handlers.classic_membership import (
     Sender,
 )
 from millstream_server.coordinator.groups.handlers.classic_rebalancing import Joined, Synced
-from millstream_server.coordinator.groups.state.changes import Moment, Reason, Result
+from millstream_server.coordinator.groups.state.changes import AssignmentReason, Moment, Result
 from millstream_server.coordinator.groups.state.records import ClassicMember, MemberMetadata
-from millstream_server.coordinator.groups.state.refusal import Refusal
 from millstream_server.kafka.groups.errors import code_for
 from millstream_server.kafka.groups.local_groups import LocalGroups, each
-from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
 from millstream_server.kafka.protocol.messages.heartbeat import HeartbeatRequest, HeartbeatResponse
 from millstream_server.kafka.protocol.messages.join_group import (
     JoinGroupRequest,
@@ -57,7 +57,7 @@ async def join(groups: LocalGroups, request: JoinGroupRequest, call: Call) -> Jo
             request.group_id,
             lambda ticket: lambda core, now: core.classic.join(checked, ticket, now),
         )
-    except Refusal as refusal:
+    except ServiceError as refusal:
         groups.refusals.tell(refusal, request.group_id, call)
         return _not_joined(code_for(refusal), request.member_id, call)
     if isinstance(reply, IdGiven):
@@ -95,7 +95,7 @@ async def sync(groups: LocalGroups, request: SyncGroupRequest, call: Call) -> Sy
                 )
             ),
         )
-    except Refusal as refusal:
+    except ServiceError as refusal:
         groups.refusals.tell(refusal, request.group_id, call)
         return SyncGroupResponse(error_code=_code_without_loading(refusal))
     return SyncGroupResponse(
@@ -113,7 +113,7 @@ async def heartbeat(
             lambda core, now: core.classic.heartbeat(_sender(request), now),
             essential=True,
         )
-    except Refusal as refusal:
+    except ServiceError as refusal:
         return HeartbeatResponse(error_code=_code_without_loading(refusal))
     return HeartbeatResponse(error_code=ErrorCode.REBALANCE_IN_PROGRESS if must_join else 0)
 
@@ -135,7 +135,7 @@ async def leave(groups: LocalGroups, request: LeaveGroupRequest, call: Call) -> 
         )
         try:
             await groups.call(request.group_id, handler)
-        except Refusal as refusal:
+        except ServiceError as refusal:
             answer.error_code = code_for(refusal)
         return answer
 
@@ -147,12 +147,12 @@ async def leave(groups: LocalGroups, request: LeaveGroupRequest, call: Call) -> 
     return LeaveGroupResponse(error_code=next(failures, 0), members=members)
 
 
-def _reason_to_leave(member: MemberIdentity) -> Reason:
+def _reason_to_leave(member: MemberIdentity) -> AssignmentReason:
     """Since KIP-800 a client may give its reason as free text. Java's is "consumer poll timeout has
     expired."."""
     text = (member.reason or "").lower()
     overdue = "poll timeout" in text or "max.poll.interval" in text
-    return Reason.POLL_INTERVAL_EXCEEDED if overdue else Reason.MEMBER_LEFT
+    return AssignmentReason.POLL_INTERVAL_EXCEEDED if overdue else AssignmentReason.MEMBER_LEFT
 
 
 def _not_joined(code: ErrorCode, member_id: str, call: Call) -> JoinGroupResponse:
@@ -165,7 +165,7 @@ def _sender(request: SyncGroupRequest | HeartbeatRequest) -> Sender:
     return Sender(request.group_id, request.member_id, request.generation_id, instance_id)
 
 
-def _code_without_loading(refusal: Refusal) -> ErrorCode:
+def _code_without_loading(refusal: ServiceError) -> ErrorCode:
     """Kafka never tells syncs and heartbeats that it is loading, and clients take that as fatal."""
     code = code_for(refusal)
     loading = code is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS

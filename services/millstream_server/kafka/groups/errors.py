@@ -4,43 +4,37 @@ import asyncio
 
 import structlog
 
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_protocol.shortening import shortened
-from millstream_server.coordinator.groups.state.refusal import Refusal
-from millstream_server.kafka.protocol.errors import code_of
-from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
 from millstream_server.kafka.protocol.route import Call
 
 _log = structlog.get_logger()
 
 _CODES = {
-    "ILLEGAL_GENERATION": ErrorCode.ILLEGAL_GENERATION,
-    "INCONSISTENT_GROUP_PROTOCOL": ErrorCode.INCONSISTENT_GROUP_PROTOCOL,
-    "INVALID_REGULAR_EXPRESSION": ErrorCode.INVALID_REGULAR_EXPRESSION,
-    "INVALID_SESSION_TIMEOUT": ErrorCode.INVALID_SESSION_TIMEOUT,
-    "REBALANCE_IN_PROGRESS": ErrorCode.REBALANCE_IN_PROGRESS,
     # Members give up after the codes that producers get for these.
-    "THROTTLED": ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,
-    "UNAVAILABLE": ErrorCode.NOT_COORDINATOR,
+    Reason.THROTTLED: ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,
+    Reason.UNAVAILABLE: ErrorCode.NOT_COORDINATOR,
 }
 # Refusals that do not pass by themselves.
 _LASTING = frozenset(
     {
-        "GROUP_FULL",
-        "INCONSISTENT_GROUP_PROTOCOL",
-        "INVALID_REQUEST",
-        "INVALID_SESSION_TIMEOUT",
-        "REQUEST_TOO_LARGE",
-        "THROTTLED",
-        "UNKNOWN_GROUP",
+        Reason.GROUP_FULL,
+        Reason.INCONSISTENT_GROUP_PROTOCOL,
+        Reason.INVALID_REQUEST,
+        Reason.INVALID_SESSION_TIMEOUT,
+        Reason.REQUEST_TOO_LARGE,
+        Reason.THROTTLED,
+        Reason.UNKNOWN_GROUP,
     }
 )
 _QUIET_S = 60
 _LINES_MAX = 100
 
 
-def code_for(refusal: Refusal) -> ErrorCode:
+def code_for(refusal: ServiceError) -> ErrorCode:
     """The code with which a refusal is answered."""
-    return _CODES.get(refusal.reason) or code_of(refusal.reason)
+    return _CODES.get(refusal.reason) or refusal.reason.kafka_code
 
 
 class RefusalLog:
@@ -50,7 +44,7 @@ class RefusalLog:
         self._told: set[tuple[str, str]] = set()
         self._until_s = 0.0
 
-    def tell(self, refusal: Refusal, group_id: str, call: Call) -> None:
+    def tell(self, refusal: ServiceError, group_id: str, call: Call) -> None:
         """Say why a member was refused, if somebody has to do something about it."""
         now_s = asyncio.get_running_loop().time()
         if now_s >= self._until_s:

@@ -7,18 +7,18 @@ from collections.abc import Sequence
 import structlog
 
 from millstream_metadata.image import Image, ShardLease
+from millstream_protocol.errors import ServiceError
+from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_protocol.shortening import shortened
 from millstream_server.cluster.coordinators import coordinator_of, ensure_shards
 from millstream_server.cluster.dead_nodes import DeadNodes
 from millstream_server.cluster.metadata_plane import MetadataPlane
-from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
 from millstream_server.kafka.protocol.messages.find_coordinator import (
     Coordinator,
     FindCoordinatorRequest,
     FindCoordinatorResponse,
 )
 from millstream_server.kafka.protocol.route import Call
-from millstream_server.runtime.rpc.errors import ServiceError
 
 _log = structlog.get_logger()
 _GROUP = 0

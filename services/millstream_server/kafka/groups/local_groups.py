@@ -11,6 +11,7 @@ from typing import Any, TypeVar
 from google.protobuf.message import Message
 
 from millstream.transport.client_tasks import start_subtask
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.cluster.topic_lookup import NamedPartitions
 from millstream_server.coordinator.app import CoordinatorApp
@@ -18,25 +19,23 @@ from millstream_server.coordinator.groups.group_shard import GroupShard
 from millstream_server.coordinator.groups.handlers.admission import Admission
 from millstream_server.coordinator.groups.handlers.group_requests import GroupSummary
 from millstream_server.coordinator.groups.state.changes import Moment, Result
-from millstream_server.coordinator.groups.state.refusal import Refusal
 from millstream_server.coordinator.shards.runtime import Handler, ShardRuntime
 from millstream_server.kafka.groups.errors import RefusalLog
 from millstream_server.kafka.protocol.route import Call
 from millstream_server.runtime.rpc.audit import audited
-from millstream_server.runtime.rpc.errors import ServiceError
 
 T = TypeVar("T")
 Item = TypeVar("Item")
 
 # How long a request waits after each of the errors that say that nothing was changed. The node that
 # named this one as coordinator may have had a newer image.
-_WAIT_S = {"COORDINATOR_LOADING": 2.0, "NOT_COORDINATOR": 0.05}
+_WAIT_S = {Reason.COORDINATOR_LOADING: 2.0, Reason.NOT_COORDINATOR: 0.05}
 _POLL_S = 0.02
 _AT_ONCE = 200
 
 
 class LocalGroups:
-    """The groups of this node's coordinator, if it has one. All methods raise Refusal."""
+    """The groups of this node's coordinator, if it has one. All methods raise ServiceError."""
 
     def __init__(self, plane: MetadataPlane, coordinator: CoordinatorApp | None) -> None:
         self.refusals = RefusalLog()
@@ -50,10 +49,7 @@ class LocalGroups:
 
     async def catch_up(self, wanted: NamedPartitions) -> None:
         """Bring the coordinator's topics up to date if they lack one of these partitions."""
-        try:
-            await self._own_coordinator().shards.catch_up(wanted)
-        except ServiceError as error:
-            raise Refusal(error.reason, error.message) from None
+        await self._own_coordinator().shards.catch_up(wanted)
 
     async def call(
         self,
@@ -108,12 +104,12 @@ class LocalGroups:
 
     def _own_coordinator(self) -> CoordinatorApp:
         if self._coordinator is None:
-            raise Refusal("NOT_COORDINATOR", "this node is not a group coordinator")
+            raise ServiceError(Reason.NOT_COORDINATOR, "this node is not a group coordinator")
         return self._coordinator
 
     def _shard(self, group_id: str) -> ShardRuntime:
         if not self._plane.image.shards:  # looking for the coordinator creates them
-            raise ServiceError("NOT_COORDINATOR", "no group has been used in this cluster yet")
+            raise ServiceError(Reason.NOT_COORDINATOR, "no group has been used in this cluster yet")
         return self._own_coordinator().shards.of_group(group_id)
 
 
@@ -131,7 +127,7 @@ def _refusal_as_reply(handler: Handler[T], core: GroupShard, now: Moment) -> Res
     """The shard would make a ServiceError of a refusal, which cannot have Kafka's own reasons."""
     try:
         return handler(core, now)
-    except Refusal as refusal:
+    except ServiceError as refusal:
         return Result(refusal)
 
 
@@ -143,9 +139,9 @@ async def _outcome(attempt: Callable[[], Awaitable[T]]) -> T:
             reply = await attempt()
         except ServiceError as error:
             if now_s() - start_s >= _WAIT_S.get(error.reason, 0):
-                raise Refusal(error.reason, error.message) from None
+                raise
             await asyncio.sleep(_POLL_S)
         else:
-            if isinstance(reply, Refusal):
+            if isinstance(reply, ServiceError):
                 raise reply
             return reply

@@ -6,6 +6,8 @@ from functools import partial
 from typing import Any
 
 from millstream.v1 import group_coordinator_service_pb2 as pb
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_server.coordinator.groups.group_shard import GroupShard
 from millstream_server.coordinator.groups.handlers.classic_membership import Sender
 from millstream_server.coordinator.groups.handlers.group_requests import classic_type
@@ -13,14 +15,11 @@ from millstream_server.coordinator.groups.state.changes import Moment, Result
 from millstream_server.coordinator.groups.state.committed_offsets import OffsetCommit
 from millstream_server.coordinator.groups.state.consumer_protocol import CONSUMER
 from millstream_server.coordinator.groups.state.records import CommittedOffset, Partition
-from millstream_server.coordinator.groups.state.refusal import Refusal
 from millstream_server.coordinator.groups.state.topics import TopicIndex
 from millstream_server.kafka.groups.errors import code_for
 from millstream_server.kafka.groups.local_groups import LocalGroups, each
 from millstream_server.kafka.protocol.messages import offset_commit, offset_delete, offset_fetch
-from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
 from millstream_server.kafka.protocol.route import Call
-from millstream_server.runtime.rpc.errors import reason_number
 
 # (topic name, partition number)
 _Place = tuple[str, int]
@@ -31,12 +30,12 @@ _EPOCH_MAX = (1 << 31) - 1
 _NAME_CUT = 250
 # Kafka's codes for a commit that is refused as a whole, and for one of its offsets.
 _COMMIT_CODES = {
-    "GROUP_NOT_EMPTY": ErrorCode.UNKNOWN_MEMBER_ID,
-    "REQUEST_TOO_LARGE": ErrorCode.INVALID_COMMIT_OFFSET_SIZE,
+    Reason.GROUP_NOT_EMPTY: ErrorCode.UNKNOWN_MEMBER_ID,
+    Reason.REQUEST_TOO_LARGE: ErrorCode.INVALID_COMMIT_OFFSET_SIZE,
 }
 _OFFSET_CODES = {
-    "INVALID_REQUEST": ErrorCode.OFFSET_METADATA_TOO_LARGE,
-    "THROTTLED": ErrorCode.INVALID_COMMIT_OFFSET_SIZE,
+    Reason.INVALID_REQUEST: ErrorCode.OFFSET_METADATA_TOO_LARGE,
+    Reason.THROTTLED: ErrorCode.INVALID_COMMIT_OFFSET_SIZE,
 }
 
 
@@ -53,7 +52,7 @@ async def commit(
             for topic in request.topics
         )
         codes = await groups.call(request.group_id, partial(_commit, request), allow_empty_id=True)
-    except Refusal as refusal:
+    except ServiceError as refusal:
         otherwise = _COMMIT_CODES.get(refusal.reason) or code_for(refusal)
     return offset_commit.OffsetCommitResponse(
         topics=[
@@ -154,7 +153,7 @@ async def _fetched(
             allow_empty_id=True,
         )
         found.update(known)
-    except Refusal as refusal:
+    except ServiceError as refusal:
         code = code_for(refusal)
     topics: dict[str, list[dict[str, Any]]] = {}
     for (name, number), committed in found.items():
@@ -197,7 +196,7 @@ async def delete(
         outcome = await groups.call_audited(
             request.group_id, partial(_delete, twin), "DeleteOffsets", twin, call
         )
-    except Refusal as refusal:
+    except ServiceError as refusal:
         return offset_delete.OffsetDeleteResponse(error_code=code_for(refusal))
     codes = {
         (one.topic, one.partition): ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC if one.error else 0
@@ -228,7 +227,7 @@ def _delete(
     reads."""
     group = core.groups.known(request.group_id)
     if group.classic_members and classic_type(group) != CONSUMER:
-        raise Refusal("GROUP_NOT_EMPTY", "the group has members that may use any offset")
+        raise ServiceError(Reason.GROUP_NOT_EMPTY, "the group has members that may use any offset")
     named = ((one.topic, number) for one in request.partitions for number in one.partitions)
     places = _existing(named, core.topics)
     result: Result[Any] = core.offsets.delete_unused(group, places.values())
@@ -236,7 +235,7 @@ def _delete(
     for (name, number), (topic_id, _) in places.items():
         entry = outcome.results.add(topic=name, partition=number)
         if topic_id in result.reply:
-            entry.error = reason_number("GROUP_NOT_EMPTY")
+            entry.error = Reason.GROUP_NOT_EMPTY.number
             entry.message = "a member of the group subscribes to the topic"
     return replace(result, reply=outcome)
 

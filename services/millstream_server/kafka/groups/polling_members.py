@@ -3,11 +3,11 @@
 import asyncio
 from dataclasses import replace
 
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.groups.handlers.admission import may_name_topic
 from millstream_server.coordinator.groups.handlers.membership import JoinRequest
 from millstream_server.coordinator.groups.handlers.polling_membership import Poll, PollReply
 from millstream_server.coordinator.groups.state.records import MemberMetadata, Partitions, by_topic
-from millstream_server.coordinator.groups.state.refusal import Refusal
 from millstream_server.kafka.groups.errors import code_for
 from millstream_server.kafka.groups.local_groups import LocalGroups
 from millstream_server.kafka.protocol.messages.consumer_group_heartbeat import (
@@ -35,7 +35,7 @@ async def heartbeat(
             reply = await _leave(groups, request)
         else:
             reply = await _poll(groups, request)
-    except Refusal as refusal:
+    except ServiceError as refusal:
         groups.refusals.tell(refusal, request.group_id, call)
         return ConsumerGroupHeartbeatResponse(
             error_code=code_for(refusal), error_message=refusal.message
@@ -51,14 +51,18 @@ async def heartbeat(
 def _check(request: ConsumerGroupHeartbeatRequest, call: Call) -> None:
     epoch = request.member_epoch
     if not request.member_id and (call.version >= 1 or epoch != _JOIN):
-        raise Refusal("INVALID_REQUEST", "member_id: must not be empty")
+        raise ServiceError(Reason.INVALID_REQUEST, "member_id: must not be empty")
     if epoch < _LEAVE_TEMPORARILY:
-        raise Refusal("INVALID_REQUEST", f"member_epoch: {epoch} has no meaning")
+        raise ServiceError(Reason.INVALID_REQUEST, f"member_epoch: {epoch} has no meaning")
     if epoch == _JOIN:
         if request.subscribed_topic_names is None and request.subscribed_topic_regex is None:
-            raise Refusal("INVALID_REQUEST", "a member that joins must say what it subscribes to")
+            raise ServiceError(
+                Reason.INVALID_REQUEST, "a member that joins must say what it subscribes to"
+            )
         if _owned(request):
-            raise Refusal("INVALID_REQUEST", "a member that joins cannot own partitions yet")
+            raise ServiceError(
+                Reason.INVALID_REQUEST, "a member that joins cannot own partitions yet"
+            )
 
 
 async def _join(
@@ -126,8 +130,8 @@ def _pattern(groups: LocalGroups, request: ConsumerGroupHeartbeatRequest) -> str
     pattern, admission = request.subscribed_topic_regex, groups.admission
     try:
         return None if pattern is None else admission.check_pattern(pattern)
-    except Refusal as refusal:
-        raise Refusal("INVALID_REGULAR_EXPRESSION", refusal.message) from None
+    except ServiceError as refusal:
+        raise ServiceError(Reason.INVALID_REGULAR_EXPRESSION, refusal.message) from None
 
 
 def _owned(request: ConsumerGroupHeartbeatRequest) -> Partitions | None:

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from millstream_server.broker.replicas.refusal import Refusal
+from millstream_protocol.errors import ServiceError
 from millstream_server.kafka.partitions.leaders import Leaders, partition_code
 from millstream_server.kafka.protocol.messages import describe_producers as describe
 from millstream_server.kafka.protocol.route import Call
@@ -32,7 +32,7 @@ async def describe_producers(
 def _partition(leaders: Leaders, name: str, number: int) -> describe.PartitionResponse:
     try:
         log = leaders.find(leaders.topic_id(name), number, or_follower=True).log
-    except Refusal as refusal:
+    except ServiceError as refusal:
         return describe.PartitionResponse(number, partition_code(refusal), refusal.message)
     now_ms = leaders.context.clock.monotonic_ms()
     producers = [

@@ -7,15 +7,15 @@ in every request (KIP-227).
 import asyncio
 from functools import partial
 
+from millstream_protocol.errors import ServiceError
+from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_server.broker.fetch.nearest import nearest_replica
-from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.kafka.partitions.early_answers import EarlyAnswers
 from millstream_server.kafka.partitions.leaders import Leaders, partition_code
 from millstream_server.kafka.partitions.reading import Reading, Wanted
 from millstream_server.kafka.port.exchange import Exchange
 from millstream_server.kafka.protocol.messages import fetch
-from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
 
 _FIRST_WITH_TOPIC_IDS = 13
 # Clients ask for 50 MiB, and a response stays in memory until it is taken.
@@ -101,7 +101,7 @@ class _Fetch:
             if offset < replica.start_offset:  # the leader may still have it
                 replica.check_readable()
             replica.check_offset(offset)
-        except Refusal as refusal:
+        except ServiceError as refusal:
             self._refuse(topic_id, result, refusal)
             return False
         if has_rack and (nearest := self._nearest(replica)) is not None:
@@ -136,7 +136,7 @@ class _Fetch:
         if self._has_enough():
             self._wake()
 
-    def lost(self, refusal: Refusal) -> None:
+    def lost(self, refusal: ServiceError) -> None:
         """See ``Reader``."""
         if self._timer is not None:
             for replica in [one for one in self._wanted if self not in one.readers]:
@@ -162,7 +162,7 @@ class _Fetch:
         self._stop_waiting()
         try:
             self._context.check_session()
-        except Refusal as refusal:  # another leader may have the records that do not come here
+        except ServiceError as refusal:  # another leader may have the records that do not come here
             for replica, one in tuple(self._wanted.items()):
                 if one.offset >= replica.state.high_watermark:
                     self._give_up(replica, refusal)
@@ -198,10 +198,10 @@ class _Fetch:
             _tell_progress(replica, one.result)
         self._exchange.answer(self._response)
 
-    def _give_up(self, replica: Replica, refusal: Refusal) -> None:
+    def _give_up(self, replica: Replica, refusal: ServiceError) -> None:
         self._refuse(replica.state.topic_id, self._wanted.pop(replica).result, refusal)
 
-    def _refuse(self, topic_id: bytes, result: fetch.PartitionData, refusal: Refusal) -> None:
+    def _refuse(self, topic_id: bytes, result: fetch.PartitionData, refusal: ServiceError) -> None:
         self._context.counters.errors["fetch", refusal.reason] += 1
         by_id = self._exchange.call.version >= _FIRST_WITH_TOPIC_IDS
         result.error_code = partition_code(refusal, by_id=by_id)

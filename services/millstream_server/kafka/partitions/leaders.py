@@ -3,12 +3,11 @@
 import asyncio
 from collections.abc import Callable
 
-from millstream_server.broker.replicas.refusal import Refusal
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.kafka.protocol.encoding.wire import NO_UUID
-from millstream_server.kafka.protocol.errors import code_of
-from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
 
 # A client may hear of a new leader a moment before that one is ready. After an error it would wait
 # for up to half a second, so its request waits here instead.
@@ -34,7 +33,7 @@ class Leaders:
     def find(
         self, topic_id: bytes, number: int, epoch: int = -1, *, or_follower: bool = False
     ) -> Replica:
-        """Raises Refusal."""
+        """Raises ServiceError."""
         replica = self._replicas.find_any(topic_id, number)
         replica.check_fetchable(epoch if epoch >= 0 else None)
         if not or_follower:
@@ -82,10 +81,12 @@ class Leaders:
             looked_s = now_s()
 
 
-def partition_code(refusal: Refusal, *, by_id: bool = False) -> ErrorCode:
+def partition_code(refusal: ServiceError, *, by_id: bool = False) -> ErrorCode:
     """``by_id``: the request names topics by their ids."""
-    if refusal.reason == "LEADER_NOT_AVAILABLE":  # Java's consumer ends if a fetch gets that code
+    if (
+        refusal.reason == Reason.LEADER_NOT_AVAILABLE
+    ):  # Java's consumer ends if a fetch gets that code
         return ErrorCode.NOT_LEADER_OR_FOLLOWER
-    if refusal.reason == "UNKNOWN_TOPIC" and by_id:
+    if refusal.reason == Reason.UNKNOWN_TOPIC and by_id:
         return ErrorCode.UNKNOWN_TOPIC_ID
-    return code_of(refusal.reason)
+    return refusal.reason.kafka_code

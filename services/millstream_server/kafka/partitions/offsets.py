@@ -4,13 +4,13 @@ import asyncio
 from contextlib import suppress
 from functools import partial
 
+from millstream_protocol.errors import ServiceError
+from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_server.broker.replicas.jobs import run_job
-from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.kafka.partitions.leaders import Leaders, partition_code
 from millstream_server.kafka.protocol.messages import list_offsets
 from millstream_server.kafka.protocol.messages import offset_for_leader_epoch as epoch_ends
-from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
 from millstream_server.kafka.protocol.route import Call
 from millstream_server.storage.model.errors import StorageError
 
@@ -72,7 +72,7 @@ class OffsetLookups:
         not miss what is appended while its request waits."""
         ends = {}
         for name, number, _ in partitions:
-            with suppress(Refusal):
+            with suppress(ServiceError):
                 replica = self._leaders.find(self._leaders.topic_id(name), number)
                 ends[replica] = replica.state.high_watermark
         return ends
@@ -100,7 +100,7 @@ class OffsetLookups:
                 self._leaders.topic_id(topic), asked.partition_index, asked.current_leader_epoch
             )
             result.offset, result.timestamp = await self._look_up(replica, asked.timestamp, ends)
-        except Refusal as refusal:
+        except ServiceError as refusal:
             self._context.counters.errors["list_offsets", refusal.reason] += 1
             result.error_code = partition_code(refusal)
             too_old = call.version < _FIRST_WITH_OFFSET_NOT_AVAILABLE
@@ -114,7 +114,7 @@ class OffsetLookups:
     async def _look_up(
         self, replica: Replica, time: int, ends: dict[Replica, int]
     ) -> tuple[int, int]:
-        """Offset and timestamp; -1 for what there is not. Raises Refusal."""
+        """Offset and timestamp; -1 for what there is not. Raises ServiceError."""
         if time in (_EARLIEST, _EARLIEST_LOCAL):
             return replica.start_offset, -1
         end_offset = replica.end_offset_for_clients()
@@ -142,7 +142,7 @@ class OffsetLookups:
             replica = self._leaders.find(
                 self._leaders.topic_id(topic), asked.partition, asked.current_leader_epoch
             )
-        except Refusal as refusal:
+        except ServiceError as refusal:
             result.error_code = partition_code(refusal)
             return result
         if 0 <= asked.leader_epoch <= replica.state.leader_epoch:

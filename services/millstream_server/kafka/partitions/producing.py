@@ -12,12 +12,13 @@ from functools import partial
 import structlog
 
 from millstream.v1 import broker_service_pb2 as pb
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_server.broker.produce.appender import Appender
 from millstream_server.broker.produce.kafka_intake import wrap
 from millstream_server.broker.produce.limits import ByteBudget
 from millstream_server.broker.replicas.appends import Append
 from millstream_server.broker.replicas.record_times import InvalidTimestamp
-from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.kafka.partitions.leaders import Leaders, partition_code
 from millstream_server.kafka.partitions.sequence_gaps import (
     PartitionName,
@@ -27,22 +28,21 @@ from millstream_server.kafka.partitions.sequence_gaps import (
 )
 from millstream_server.kafka.port.exchange import Exchange
 from millstream_server.kafka.protocol.messages import produce
-from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
 
 _log = structlog.get_logger()
 _ACKS = {0: pb.ACKS_NONE, 1: pb.ACKS_LEADER, -1: pb.ACKS_ALL}
 # Reasons for which a batch is refused however often it is sent.
 _FINAL = {
-    "CORRUPT_BATCH": ErrorCode.CORRUPT_MESSAGE,
-    "INTERNAL_TOPIC": ErrorCode.INVALID_TOPIC_EXCEPTION,
-    "INVALID_REQUEST": ErrorCode.INVALID_RECORD,
-    "RECORD_TOO_LARGE": ErrorCode.MESSAGE_TOO_LARGE,
-    "REQUEST_TOO_LARGE": ErrorCode.MESSAGE_TOO_LARGE,
-    "UNSUPPORTED": ErrorCode.UNSUPPORTED_FOR_MESSAGE_FORMAT,
-    "UNSUPPORTED_CODEC": ErrorCode.UNSUPPORTED_COMPRESSION_TYPE,
+    Reason.CORRUPT_BATCH: ErrorCode.CORRUPT_MESSAGE,
+    Reason.INTERNAL_TOPIC: ErrorCode.INVALID_TOPIC_EXCEPTION,
+    Reason.INVALID_REQUEST: ErrorCode.INVALID_RECORD,
+    Reason.RECORD_TOO_LARGE: ErrorCode.MESSAGE_TOO_LARGE,
+    Reason.REQUEST_TOO_LARGE: ErrorCode.MESSAGE_TOO_LARGE,
+    Reason.UNSUPPORTED: ErrorCode.UNSUPPORTED_FOR_MESSAGE_FORMAT,
+    Reason.UNSUPPORTED_CODEC: ErrorCode.UNSUPPORTED_COMPRESSION_TYPE,
 }
 # Of those, the ones that also end the connection. A program's mistake in one record does not.
-_CLOSING = ("CORRUPT_BATCH", "REQUEST_TOO_LARGE")
+_CLOSING = (Reason.CORRUPT_BATCH, Reason.REQUEST_TOO_LARGE)
 _FIRST_WITH_TOPIC_IDS = 13
 _ROOM_RETRY_S = 0.01
 # Far longer than a batch waits to be checked on a thread.
@@ -170,13 +170,13 @@ class Producing:
         )
         try:
             if name in pending.named:
-                raise Refusal("INVALID_REQUEST", "the request names the partition twice")
+                raise ServiceError(Reason.INVALID_REQUEST, "the request names the partition twice")
             pending.named.add(name)
             if sequences is not None and (earlier := self._gaps.take(name, sequences)):
                 raise earlier
             log = self._leaders.find(topic_id, result.index).log
             append.encoded = wrap(records or b"")
-        except Refusal as refusal:
+        except ServiceError as refusal:
             append.done(append, refusal)
             return
         if sequences is not None:
@@ -191,11 +191,11 @@ class Producing:
         sequences: Sequences | None,
         result: produce.PartitionProduceResponse,
         append: Append,
-        refusal: Refusal | None,
+        refusal: ServiceError | None,
     ) -> None:
         if refusal is not None:
             if sequences is not None:
-                if refusal.reason == "OUT_OF_ORDER_SEQUENCE":
+                if refusal.reason == Reason.OUT_OF_ORDER_SEQUENCE:
                     refusal = self._gaps.take(name, sequences) or refusal
                 if refusal.reason not in _FINAL:
                     self._gaps.note(name, sequences, refusal)
@@ -213,7 +213,7 @@ class Producing:
         pending: _Pending,
         topic_id: bytes,
         result: produce.PartitionProduceResponse,
-        refusal: Refusal,
+        refusal: ServiceError,
     ) -> None:
         self._counters.errors["produce", refusal.reason] += 1
         by_id = pending.exchange.call.version >= _FIRST_WITH_TOPIC_IDS
@@ -221,7 +221,7 @@ class Producing:
         if isinstance(refusal, InvalidTimestamp):
             result.error_code = ErrorCode.INVALID_TIMESTAMP
         result.base_offset = -1
-        if refusal.reason != "UNKNOWN_TOPIC":  # that message names an id, not the topic
+        if refusal.reason != Reason.UNKNOWN_TOPIC:  # that message names an id, not the topic
             result.error_message = refusal.message
         if found := self._leaders.elsewhere(topic_id, result.index, result.error_code):
             leader, endpoint = found

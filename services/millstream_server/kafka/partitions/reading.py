@@ -6,9 +6,9 @@ from collections.abc import Iterable
 from functools import partial
 from typing import NamedTuple
 
+from millstream_protocol.errors import ServiceError
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.jobs import run_job
-from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.runs import Run, has_records
 from millstream_server.kafka.protocol.encoding.wire import Pieces
@@ -37,7 +37,7 @@ class Reading:
         self._left = deque(one for one in wanted if one.offset < one.replica.state.high_watermark)
         self._bytes_max = max(1, bytes_max)
         self._bytes = 0
-        self.failed: list[tuple[Wanted, Refusal]] = []
+        self.failed: list[tuple[Wanted, ServiceError]] = []
 
     def at_once(self) -> bool:
         """Read what is fit for the event loop; true if that was all."""
@@ -69,7 +69,7 @@ class Reading:
             began_s = context.loop_time()
             try:
                 pieces, next_offset = await run_job(context.reads, partial(self._converted, one))
-            except (Refusal, StorageError) as error:
+            except (ServiceError, StorageError) as error:
                 self.failed.append((one, one.replica.read_refusal(error)))
                 continue
             size = self._keep(one, pieces, next_offset)

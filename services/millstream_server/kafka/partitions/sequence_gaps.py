@@ -10,7 +10,7 @@ from struct import Struct
 from typing import NamedTuple
 
 from millstream.record.batch import SEQUENCE_MODULUS
-from millstream_server.broker.replicas.refusal import Refusal
+from millstream_protocol.errors import ServiceError
 
 # The end of the header of Kafka's batch.
 _SEQUENCES = Struct(">43xqhii")
@@ -41,18 +41,18 @@ class SequenceGaps:
 
     def __init__(self) -> None:
         # Producer, epoch and first sequence of the batch behind the refused one.
-        self._gaps: dict[PartitionName, tuple[tuple[int, int, int], Refusal]] = {}
+        self._gaps: dict[PartitionName, tuple[tuple[int, int, int], ServiceError]] = {}
 
-    def note(self, partition: PartitionName, batch: Sequences, refusal: Refusal) -> None:
+    def note(self, partition: PartitionName, batch: Sequences, refusal: ServiceError) -> None:
         """The batch was not stored, and its producer will send it again."""
         if len(self._gaps) >= _PARTITIONS_MAX:
             del self._gaps[next(iter(self._gaps))]
         following = (batch.first + batch.record_count) % SEQUENCE_MODULUS
         # A copy, since the traceback of the original holds the whole request.
-        reason = Refusal(refusal.reason, refusal.message)
+        reason = ServiceError(refusal.reason, refusal.message, indeterminate=False)
         self._gaps[partition] = (batch.producer_id, batch.epoch, following), reason
 
-    def take(self, partition: PartitionName, batch: Sequences) -> Refusal | None:
+    def take(self, partition: PartitionName, batch: Sequences) -> ServiceError | None:
         """Why the batch before this one was refused, if it was. Any other batch ends the gap."""
         gap = self._gaps.pop(partition, None)
         return gap[1] if gap is not None and gap[0] == batch[:3] else None

@@ -3,6 +3,7 @@
 It still has to serve these requests: some clients take one node's versions for those of all.
 """
 
+from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_server.kafka.partitions.producing import all_refused
 from millstream_server.kafka.port.exchange import DirectRoute, Exchange
 from millstream_server.kafka.protocol.messages import (
@@ -12,7 +13,6 @@ from millstream_server.kafka.protocol.messages import (
     produce,
 )
 from millstream_server.kafka.protocol.messages import offset_for_leader_epoch as epoch_ends
-from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
 
 _CODE = ErrorCode.NOT_LEADER_OR_FOLLOWER
 

@@ -4,12 +4,12 @@ import asyncio
 from collections.abc import Iterable
 from typing import Any
 
+from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_server.kafka.port.exchange import DirectRoute, Exchange
 from millstream_server.kafka.protocol.encoding.api import REQUEST_HEAD, Api
 from millstream_server.kafka.protocol.encoding.wire import ELEMENTS_MAX, MalformedRequestError
 from millstream_server.kafka.protocol.messages import api_versions, produce, sasl_handshake
 from millstream_server.kafka.protocol.messages.api_names import API_NAMES
-from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
 
 # A larger request that may have very many elements is read on a thread. Reading the largest takes
 # longer than Raft's election timeout.

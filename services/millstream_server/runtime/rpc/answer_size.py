@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING, Any
 
 import grpc
 
-from millstream_server.runtime.rpc.errors import ServiceError, abort
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.runtime.rpc.errors import abort
 from millstream_server.runtime.rpc.method_handlers import behaviour_of, rebuild
 
 if TYPE_CHECKING:
@@ -53,7 +54,7 @@ class AnswerSizeInterceptor(grpc.aio.ServerInterceptor):
                 await abort(
                     context,
                     ServiceError(
-                        "REQUEST_TOO_LARGE",
+                        Reason.REQUEST_TOO_LARGE,
                         f"the response has {len(data)} bytes, but at most {self._bytes_max} can be "
                         "sent: request less at a time",
                     ),

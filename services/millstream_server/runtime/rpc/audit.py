@@ -18,7 +18,8 @@ from google.protobuf.message import Message
 
 from millstream.transport.forwarding import CLIENT
 from millstream.v1 import metadata_service_pb2 as metadata
-from millstream_server.runtime.rpc.errors import ServiceError, error_of, reason_name
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.runtime.rpc.errors import error_of
 from millstream_server.runtime.rpc.method_handlers import behaviour_of, rebuild
 
 if TYPE_CHECKING:
@@ -44,10 +45,8 @@ EVERYDAY = frozenset(
         "FindCoordinator",
     }
 )
-# After these errors the call may still have taken effect.
-_UNKNOWN = frozenset({"TIMED_OUT", "QUORUM_UNAVAILABLE", "UNAVAILABLE", "INTERNAL"})
 # After these errors the client calls another node, or calls again soon. Only that call is logged.
-_ELSEWHERE = frozenset({"NOT_COORDINATOR", "COORDINATOR_LOADING"})
+_ELSEWHERE = frozenset({Reason.NOT_COORDINATOR, Reason.COORDINATOR_LOADING})
 _ENTRIES_MAX = 100
 _TEXT_MAX = 300
 
@@ -255,13 +254,13 @@ class _Line:
 
     def failed(self, error: ServiceError) -> None:
         if error.reason not in _ELSEWHERE:
-            self._write("unknown" if error.reason in _UNKNOWN else "refused", _clipped(str(error)))
+            self._write("unknown" if error.indeterminate else "refused", _clipped(str(error)))
 
     def answered(self, response: Any) -> None:
         # Some calls return one result per partition.
         refused = [
             f"{getattr(one, 'topic', '') or self._names(one.topic_id)}-{one.partition} "
-            f"{reason_name(one.error)}: {one.message}"
+            f"{Reason.of_number(one.error)}: {one.message}"
             for one in getattr(response, "results", ())
             if one.error
         ]

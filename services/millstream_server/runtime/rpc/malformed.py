@@ -13,7 +13,8 @@ from typing import TYPE_CHECKING, Any
 import grpc
 from google.protobuf import descriptor_pool
 
-from millstream_server.runtime.rpc.errors import ServiceError, abort
+from millstream_protocol.errors import ServiceError
+from millstream_server.runtime.rpc.errors import abort
 from millstream_server.runtime.rpc.method_handlers import behaviour_of, rebuild
 from millstream_server.runtime.rpc.requests import parser_of
 

@@ -15,7 +15,8 @@ import grpc
 import structlog
 from prometheus_client import CollectorRegistry, Counter
 
-from millstream_server.runtime.rpc.errors import ServiceError, abort
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.runtime.rpc.errors import abort
 from millstream_server.runtime.rpc.method_handlers import behaviour_of, code_of, rebuild
 
 if TYPE_CHECKING:
@@ -124,7 +125,7 @@ class NodeGate(grpc.aio.ServerInterceptor):
         if self._callers.is_a_node(context):
             return
         error = ServiceError(
-            "PERMISSION_DENIED",
+            Reason.PERMISSION_DENIED,
             "only nodes of this cluster may call this method, and the caller has no certificate of "
             "a node",
         )

@@ -23,7 +23,8 @@ from google.protobuf.descriptor_pb2 import (
 from google.rpc import error_details_pb2
 from grpc_reflection.v1alpha import reflection_pb2 as pb
 
-from millstream_server.runtime.rpc.errors import ServiceError, abort
+from millstream_protocol.errors import ServiceError
+from millstream_server.runtime.rpc.errors import abort
 from millstream_server.runtime.rpc.requests import parser_of
 
 SERVICE_NAMES = (

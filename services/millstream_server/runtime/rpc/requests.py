@@ -17,8 +17,8 @@ from google.protobuf.descriptor_pb2 import MethodOptions
 from google.protobuf.message import DecodeError, Message
 from google.protobuf.unknown_fields import UnknownFieldSet
 
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.network.channels import MESSAGE_BYTES_MAX
-from millstream_server.runtime.rpc.errors import ServiceError
 
 HINTS_FROM = 1_000
 # Only these services refuse unknown fields: between nodes, the older version ignores them.
@@ -50,19 +50,21 @@ def parser_of(method: MethodDescriptor) -> Callable[[bytes], Any]:
     def parse(data: bytes) -> Any:
         if len(data) > MESSAGE_BYTES_MAX:
             return ServiceError(
-                "REQUEST_TOO_LARGE",
+                Reason.REQUEST_TOO_LARGE,
                 f"the message has {len(data)} bytes, at most {MESSAGE_BYTES_MAX} are accepted",
             )
         try:
             message = message_type.FromString(data)
         except DecodeError:
             name = message_type.DESCRIPTOR.name
-            return ServiceError("INVALID_REQUEST", f"the bytes are not a message of type {name}")
+            return ServiceError(
+                Reason.INVALID_REQUEST, f"the bytes are not a message of type {name}"
+            )
         if changes and _discards(message):
             message = message_type.FromString(data)
             sentence = unknown_field(message)
             if sentence:
-                return ServiceError("UNSUPPORTED", sentence)
+                return ServiceError(Reason.UNSUPPORTED, sentence)
         return message
 
     return parse

@@ -12,7 +12,7 @@ from millstream.transport.exchange import Exchange, Request
 from millstream.transport.header_fields import Fields
 from millstream.transport.messages import MessageFault
 from millstream.transport.server_call import FindHandler, Handler, ServerCall
-from millstream_server.runtime.rpc.errors import ServiceError
+from millstream_protocol.errors import ServiceError
 from millstream_server.runtime.rpc.method_handlers import behaviour_of, rebuild
 from millstream_server.runtime.web.converter import Converter
 from millstream_server.runtime.web.json_messages import request_from_json, response_to_json

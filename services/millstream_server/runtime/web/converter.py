@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
-from millstream_server.runtime.rpc.errors import ServiceError
+from millstream_protocol.errors import Reason, ServiceError
 
 _ON_LOOP_BYTES_MAX = 4 * 1024
 
@@ -21,7 +21,7 @@ class Converter:
     async def request(self, convert: Callable[[bytes], bytes], data: bytes) -> bytes:
         """Convert a request. Raises ServiceError THROTTLED while too many wait (invariant 40)."""
         if len(data) > max(self._free_bytes, _ON_LOOP_BYTES_MAX):
-            raise ServiceError("THROTTLED", "too many large requests are waiting: try again")
+            raise ServiceError(Reason.THROTTLED, "too many large requests are waiting: try again")
         return await self.run(convert, data)
 
     async def run(self, convert: Callable[[bytes], bytes], data: bytes) -> bytes:

@@ -13,7 +13,7 @@ from millstream.transport.header_fields import HEADER_LIST_BYTES_MAX, Fields, li
 from millstream.transport.server_call import FindHandler
 from millstream.transport.time_budget import Share
 from millstream.transport.windows import HeldBytes
-from millstream_server.runtime.rpc.errors import ServiceError
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.rpc.node_gate import is_public
 from millstream_server.runtime.web import cors
 from millstream_server.runtime.web.call import WebCall
@@ -35,7 +35,7 @@ _CONTENT_TYPES = (
 class _NoCall(Exception):
     """A request that is refused with a status of HTTP, before a protocol applies."""
 
-    def __init__(self, http_status: int, reason: str, message: str) -> None:
+    def __init__(self, http_status: int, reason: Reason, message: str) -> None:
         self.http_status = http_status
         self.error = ServiceError(reason, message)
 
@@ -80,7 +80,7 @@ class WebFront:
             fields = self._admit(request)
             if list_bytes(request.fields) > HEADER_LIST_BYTES_MAX:
                 message = f"the headers take more than {HEADER_LIST_BYTES_MAX} bytes"
-                raise _NoCall(431, "REQUEST_TOO_LARGE", message)
+                raise _NoCall(431, Reason.REQUEST_TOO_LARGE, message)
             if request.method == b"POST":
                 await self._call(find_handler, request, exchange, fields)
             elif request.method == b"OPTIONS":
@@ -89,7 +89,7 @@ class WebFront:
             else:
                 # Not even Connect's GET: pages can send that without their origin.
                 fields.append((b"allow", b"OPTIONS, POST"))
-                raise _NoCall(405, "UNSUPPORTED", _ONLY_POST)
+                raise _NoCall(405, Reason.UNSUPPORTED, _ONLY_POST)
         except _NoCall as refusal:
             self._on_refused(request.peer, refusal.error.message)
             body = b"" if request.method == b"HEAD" else Status.of(refusal.error).connect_error()
@@ -102,7 +102,7 @@ class WebFront:
         for origin in origins:
             if origin not in self._origins:
                 message = f"the origin {origin.decode('latin-1')!r} is not in cors.allowed.origins"
-                raise _NoCall(403, "PERMISSION_DENIED", message)
+                raise _NoCall(403, Reason.PERMISSION_DENIED, message)
         return cors.response_fields(origins[0]) if origins else []
 
     async def _call(
@@ -110,7 +110,7 @@ class WebFront:
     ) -> None:
         protocol = WebProtocol.of(dict(request.fields))
         if protocol is None:
-            raise _NoCall(415, "INVALID_REQUEST", _CONTENT_TYPES)
+            raise _NoCall(415, Reason.INVALID_REQUEST, _CONTENT_TYPES)
         response = Response(exchange, protocol, fields)
         try:
             method = _method_at(request.path.decode("latin-1"))
@@ -118,7 +118,7 @@ class WebFront:
             response.end(Status.of(error))
             return
         if not protocol.carries(stream=method.server_streaming):
-            raise _NoCall(415, "INVALID_REQUEST", _CONTENT_TYPES)
+            raise _NoCall(415, Reason.INVALID_REQUEST, _CONTENT_TYPES)
         call = WebCall(request, method, protocol, response, self._converter)
         await call.run(exchange, find_handler, self._patience_s)
 
@@ -130,10 +130,10 @@ def _method_at(path: str) -> MethodDescriptor:
         with suppress(KeyError):
             method = descriptor_pool.Default().FindServiceByName(match[1]).methods_by_name[match[2]]
     if method is None:
-        raise ServiceError("UNSUPPORTED", f"there is no public method {path!r}")
+        raise ServiceError(Reason.UNSUPPORTED, f"there is no public method {path!r}")
     if method.client_streaming:
         raise ServiceError(
-            "UNSUPPORTED",
+            Reason.UNSUPPORTED,
             f"{method.name} takes a stream of requests, which needs gRPC: gRPC-Web and Connect "
             "serve methods with one request, such as Publish and Subscribe",
         )

@@ -12,7 +12,7 @@ from typing import Any
 from google.protobuf import json_format, message_factory
 from google.protobuf.descriptor import FieldDescriptor, MethodDescriptor
 
-from millstream_server.runtime.rpc.errors import ServiceError
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.rpc.requests import refuses_unknown_fields, unknown_field_sentence
 
 # Less than for Protobuf: parsed JSON takes up to thirty times its size in memory.
@@ -24,7 +24,7 @@ def request_from_json(method: MethodDescriptor, text: bytes) -> bytes:
     """The serialised request. Raises ServiceError."""
     if len(text) > JSON_BYTES_MAX:
         raise ServiceError(
-            "REQUEST_TOO_LARGE",
+            Reason.REQUEST_TOO_LARGE,
             f"the message has {len(text)} bytes, at most {JSON_BYTES_MAX} are accepted as JSON",
         )
     strict = refuses_unknown_fields(method)
@@ -37,7 +37,7 @@ def request_from_json(method: MethodDescriptor, text: bytes) -> bytes:
         json_format.ParseDict(document, message, ignore_unknown_fields=not strict)
     except (ValueError, OverflowError, RecursionError, json_format.ParseError) as error:
         raise ServiceError(
-            "INVALID_REQUEST", f"the body is not a {method.input_type.name} in JSON: {error}"
+            Reason.INVALID_REQUEST, f"the body is not a {method.input_type.name} in JSON: {error}"
         ) from None
     return message.SerializeToString()
 
@@ -65,7 +65,9 @@ def _check(document: Any, message_type: Any, strict: bool) -> None:
         field = fields.get(name)
         if field is None:
             if strict:
-                raise ServiceError("UNSUPPORTED", unknown_field_sentence(name, message_type.name))
+                raise ServiceError(
+                    Reason.UNSUPPORTED, unknown_field_sentence(name, message_type.name)
+                )
         elif name != field.name and field.name in document:
             raise ValueError(f"{name} and {field.name} are the same field")
         elif value is not None:

@@ -13,8 +13,8 @@ from enum import Enum, auto
 
 from millstream.transport.header_fields import read_timeout
 from millstream.transport.messages import gunzip
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.network.channels import MESSAGE_BYTES_MAX
-from millstream_server.runtime.rpc.errors import ServiceError
 from millstream_server.runtime.web.statuses import Status
 
 _PREFIX = struct.Struct(">BI")
@@ -88,17 +88,17 @@ class WebProtocol:
             return None
         seconds = read(self.fields[name])
         if seconds is None:
-            raise ServiceError("INVALID_REQUEST", f"{name.decode()} is no time")
+            raise ServiceError(Reason.INVALID_REQUEST, f"{name.decode()} is no time")
         return seconds
 
     def request(self, body: bytes) -> bytes:
         """The one message of a request. Raises ServiceError or MessageFault."""
         if self.fields.get(b"connect-protocol-version", b"1") != b"1":
-            raise ServiceError("INVALID_REQUEST", "connect-protocol-version must be 1")
+            raise ServiceError(Reason.INVALID_REQUEST, "connect-protocol-version must be 1")
         name = _ENCODING_FIELDS[self.framing]
         encoding = self.fields.get(name, b"identity")
         if encoding not in (b"identity", b"gzip"):
-            raise ServiceError("UNSUPPORTED", f"{name.decode()} must be identity or gzip")
+            raise ServiceError(Reason.UNSUPPORTED, f"{name.decode()} must be identity or gzip")
         compressed = encoding == b"gzip"
         if self.framing is Framing.GRPC_WEB_TEXT:
             body = _from_base64(body)
@@ -128,19 +128,19 @@ def _from_base64(text: bytes) -> bytes:
         for piece in _BASE64_PIECE.finditer(text):
             data += base64.b64decode(piece[0], validate=True)
     except binascii.Error:
-        raise ServiceError("INVALID_REQUEST", "the body is not base64") from None
+        raise ServiceError(Reason.INVALID_REQUEST, "the body is not base64") from None
     return bytes(data)
 
 
 def _from_envelope(body: bytes, *, may_be_compressed: bool) -> tuple[bool, bytes]:
     if len(body) < _PREFIX.size or _PREFIX.unpack_from(body)[1] != len(body) - _PREFIX.size:
         raise ServiceError(
-            "INVALID_REQUEST",
+            Reason.INVALID_REQUEST,
             "the body must be one message, behind a byte of flags and four bytes of its length",
         )
     flags = body[0]
     if flags and not (flags == _COMPRESSED and may_be_compressed):
         raise ServiceError(
-            "INVALID_REQUEST", f"the flags of the message are {flags}: send 0, or 1 with gzip"
+            Reason.INVALID_REQUEST, f"the flags of the message are {flags}: send 0, or 1 with gzip"
         )
     return bool(flags), body[_PREFIX.size :]

@@ -10,7 +10,8 @@ from google.protobuf import json_format
 from google.rpc import error_details_pb2, status_pb2
 
 from millstream.transport.header_fields import Fields, metadata_fields, status_fields
-from millstream_server.runtime.rpc.errors import ServiceError, code_and_trailers
+from millstream_protocol.errors import ServiceError
+from millstream_server.runtime.rpc.errors import code_and_trailers
 
 _S = grpc.StatusCode
 _DETAILS = b"grpc-status-details-bin"

@@ -14,9 +14,10 @@ import pytest
 from structlog.testing import capture_logs
 
 from millstream.v1 import broker_service_pb2 as pb
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.replicas.config import BrokerConfig
 from millstream_server.broker.replicas.partition import Role
-from millstream_server.runtime.rpc.errors import ServiceError, error_of, reason_number
+from millstream_server.runtime.rpc.errors import error_of
 from millstream_server.runtime.system.interfaces import File
 from millstream_server.runtime.system.production import SystemFile, SystemFiles
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request, with_config
@@ -117,7 +118,7 @@ async def test_no_role_is_taken_before_the_image_has_the_registration(
     fenced = replace(metadata.image.nodes[1], fenced=True)
     metadata.change(replace(metadata.image, nodes={1: fenced}))
     topic_id = metadata.create_topic("logs", [1])
-    assert (await append(node, topic_id)).error == reason_number("LEADER_NOT_AVAILABLE")
+    assert (await append(node, topic_id)).error == Reason.LEADER_NOT_AVAILABLE.number
     assert (topic_id, 0) not in node.app.replicas.by_key
     metadata.register(1, node.port)
     await node.until_leading("logs")
@@ -133,7 +134,7 @@ async def test_a_deleted_topic_is_set_aside_and_removed_later(
     await append(node, topic_id, b"x" * 5000)
     metadata.delete_topic("logs")
     await until(lambda: not node.app.directory.logs)
-    assert (await append(node, topic_id)).error == reason_number("UNKNOWN_TOPIC")
+    assert (await append(node, topic_id)).error == Reason.UNKNOWN_TOPIC.number
 
     def bytes_left() -> int:
         files = (tmp_path / "node-1").rglob("*")
@@ -192,7 +193,7 @@ async def test_a_changed_configuration_takes_effect(
         replace(topic, configs={"max.message.bytes": "1024", "segment.bytes": "65536"})
     )
     await until(lambda: broker.replica("logs").settings.max_message_bytes == 1024)
-    assert (await append(broker, topic_id, b"v" * 1025)).error == reason_number("RECORD_TOO_LARGE")
+    assert (await append(broker, topic_id, b"v" * 1025)).error == Reason.RECORD_TOO_LARGE.number
     assert broker.replica("logs").log.config.segment_bytes == 65536
 
 
@@ -216,7 +217,7 @@ async def test_leadership_that_comes_back_goes_on_under_a_new_epoch(
     await append(broker, topic_id)
     metadata.change_partition("logs", 0, leader_id=None, leader_epoch=2)
     await until(lambda: broker.replica("logs").state.role is Role.IDLE)
-    assert (await append(broker, topic_id)).error == reason_number("LEADER_NOT_AVAILABLE")
+    assert (await append(broker, topic_id)).error == Reason.LEADER_NOT_AVAILABLE.number
     metadata.change_partition("logs", 0, leader_id=1, leader_epoch=3)
     await broker.until_leading("logs")
     assert (await append(broker, topic_id)).base_offset == 1
@@ -234,7 +235,7 @@ async def test_a_full_disk_refuses_appends_and_recovers_with_space(
         files.write_error = errno.ENOSPC
         for _ in range(3):
             full = await append(node, topic_id, b"lost")
-            assert (full.error, full.indeterminate) == (reason_number("DISK_FULL"), False)
+            assert (full.error, full.indeterminate) == (Reason.DISK_FULL.number, False)
             assert full.retry_after_ms > 0
         assert await values(node, mode) == [b"good"]
         files.write_error = 0
@@ -291,9 +292,9 @@ async def test_a_failed_sync_takes_the_directory_offline_for_good(
     await append(node, topic_id)
     files.sync_error = errno.EIO
     failed = await append(node, topic_id)
-    assert (failed.error, failed.indeterminate) == (reason_number("STORAGE_ERROR"), True)
+    assert (failed.error, failed.indeterminate) == (Reason.STORAGE_ERROR.number, True)
     files.sync_error = 0
-    assert (await append(node, topic_id)).error == reason_number("STORAGE_ERROR")
+    assert (await append(node, topic_id)).error == Reason.STORAGE_ERROR.number
     assert node.view.offline_reported
     dirs = await node.stub.DescribeLogDirs(pb.DescribeLogDirsRequest())
     assert dirs.log_dirs[0].offline_reason
@@ -334,7 +335,7 @@ async def test_a_stop_answers_what_waits_and_ends_streams_with_a_reason(
     await produce.write(produce_request(topic_id, batch_of(b"late"), correlation_id=2))
     late = await produce.read()
     assert isinstance(late, pb.ProduceResponse)
-    assert late.results[0].error == reason_number("NODE_SHUTTING_DOWN")
+    assert late.results[0].error == Reason.NODE_SHUTTING_DOWN.number
     assert not late.results[0].indeterminate
     metadata.change_partition("logs", 0, isr=(1,))
     answered = await produce.read()

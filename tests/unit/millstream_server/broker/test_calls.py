@@ -11,7 +11,8 @@ import pytest
 from millstream.record import CODEC_NUMBERS, build_batch, compress, encode_records
 from millstream.v1 import broker_service_pb2 as pb
 from millstream.v1 import errors_pb2, record_pb2
-from millstream_server.runtime.rpc.errors import ServiceError, error_of
+from millstream_protocol.errors import ServiceError
+from millstream_server.runtime.rpc.errors import error_of
 from tests.fakes.broker_node import BrokerNode, produce_request, with_config
 from tests.fakes.cluster import FakeMetadata
 

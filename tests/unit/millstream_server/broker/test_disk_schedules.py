@@ -7,8 +7,8 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
 
 from millstream.v1 import broker_service_pb2 as pb
+from millstream_protocol.errors import Reason
 from millstream_server.broker.replicas.partition import Role
-from millstream_server.runtime.rpc.errors import reason_number
 from millstream_server.runtime.system.interfaces import File
 from millstream_server.runtime.system.production import SystemFiles
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request, with_config
@@ -70,9 +70,9 @@ async def test_a_repeat_of_an_append_that_failed_is_not_answered_by_another_appe
     files.write_error = errno.ENOSPC
     files.going.set()
     failed = await result(first)
-    assert (failed.error, failed.indeterminate) == (reason_number("DISK_FULL"), False)
+    assert (failed.error, failed.indeterminate) == (Reason.DISK_FULL.number, False)
     repeated = await result(again)
-    assert repeated.error == reason_number("DISK_FULL")
+    assert repeated.error == Reason.DISK_FULL.number
     assert replica.state.waiting == 0
     files.write_error = 0
     await asyncio.sleep(0.01)

@@ -10,7 +10,8 @@ import pytest
 from millstream.record import decode_records
 from millstream.v1 import broker_service_pb2 as pb
 from millstream.v1 import errors_pb2, record_pb2
-from millstream_server.runtime.rpc.errors import error_of, reason_number
+from millstream_protocol.errors import Reason
+from millstream_server.runtime.rpc.errors import error_of
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request, with_config
 from tests.fakes.cluster import FakeMetadata
 
@@ -354,7 +355,7 @@ async def test_positions_of_one_stream_are_bounded(start_broker: StartBroker) ->
     fetching = Fetching(node)
     await fetching.ask(at(topic_id), at(topic_id, partition=1), credit=MIB)
     entries = {entry.partition: entry for entry in [await fetching.entry(), await fetching.entry()]}
-    assert entries[1].error == reason_number("THROTTLED")
+    assert entries[1].error == Reason.THROTTLED.number
     await fetching.stop()
 
 

@@ -3,8 +3,8 @@
 from collections.abc import Awaitable, Callable
 
 from millstream.v1 import broker_service_pb2 as pb
+from millstream_protocol.errors import Reason
 from millstream_server.runtime.rpc.callers import CertifiedCallers
-from millstream_server.runtime.rpc.errors import reason_name
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request
 
 
@@ -16,7 +16,7 @@ async def test_a_client_does_not_write_what_a_coordinator_may(
     offsets = await node.lead("__consumer_offsets", 2)
     fence = batch_of(b"fence", producer_id=9001, attributes=0x20, producer_epoch=900)
     refused = await answer(node, produce_request(offsets, fence, partition=1))
-    assert reason_name(refused.error) == "INTERNAL_TOPIC"
+    assert Reason.of_number(refused.error) == "INTERNAL_TOPIC"
     assert "by nodes only" in refused.message
     logs = await node.lead("logs")
     assert (await answer(node, produce_request(logs, batch_of(b"v")))).base_offset == 0

@@ -8,7 +8,7 @@ import pytest
 
 from millstream.record import CorruptRecordsError
 from millstream.record.batch import NewerBatchError, frame
-from millstream_server.broker.replicas.refusal import Refusal
+from millstream_protocol.errors import ServiceError
 from millstream_server.storage.batches import kafka_records
 from millstream_server.storage.batches.compacted_batches import placed_like
 from millstream_server.storage.batches.converted_batches import to_columnar
@@ -28,7 +28,7 @@ GOOD = kafka_batch(THREE)
 
 
 def refused(data, **options):
-    with pytest.raises(Refusal) as caught:
+    with pytest.raises(ServiceError) as caught:
         taken_in(data, **options)
     return caught.value.reason
 
@@ -166,7 +166,7 @@ def test_whatever_is_accepted_can_be_read():
         data = changed(mangled(random, kafka_batch(small, random.choice([0, 0, 0, 1, 2, 3, 4]))))
         try:
             [batch] = taken_in(data)
-        except Refusal:
+        except ServiceError:
             continue
         accepted += 1
         assert len(converted(batch)) == len(small)

@@ -2,14 +2,14 @@
 
 import pytest
 
+from millstream_protocol.errors import ServiceError
 from millstream_server.broker.produce.limits import ByteBudget
-from millstream_server.broker.replicas.refusal import Refusal
 
 
 def test_a_connection_is_throttled_at_its_limit_with_a_delay() -> None:
     budget = ByteBudget(100, "connection")
     budget.take(60, 50)
-    with pytest.raises(Refusal, match="THROTTLED") as caught:
+    with pytest.raises(ServiceError, match="THROTTLED") as caught:
         budget.take(41, 50)
     assert caught.value.retry_after_ms == 50
     assert budget.used == 60
@@ -23,7 +23,7 @@ def test_the_brokers_limit_counts_over_all_connections() -> None:
     second = ByteBudget(100, "connection", broker)
     first.take(80, 50)
     assert not second.has_room(30)
-    with pytest.raises(Refusal, match="broker"):
+    with pytest.raises(ServiceError, match="broker"):
         second.take(30, 50)
     assert second.used == 0
     first.give_back(80)

@@ -9,11 +9,10 @@ from millstream_metadata.commands import apply_entry, encode_entry
 from millstream_metadata.decide import decide
 from millstream_metadata.decision import ClusterDefaults
 from millstream_metadata.image import Image, PartitionState
-from millstream_metadata.refusal import Refused
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.broker.lifecycle.log_reports import Damage, LogReports
 from millstream_server.broker.replicas.context import BrokerContext
-from millstream_server.runtime.rpc.errors import ServiceError
 from tests.fakes import metadata_images as images
 
 TOPIC = images.topic_id(1)
@@ -49,15 +48,15 @@ class Controller:
         self.calls += 1
         self.called.set()
         if self.unreachable:
-            raise ServiceError("UNAVAILABLE", "no metadata node answers")
+            raise ServiceError(Reason.UNAVAILABLE, "no metadata node answers")
         if self.meanwhile is not None:
             meanwhile, self.meanwhile = self.meanwhile, None
             meanwhile()
         image = self.old_image or self.image
         try:
             decision = decide(image, request, topic_id=bytes(16), defaults=ClusterDefaults())
-        except Refused as refused:
-            raise ServiceError(refused.reason, refused.message) from None
+        except ServiceError as refused:
+            raise ServiceError(Reason(refused.reason), refused.message) from None
         if not decision.commands:
             return decision.reply
         entry = encode_entry(

@@ -5,7 +5,7 @@ import errno
 
 import pytest
 
-from millstream_server.broker.replicas.refusal import Refusal
+from millstream_protocol.errors import ServiceError
 from millstream_server.runtime.system.production import SystemFiles
 from millstream_server.storage.model.log_key import LogKey
 from tests.fakes.broker_node import BrokerNode
@@ -22,7 +22,7 @@ async def test_the_more_partitions_wait_the_later_clients_ask_again(
             await asyncio.sleep(0.005)
             try:
                 broker.app.replicas.find_any(topic_id, 599)
-            except Refusal as refusal:
+            except ServiceError as refusal:
                 delays.append(refusal.retry_after_ms)
             else:
                 break
@@ -48,5 +48,5 @@ async def test_a_log_that_cannot_be_made_holds_up_no_other(start_broker) -> None
         while len(broker.app.replicas.by_key) < 2:  # noqa: ASYNC110
             await asyncio.sleep(0.01)
     assert {number for _, number in broker.app.replicas.by_key} == {0, 2}
-    with pytest.raises(Refusal, match="opening"):
+    with pytest.raises(ServiceError, match="opening"):
         broker.app.replicas.find_any(topic_id, 1)

@@ -13,8 +13,8 @@ from opentelemetry.proto.resource.v1.resource_pb2 import Resource
 
 from millstream.record.wire import encode_varint
 from millstream.v1 import broker_service_pb2 as pb
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.otlp.repair import TOO_DEEP, decode
-from millstream_server.runtime.rpc.errors import ServiceError
 from tests.fakes.broker_node import with_config
 
 TOPIC = "otlp-logs"
@@ -180,7 +180,7 @@ async def test_a_topic_that_cannot_be_found_or_created_yet_is_unavailable(
     start_broker, step, reason
 ):
     async def fail(*_, **__):
-        raise ServiceError(reason, "not now")
+        raise ServiceError(Reason(reason), "not now")
 
     broker = await start_broker(config=with_config(auto_create_topics=step == "execute"))
     setattr(broker.view, step, fail)

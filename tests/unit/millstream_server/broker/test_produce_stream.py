@@ -19,7 +19,8 @@ from millstream.record import (
 )
 from millstream.v1 import broker_service_pb2 as pb
 from millstream.v1 import errors_pb2
-from millstream_server.runtime.rpc.errors import error_of, reason_number
+from millstream_protocol.errors import Reason
+from millstream_server.runtime.rpc.errors import error_of
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request, with_config
 from tests.fakes.cluster import FakeMetadata
 
@@ -230,7 +231,7 @@ async def test_a_partition_twice_in_a_request_is_refused_once(
     request.partitions.append(request.partitions[0])
     await producing.call.write(request)
     results = [await producing.result(), await producing.result()]
-    assert sorted(result.error for result in results) == [0, reason_number("INVALID_REQUEST")]
+    assert sorted(result.error for result in results) == [0, Reason.INVALID_REQUEST.number]
     assert broker.replica("logs").state.end_offset == 1
 
 
@@ -246,7 +247,7 @@ async def test_a_repeated_batch_is_answered_with_its_first_offset(
     assert (again.base_offset, again.error) == (9, 0)
     assert again.append_timestamp_ms > 0
     forgotten = await producing.ask(topic_id, batches[0])
-    assert forgotten.error == reason_number("DUPLICATE_SEQUENCE")
+    assert forgotten.error == Reason.DUPLICATE_SEQUENCE.number
     assert not forgotten.HasField("base_offset")
     assert not forgotten.indeterminate
     gap = batch_of(b"a", producer_id=7, base_sequence=15)
@@ -333,11 +334,11 @@ async def test_losing_leadership_fails_what_waits_and_refuses_what_comes(
         await asyncio.sleep(0)
     metadata.change_partition("logs", 0, leader_id=2, leader_epoch=2)
     result = await producing.result()
-    assert result.error == reason_number("NOT_LEADER")
+    assert result.error == Reason.NOT_LEADER.number
     assert result.indeterminate
     assert result.leader_epoch == 2
     late = await producing.ask(topic_id, batch_of(b"a"))
-    assert (late.error, late.indeterminate) == (reason_number("NOT_LEADER"), False)
+    assert (late.error, late.indeterminate) == (Reason.NOT_LEADER.number, False)
 
 
 async def test_an_append_that_is_not_replicated_in_time_is_indeterminate(
@@ -346,7 +347,7 @@ async def test_an_append_that_is_not_replicated_in_time_is_indeterminate(
     topic_id = await broker.lead("logs")
     metadata.change_partition("logs", 0, replicas=(1, 2), isr=(1, 2))
     result = await producing.ask(topic_id, batch_of(b"a"), timeout_ms=50)
-    assert (result.error, result.indeterminate) == (reason_number("TIMED_OUT"), True)
+    assert (result.error, result.indeterminate) == (Reason.TIMED_OUT.number, True)
 
 
 async def test_outside_of_the_session_only_acks_all_is_taken(
@@ -374,11 +375,11 @@ async def test_what_waits_for_its_answer_is_bounded_and_throttled(
     first, second = Producing(node), Producing(node)
     await first.send(topic_id, batch_of(b"v" * 2000), correlation_id=1)
     throttled = await first.ask(topic_id, batch_of(b"v" * 2000), correlation_id=2)
-    assert throttled.error == reason_number("THROTTLED")
+    assert throttled.error == Reason.THROTTLED.number
     assert throttled.retry_after_ms > 0
     assert not throttled.indeterminate
     other = await second.ask(topic_id, batch_of(b"v" * 2500), correlation_id=3)
-    assert other.error == reason_number("THROTTLED")
+    assert other.error == Reason.THROTTLED.number
     metadata.change_partition("logs", 0, isr=(1,))
     assert (await first.result()).base_offset == 0
     assert (await second.ask(topic_id, batch_of(b"v" * 2500))).base_offset == 1
@@ -422,7 +423,7 @@ async def test_waiting_appends_of_a_partition_are_bounded(
     for number in range(3):
         await producing.send(topic_id, batch_of(b"v"), correlation_id=number)
     refused = await producing.result()
-    assert (refused.correlation_id, refused.error) == (2, reason_number("THROTTLED"))
+    assert (refused.correlation_id, refused.error) == (2, Reason.THROTTLED.number)
     producing.call.cancel()
 
 
@@ -442,6 +443,6 @@ async def test_conditions_that_the_broker_cannot_keep_are_refused(
             setattr(spoilt.partitions[0], spoil, 0)
         await producing.call.write(spoilt)
         result = await producing.result()
-        assert result.error == reason_number("UNSUPPORTED")
+        assert result.error == Reason.UNSUPPORTED.number
         assert ("field 24 of " if "unknown" in spoil else spoil) in result.message
     assert (await producing.ask(topic_id, batch_of(b"v"))).base_offset == 0

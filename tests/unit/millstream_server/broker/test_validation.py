@@ -16,13 +16,13 @@ from millstream.record import (
 )
 from millstream.record.compression import CODEC_NUMBERS
 from millstream.record.wire import RawRecords
+from millstream_protocol.errors import ServiceError
 from millstream_server.broker.produce.validation import (
     any_slow_to_check,
     check_headers,
     check_payloads,
     parse_batches,
 )
-from millstream_server.broker.replicas.refusal import Refusal
 
 RECORD_BYTES_MAX = 1024
 
@@ -52,7 +52,7 @@ def check(*batches: bytes, wanted: Wanted | None = None) -> None:
 
 
 def reason_of(*batches: bytes, wanted: Wanted | None = None) -> str:
-    with pytest.raises(Refusal) as caught:
+    with pytest.raises(ServiceError) as caught:
         check(*batches, wanted=wanted)
     assert not caught.value.indeterminate
     return caught.value.reason

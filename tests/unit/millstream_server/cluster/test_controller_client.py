@@ -8,13 +8,14 @@ import grpc
 import pytest
 
 from millstream.v1 import metadata_service_pb2 as public
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import controller_service_pb2_grpc as pb_grpc
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.controller_client import ControllerClient, WriteOutcome
 from millstream_server.cluster.metadata_channels import MetadataChannels
 from millstream_server.cluster.request_sessions import RequestSessions
-from millstream_server.runtime.rpc.errors import ServiceError, abort
+from millstream_server.runtime.rpc.errors import abort
 from millstream_server.runtime.system.production import SystemClock
 from tests.fakes.image_servers import image_servers
 
@@ -75,7 +76,7 @@ def delete() -> pb.ExecuteRequest:
 
 def not_controller(address: str) -> ServiceError:
     return ServiceError(
-        "NOT_CONTROLLER", "elsewhere", {"leader_id": "9", "leader_address": address}
+        Reason.NOT_CONTROLLER, "elsewhere", {"leader_id": "9", "leader_address": address}
     )
 
 
@@ -92,7 +93,7 @@ async def test_a_hint_is_followed_only_to_configured_nodes(nodes: list[Scripted]
 async def test_errors_of_the_request_are_not_retried(nodes: list[Scripted]) -> None:
     one = nodes[0]
     channels, client = client_of(one.address)
-    one.errors = [ServiceError("UNKNOWN_TOPIC", "gone")]
+    one.errors = [ServiceError(Reason.UNKNOWN_TOPIC, "gone")]
     with pytest.raises(ServiceError, match="UNKNOWN_TOPIC"):
         await client.execute(delete(), 5_000)
     assert len(one.requests) == 1
@@ -128,7 +129,7 @@ async def test_retries_of_one_write_carry_one_request_id(nodes: list[Scripted]) 
     one = nodes[0]
     channels, client = client_of(one.address)
     sessions = RequestSessions(client, 1)
-    one.errors = [ServiceError("QUORUM_UNAVAILABLE", "lost")]
+    one.errors = [ServiceError(Reason.QUORUM_UNAVAILABLE, "lost")]
     await sessions.execute(delete(), 5_000)
     await sessions.execute(delete(), 5_000)
     ids = [
@@ -146,10 +147,13 @@ async def test_an_expired_session_is_replaced_unless_the_outcome_is_unknown(
     one = nodes[0]
     channels, client = client_of(one.address)
     sessions = RequestSessions(client, 1)
-    one.errors = [ServiceError("UNKNOWN_SESSION", "expired")]
+    one.errors = [ServiceError(Reason.UNKNOWN_SESSION, "expired")]
     assert (await sessions.execute(delete(), 5_000)).version == 7
     assert one.requests[-1].delete_topic.request_id.session_id == 2
-    one.errors = [ServiceError("QUORUM_UNAVAILABLE", "?"), ServiceError("UNKNOWN_SESSION", "?")]
+    one.errors = [
+        ServiceError(Reason.QUORUM_UNAVAILABLE, "?"),
+        ServiceError(Reason.UNKNOWN_SESSION, "?"),
+    ]
     with pytest.raises(ServiceError, match="may have taken effect"):
         await sessions.execute(delete(), 5_000)
     await channels.close()

@@ -5,11 +5,11 @@ import pytest
 from millstream_metadata.commands import encode_entry
 from millstream_metadata.image import EMPTY_IMAGE, Image
 from millstream_metadata.image_codec import encode_image
+from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 from millstream_server.cluster.cluster_watch import ClusterWatch, in_parts
 from millstream_server.cluster.followed_image import FollowedImage, ImageGapError
-from millstream_server.runtime.rpc.errors import ServiceError
 from tests.fakes import metadata_images as images
 
 

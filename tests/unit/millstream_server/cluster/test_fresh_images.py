@@ -2,8 +2,8 @@
 
 import asyncio
 
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.cluster.fresh_images import FreshImages
-from millstream_server.runtime.rpc.errors import ServiceError
 from tests.fakes.waiting import until
 
 
@@ -24,7 +24,7 @@ async def test_callers_during_a_read_barrier_share_the_next_one():
     images = FreshImages(plane)
     first, leaving, *others = (asyncio.create_task(images.catch_up()) for _ in range(10))
     await until(lambda: len(plane.barriers) == 1)
-    plane.barriers[0].set_exception(ServiceError("TIMED_OUT", "no controller"))
+    plane.barriers[0].set_exception(ServiceError(Reason.TIMED_OUT, "no controller"))
     assert await first is False
     await until(lambda: len(plane.barriers) == 2)
     leaving.cancel()

@@ -12,10 +12,11 @@ from millstream.transport.forwarding import CLIENT, origin
 from millstream.v1 import broker_service_pb2 as broker_pb
 from millstream.v1 import group_coordinator_service_pb2 as pb
 from millstream.v1 import group_coordinator_service_pb2_grpc as pb_grpc
+from millstream_protocol.errors import ServiceError
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.group_front import DIRECT, GroupFront
 from millstream_server.runtime.rpc.callers import UnknownCallers
-from millstream_server.runtime.rpc.errors import ServiceError, error_of
+from millstream_server.runtime.rpc.errors import error_of
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.coordinator_node import CoordinatorCluster, CoordinatorNode, Member
 

@@ -4,10 +4,10 @@ from random import Random
 
 import pytest
 
+from millstream_protocol.errors import ServiceError
 from millstream_server.coordinator.groups.handlers.classic_membership import IdGiven, Sender
 from millstream_server.coordinator.groups.handlers.classic_rebalancing import Joined
 from millstream_server.coordinator.groups.state.group import GroupState
-from millstream_server.coordinator.groups.state.refusal import Refusal
 from tests.fakes.classic_shard import ClassicShard
 from tests.fakes.group_shard import REBALANCE_MS
 
@@ -32,7 +32,7 @@ class Member:
             elif self.ticket in self.shard.answers:
                 ticket, self.ticket = self.ticket, None
                 self.hear(self.shard.answers[ticket])
-        except Refusal as refusal:
+        except ServiceError as refusal:
             self.hear(refusal)
 
     def ask(self):
@@ -50,7 +50,7 @@ class Member:
             self.joined = None
 
     def hear(self, answer):
-        if isinstance(answer, Refusal):
+        if isinstance(answer, ServiceError):
             self.joined = None
             if answer.reason not in ("REBALANCE_IN_PROGRESS", "ILLEGAL_GENERATION"):
                 assert answer.reason == "UNKNOWN_MEMBER"
@@ -72,7 +72,7 @@ class Member:
         try:
             sender = Sender("g", self.member_id, self.joined.generation, self.instance_id)
             self.shard.core.classic.check_commit(sender, self.shard.now)
-        except Refusal:
+        except ServiceError:
             return False
         return True
 

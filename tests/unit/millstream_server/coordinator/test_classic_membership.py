@@ -3,7 +3,7 @@
 import pytest
 
 from millstream_server.coordinator.groups.handlers.membership import JoinRequest
-from millstream_server.coordinator.groups.state.changes import Reason
+from millstream_server.coordinator.groups.state.changes import AssignmentReason
 from millstream_server.coordinator.groups.state.committed_offsets import OffsetCommit
 from millstream_server.coordinator.groups.state.consumer_protocol import (
     encode_assignment,
@@ -232,4 +232,6 @@ def test_a_description_has_topics_partitions_and_history(shard):
     assert (group.state, group.assignor) == (GroupState.STABLE, "classic:range")
     assert [one.owned for one in group.members] == [{(LOGS.topic_id, 1)}, *[set()] * 29]
     assert group.members[0].metadata.topics == ("logs",)
-    assert {(one.reason, one.group_epoch) for one in group.history} == {(Reason.MEMBER_JOINED, 1)}
+    assert {(one.reason, one.group_epoch) for one in group.history} == {
+        (AssignmentReason.MEMBER_JOINED, 1)
+    }

@@ -4,6 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from millstream_protocol.errors import ServiceError
 from millstream_server.coordinator.groups.state.committed_offsets import (
     LogBounds,
     OffsetCommit,
@@ -13,7 +14,6 @@ from millstream_server.coordinator.groups.state.committed_offsets import (
     is_expired,
 )
 from millstream_server.coordinator.groups.state.records import CommittedOffset
-from millstream_server.coordinator.groups.state.refusal import Refusal
 
 LIMITS = OffsetLimits(metadata_characters_max=16, ranges_max=4)
 WIDE = OffsetLimits(metadata_characters_max=16, ranges_max=100)
@@ -56,7 +56,7 @@ def test_a_commit_goes_back_where_the_log_was_cut() -> None:
     # The epoch that a client sends may be that of the broker which looked the offset up.
     whole = (None, LogBounds(0, 600, leader_epoch=4), LogBounds(0, 1_000, leader_epoch=5))
     for bounds in whole:
-        with pytest.raises(Refusal, match="only a reset moves it back"):
+        with pytest.raises(ServiceError, match="only a reset moves it back"):
             committed(600, 5, bounds)
 
 
@@ -68,7 +68,7 @@ def test_commits_add_to_what_is_committed_and_never_remove(
     model: set[int] = set()
     for commit in many:
         if committed is not None and commit.offset < committed.offset and not commit.ranges:
-            with pytest.raises(Refusal, match="INVALID_COMMIT_OFFSET"):
+            with pytest.raises(ServiceError, match="INVALID_COMMIT_OFFSET"):
                 after_commit(committed, commit, None, WIDE, 5)
             continue
         committed = after_commit(committed, commit, None, WIDE, 5)
@@ -88,7 +88,7 @@ def test_a_reset_replaces_what_is_committed(many: list[OffsetCommit], last: Offs
     after = after_reset(committed, last, None, WIDE, 5)
     assert done(after) == meant(last)
     assert after.generation == len(many) + 1
-    with pytest.raises(Refusal, match="INVALID_COMMIT_OFFSET"):
+    with pytest.raises(ServiceError, match="INVALID_COMMIT_OFFSET"):
         after_commit(
             after, commit_of(after.offset - 1), None, WIDE, 5
         ) if after.offset else after_reset(after, commit_of(2**63), None, WIDE, 5)
@@ -107,9 +107,9 @@ def test_a_commit_can_be_repeated() -> None:
 
 def test_a_commit_beyond_the_end_is_refused_where_the_end_is_known() -> None:
     bounds = LogBounds(0, 9)
-    with pytest.raises(Refusal, match="beyond the end"):
+    with pytest.raises(ServiceError, match="beyond the end"):
         after_commit(None, commit_of(10), bounds, LIMITS, 1)
-    with pytest.raises(Refusal, match="beyond the end"):
+    with pytest.raises(ServiceError, match="beyond the end"):
         after_reset(None, commit_of(3, (5, 10)), bounds, LIMITS, 1)
     assert after_commit(None, commit_of(9), bounds, LIMITS, 1).offset == 9
     assert after_commit(None, commit_of(10), None, LIMITS, 1).offset == 10
@@ -123,12 +123,12 @@ def test_ranges_are_clipped_at_the_start_of_the_log_but_a_plain_offset_is_not() 
 
 
 def test_exceeded_limits_are_named() -> None:
-    with pytest.raises(Refusal, match="metadata: 17 characters"):
+    with pytest.raises(ServiceError, match="metadata: 17 characters"):
         after_commit(None, commit_of(1, metadata="x" * 17), None, LIMITS, 1)
     many = [(n, n + 1) for n in range(2, 12, 2)]
-    with pytest.raises(Refusal, match="5 ranges would follow"):
+    with pytest.raises(ServiceError, match="5 ranges would follow"):
         after_commit(None, commit_of(0, *many), None, LIMITS, 1)
-    with pytest.raises(Refusal, match="overlaps or precedes"):
+    with pytest.raises(ServiceError, match="overlaps or precedes"):
         after_commit(None, commit_of(5, (3, 8)), None, LIMITS, 1)
 
 

@@ -1,6 +1,6 @@
 """Why a group shared its partitions anew, as its coordinator tells it."""
 
-from millstream_server.coordinator.groups.state.changes import Reason
+from millstream_server.coordinator.groups.state.changes import AssignmentReason
 from tests.fakes.group_world import CONFIG, GROUP, SESSION_MS, GroupWorld
 
 
@@ -89,7 +89,7 @@ def test_an_empty_group_keeps_the_history_of_a_slow_member_for_a_while() -> None
     world.settle(4)
     world.core.membership.leave(
         GROUP, slow.member_id, temporary=False, instance_id="", stream=slow.stream,
-        now=world.moment(), reason=Reason.POLL_INTERVAL_EXCEEDED,
+        now=world.moment(), reason=AssignmentReason.POLL_INTERVAL_EXCEEDED,
     )  # fmt: skip
     world.core.offsets.expire(world.moment())
     assert told(world)[-1] == ("POLL_INTERVAL_EXCEEDED", slow.member_id, ())

@@ -7,12 +7,13 @@ import grpc
 import pytest
 
 from millstream.v1 import group_coordinator_service_pb2 as pb
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_server.kafka.groups import offsets
 from millstream_server.kafka.groups.local_groups import LocalGroups
 from millstream_server.kafka.protocol.messages import offset_commit, offset_delete, offset_fetch
-from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
 from millstream_server.kafka.protocol.route import Call
-from millstream_server.runtime.rpc.errors import ServiceError, error_of, reason_name
+from millstream_server.runtime.rpc.errors import error_of
 from tests.fakes.coordinator_node import CoordinatorCluster, CoordinatorNode, Member
 from tests.fakes.waiting import until
 
@@ -124,12 +125,12 @@ async def test_commits_in_known_partitions_do_not_call_the_controller(node):
 async def test_concurrent_commits_in_missing_topics_share_read_barriers(node):
     requests = (commit_request(f"missing-{n}", 0) for n in range(100))
     answers = await asyncio.gather(*(node.app.calls.answer("CommitOffsets", r) for r in requests))
-    assert {reason_name(one.results[0].error) for one in answers} == {"UNKNOWN_TOPIC"}
+    assert {Reason.of_number(one.results[0].error) for one in answers} == {"UNKNOWN_TOPIC"}
     assert node.view.barrier_count == 2
 
 
 async def test_a_coordinator_that_cannot_catch_up_returns_a_retriable_error(node):
-    node.view.barrier_error = ServiceError("QUORUM_UNAVAILABLE", "no controller")
+    node.view.barrier_error = ServiceError(Reason.QUORUM_UNAVAILABLE, "no controller")
     assert await kafka_commit(node, "new", 0) == ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
     node.view.session = False
     assert await kafka_commit(node, "new", 0) == ErrorCode.NOT_COORDINATOR

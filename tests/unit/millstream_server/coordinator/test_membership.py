@@ -4,12 +4,16 @@ from dataclasses import replace
 
 import pytest
 
+from millstream_protocol.errors import ServiceError
 from millstream_server.coordinator.groups.group_shard import GroupShard
 from millstream_server.coordinator.groups.handlers.membership import HeartbeatRequest, JoinRequest
-from millstream_server.coordinator.groups.state.changes import AssignmentPush, Moment, Reason
+from millstream_server.coordinator.groups.state.changes import (
+    AssignmentPush,
+    AssignmentReason,
+    Moment,
+)
 from millstream_server.coordinator.groups.state.group import GroupState
 from millstream_server.coordinator.groups.state.records import MemberMetadata, Partition
-from millstream_server.coordinator.groups.state.refusal import Refusal
 from tests.fakes.group_world import CONFIG, GROUP, SESSION_MS, Client, GroupWorld, Observer
 
 
@@ -125,14 +129,14 @@ def test_epochs_that_are_too_new_or_too_old_are_fenced(world: GroupWorld) -> Non
     stream = one.stream
     assert stream is not None
     for epoch in (one.epoch + 1, 0):
-        with pytest.raises(Refusal, match="FENCED_MEMBER_EPOCH"):
+        with pytest.raises(ServiceError, match="FENCED_MEMBER_EPOCH"):
             world.core.membership.heartbeat(report(one, epoch, one.using), stream, world.moment())
 
 
 def test_a_member_that_uses_unassigned_partitions_is_fenced(world: GroupWorld) -> None:
     one, two = two_sharing(world)
     assert one.stream is not None
-    with pytest.raises(Refusal, match="not assigned to it"):
+    with pytest.raises(ServiceError, match="not assigned to it"):
         world.core.membership.heartbeat(
             report(one, one.epoch, one.using | two.using), one.stream, world.moment()
         )
@@ -215,9 +219,9 @@ def test_the_newest_stream_of_a_member_wins(world: GroupWorld) -> None:
     assert old is not None
     result = world.core.membership.join(join_of(one.member_id, one.epoch), 999, world.moment())
     ended = [push for push in result.pushes if push.stream == old]
-    assert isinstance(ended[0].message, Refusal)
+    assert isinstance(ended[0].message, ServiceError)
     assert ended[0].message.reason == "FENCED_MEMBER_EPOCH"
-    with pytest.raises(Refusal, match="another stream"):
+    with pytest.raises(ServiceError, match="another stream"):
         world.core.membership.heartbeat(report(one, one.epoch, one.using), old, world.moment())
     world.core.membership.stream_broken(GROUP, one.member_id, old)
     session = world.core.sessions.get(GROUP, one.member_id)
@@ -240,9 +244,9 @@ def test_an_instance_is_replaced_only_after_it_left_temporarily(world: GroupWorl
     world.drain(rival)
     assert rival.using == was_using
     assert world.group.group_epoch == before
-    with pytest.raises(Refusal, match="FENCED_INSTANCE"):
+    with pytest.raises(ServiceError, match="FENCED_INSTANCE"):
         world.core.membership.join(join_of(old_id, 1, "i1"), 998, world.moment())
-    with pytest.raises(Refusal, match="FENCED_INSTANCE"):
+    with pytest.raises(ServiceError, match="FENCED_INSTANCE"):
         world.core.membership.heartbeat(
             HeartbeatRequest(GROUP, old_id, 1, frozenset(), instance_id="i1"), 1, world.moment()
         )
@@ -271,11 +275,11 @@ def test_members_refused_by_a_limit_get_its_error(world: GroupWorld) -> None:
     core = GroupShard(config, Observer(), lambda: "m")
     now = Moment(0, 0)
     core.membership.join(join_of(), 1, now)
-    with pytest.raises(Refusal, match="GROUP_FULL"):
+    with pytest.raises(ServiceError, match="GROUP_FULL"):
         core.membership.join(join_of("other"), 2, now)
-    with pytest.raises(Refusal, match="THROTTLED"):
+    with pytest.raises(ServiceError, match="THROTTLED"):
         core.membership.join(replace(join_of(), group_id="second"), 3, now)
-    with pytest.raises(Refusal, match="UNKNOWN_MEMBER"):
+    with pytest.raises(ServiceError, match="UNKNOWN_MEMBER"):
         core.membership.join(join_of("other", 3), 4, now)
 
 
@@ -286,7 +290,7 @@ def test_grown_and_deleted_topics_rebalance_the_group(world: GroupWorld) -> None
     world.pass_time(CONFIG.rebalance_delay_ms)
     while world.pending:
         world.store_one()
-    assert last_push(one).reason is Reason.TOPICS_CHANGED
+    assert last_push(one).reason is AssignmentReason.TOPICS_CHANGED
     world.settle(2)
     assert len(one.using) == 6
     world.change_topics({"b": 1})

@@ -2,10 +2,10 @@
 
 import pytest
 
+from millstream_protocol.errors import ServiceError
 from millstream_server.coordinator.groups.state.changes import Moment
 from millstream_server.coordinator.groups.state.committed_offsets import LogBounds, OffsetCommit
 from millstream_server.coordinator.groups.state.record_codec import encode_record
-from millstream_server.coordinator.groups.state.refusal import Refusal
 from tests.fakes.group_rules import contents, replayed
 from tests.fakes.group_world import CONFIG, GROUP, GroupWorld
 
@@ -43,7 +43,7 @@ def test_a_member_commits_at_its_epoch_only(world: GroupWorld) -> None:
     assert commit(one.epoch) == [""]
     assert commit(one.epoch - 1) == ["STALE_MEMBER_EPOCH"]
     assert commit(one.epoch + 1) == ["STALE_MEMBER_EPOCH"]
-    with pytest.raises(Refusal, match="UNKNOWN_MEMBER"):
+    with pytest.raises(ServiceError, match="UNKNOWN_MEMBER"):
         world.core.offsets.commit_as_member(
             GROUP, "nobody", 1, "", [], {}, stream=1, now=world.moment()
         )
@@ -58,9 +58,9 @@ def test_without_membership_only_offsets_of_an_empty_group_change(world: GroupWo
     world.add(("a",))
     world.settle(3)
     for change in (offsets.commit, offsets.reset):
-        with pytest.raises(Refusal, match="GROUP_NOT_EMPTY"):
+        with pytest.raises(ServiceError, match="GROUP_NOT_EMPTY"):
             change(GROUP, [commit_of(world, 0, 9)], {}, now)
-    with pytest.raises(Refusal, match="subscribes"):
+    with pytest.raises(ServiceError, match="subscribes"):
         offsets.delete(GROUP, [(world.index().by_name["a"].topic_id, 0)])
 
 
@@ -134,11 +134,11 @@ def test_offsets_of_a_topic_that_was_deleted_between_two_owners_are_not_shown(
 
 def test_a_group_is_described_listed_and_deleted(world: GroupWorld) -> None:
     groups = world.core.groups
-    with pytest.raises(Refusal, match="UNKNOWN_GROUP"):
+    with pytest.raises(ServiceError, match="UNKNOWN_GROUP"):
         groups.describe(GROUP)
     one = world.add(("a",))
     world.settle(3)
-    with pytest.raises(Refusal, match="GROUP_NOT_EMPTY"):
+    with pytest.raises(ServiceError, match="GROUP_NOT_EMPTY"):
         groups.delete(GROUP)
     (member,) = groups.describe(GROUP).reply.members
     assert member.owned == member.target == one.using

@@ -9,6 +9,7 @@ import pytest
 
 from millstream.record import parse_header
 from millstream_metadata.image import ShardLease
+from millstream_protocol.errors import ServiceError
 from millstream_server.coordinator.groups.group_shard import GroupShard
 from millstream_server.coordinator.groups.handlers.classic_membership import ClassicJoin
 from millstream_server.coordinator.groups.handlers.membership import HeartbeatRequest, JoinRequest
@@ -23,7 +24,6 @@ from millstream_server.coordinator.groups.state.records import (
 )
 from millstream_server.coordinator.groups.state.topics import TopicIndex, TopicInfo
 from millstream_server.coordinator.shards.runtime import Handler, ShardPhase, ShardRuntime
-from millstream_server.runtime.rpc.errors import ServiceError
 from millstream_server.runtime.system.production import SystemClock
 from tests.fakes.group_world import Observer
 from tests.fakes.partition_log import FakePartitionLog

@@ -7,8 +7,6 @@ from random import Random
 import pytest
 from kio.schema.metadata.v12 import MetadataRequest
 
-from millstream.v1 import errors_pb2
-from millstream_server.kafka.protocol import errors
 from millstream_server.kafka.protocol.encoding import wire
 from millstream_server.kafka.protocol.encoding.wire import MalformedRequestError
 from millstream_server.kafka.protocol.messages import fetch, metadata
@@ -85,10 +83,6 @@ def test_the_elements_of_all_arrays_count_together():
 
 def test_a_string_that_is_too_long_is_cut_between_characters():
     assert wire.string("ä" * 20_000)[2:].decode() == "ä" * 16_383
-
-
-def test_every_reason_with_a_code_exists():
-    assert {f"ERROR_REASON_{one}" for one in errors._CODES} <= set(errors_pb2.ErrorReason.keys())
 
 
 def test_settings_of_thousands_of_topics_fit_one_request_up_to_a_limit():

@@ -7,8 +7,8 @@ from prometheus_client import generate_latest
 
 from millstream.v1 import metadata_service_pb2 as public
 from millstream_metadata.commands import encode_entry
+from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
-from millstream_server.runtime.rpc.errors import ServiceError
 from tests.fakes import metadata_images as images
 from tests.fakes.controller_bench import OTHER, ControllerBench, create
 

@@ -3,9 +3,9 @@
 import pytest
 
 from millstream_metadata.image_codec import decode_image
+from millstream_protocol.errors import ServiceError
 from millstream_server.metadata.config import MetadataConfig
 from millstream_server.metadata.image_watchers import ImageWatchers
-from millstream_server.runtime.rpc.errors import ServiceError
 from tests.fakes import metadata_images as images
 
 

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from prometheus_client import generate_latest
 
-from millstream_server.runtime.rpc.errors import ServiceError
+from millstream_protocol.errors import Reason, ServiceError
 from tests.fakes.controller_bench import OTHER, ControllerBench, create
 from tests.fakes.waiting import until
 
@@ -199,7 +199,7 @@ async def test_a_session_that_is_being_ended_is_not_renewed(
 
     async def unheard(commands: object) -> None:
         answers.extend(await asyncio.gather(in_time, return_exceptions=True))
-        raise ServiceError("QUORUM_UNAVAILABLE", "the answer is lost")
+        raise ServiceError(Reason.QUORUM_UNAVAILABLE, "the answer is lost")
 
     bench.controller.commit = unheard  # type: ignore[method-assign,assignment]
     with pytest.raises(ServiceError, match="QUORUM_UNAVAILABLE"):
@@ -223,7 +223,7 @@ async def test_a_node_whose_session_an_earlier_try_ended_goes_on_in_its_next_one
     bench.clock.advance(3_000)
 
     async def too_late(commands: object) -> None:
-        raise ServiceError("VERSION_CONFLICT", "that session has ended before")
+        raise ServiceError(Reason.VERSION_CONFLICT, "that session has ended before")
 
     bench.controller.commit = too_late  # type: ignore[method-assign,assignment]
     await bench.liveness.fence_expired()

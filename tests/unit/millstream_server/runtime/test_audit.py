@@ -14,8 +14,9 @@ from structlog.testing import capture_logs
 from millstream.v1 import broker_service_pb2 as broker
 from millstream.v1 import group_coordinator_service_pb2 as group
 from millstream.v1 import metadata_service_pb2 as metadata
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.rpc.audit import DETAILS, EVERYDAY
-from millstream_server.runtime.rpc.errors import ServiceError, abort
+from millstream_server.runtime.rpc.errors import abort
 from millstream_server.runtime.rpc.grpc_server import GrpcServer
 from tests.fakes.waiting import until
 
@@ -102,10 +103,10 @@ async def test_each_is_one_line_done_or_refused(port: Port, name: str) -> None:
     (line,) = await port.lines(name)
     assert (line["action"], line["result"], line["dry_run"]) == (name, "done", False)
     assert line["who"].startswith("ipv4:127.0.0.1:")
-    port.answers[name] = ServiceError("INVALID_REQUEST", "not like this")
+    port.answers[name] = ServiceError(Reason.INVALID_REQUEST, "not like this")
     (line,) = await port.lines(name)
     assert (line["result"], line["reason"]) == ("refused", "INVALID_REQUEST: not like this")
-    port.answers[name] = ServiceError("QUORUM_UNAVAILABLE", "who knows")
+    port.answers[name] = ServiceError(Reason.QUORUM_UNAVAILABLE, "who knows")
     (line,) = await port.lines(name)
     assert line["result"] == "unknown"
 
@@ -131,7 +132,7 @@ async def test_partitions_are_named_with_what_was_refused(port: Port) -> None:
     results = [
         metadata.PartitionReassignmentResult(topic_id=ORDERS, partition=0),
         metadata.PartitionReassignmentResult(
-            topic_id=ORDERS, partition=9, error=ServiceError("UNKNOWN_PARTITION", "").number
+            topic_id=ORDERS, partition=9, error=Reason.UNKNOWN_PARTITION.number
         ),
     ]
     answer = metadata.AlterPartitionReassignmentsResponse(results=results)
@@ -154,8 +155,8 @@ async def test_many_partitions_make_a_bounded_line(port: Port) -> None:
 
 
 async def test_a_call_that_the_client_must_send_elsewhere_is_not_logged(port: Port) -> None:
-    port.answers["DeleteGroup"] = ServiceError("NOT_COORDINATOR", "ask node 7")
-    port.answers["DrainBroker"] = ServiceError("UNKNOWN_NODE", "there is no node 9")
+    port.answers["DeleteGroup"] = ServiceError(Reason.NOT_COORDINATOR, "ask node 7")
+    port.answers["DrainBroker"] = ServiceError(Reason.UNKNOWN_NODE, "there is no node 9")
     assert await port.lines("DeleteGroup", waits=False) == []
     (line,) = await port.lines("DrainBroker")
     assert line["action"] == "DrainBroker"

@@ -14,15 +14,8 @@ from millstream.v1 import (
     group_coordinator_service_pb2,
     metadata_service_pb2,
 )
-from millstream_server.runtime.rpc.errors import (
-    ServiceError,
-    add_advice,
-    error_of,
-    reason_name,
-    reason_number,
-    retry_advice,
-    status_of,
-)
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.runtime.rpc.errors import add_advice, error_of, status_of
 
 REASONS = [
     name.removeprefix("ERROR_REASON_")
@@ -49,9 +42,9 @@ class FailedCall(grpc.RpcError):
 
 @pytest.mark.parametrize("reason", REASONS)
 def test_every_reason_of_the_table_survives_a_call(reason: str) -> None:
-    error = ServiceError(reason, "what happened", {"leader_id": "3"})
-    assert reason_name(error.number) == reason
-    assert reason_number(reason) == error.number
+    error = ServiceError(Reason(reason), "what happened", {"leader_id": "3"})
+    assert Reason.of_number(error.reason.number) == reason
+    assert error.reason.number == errors_pb2.ErrorReason.Value(f"ERROR_REASON_{reason}")
     status = status_of(error)
     trailers = (("grpc-status-details-bin", status.SerializeToString()),)
     back = error_of(FailedCall(grpc.StatusCode.UNKNOWN, "text", trailers))
@@ -59,12 +52,18 @@ def test_every_reason_of_the_table_survives_a_call(reason: str) -> None:
     assert status.code != grpc.StatusCode.OK.value[0]
 
 
+def test_reasons_that_the_proto_lacks_are_those_of_kafkas_protocol() -> None:
+    assert all(reason.name == reason.value for reason in Reason)
+    for reason in set(Reason) - set(REASONS):
+        assert reason.kafka_code.name == reason
+
+
 @pytest.mark.parametrize("reason", REASONS)
 def test_server_and_sdk_agree_about_every_reason(reason: str) -> None:
-    advice, known = retry_advice(reason), CLASS_BY_CODE[reason]
+    advice, known = Reason(reason).retry, CLASS_BY_CODE[reason]
     assert known.retriable == (advice != errors_pb2.RETRY_ADVICE_NEVER)
     assert known.refresh_metadata == (advice == errors_pb2.RETRY_ADVICE_AFTER_REFRESH)
-    assert known.indeterminate == ServiceError(reason, "text").indeterminate
+    assert known.indeterminate == ServiceError(Reason(reason), "text").indeterminate
 
 
 @pytest.mark.parametrize("indeterminate", [True, False])
@@ -72,7 +71,7 @@ def test_server_and_sdk_agree_about_every_reason(reason: str) -> None:
 def test_whether_the_change_may_have_happened_survives_a_call(
     reason: str, indeterminate: bool
 ) -> None:
-    error = ServiceError(reason, "text", indeterminate=indeterminate, retry_after_ms=70)
+    error = ServiceError(Reason(reason), "text", indeterminate=indeterminate, retry_after_ms=70)
     trailers = (("grpc-status-details-bin", status_of(error).SerializeToString()),)
     back = error_of(FailedCall(grpc.StatusCode.UNKNOWN, "text", trailers))
     assert (back.indeterminate, back.retry_after_ms, back.metadata) == (indeterminate, 70, {})
@@ -112,7 +111,7 @@ def test_advice_is_added_to_what_failed_and_to_nothing_else() -> None:
 @pytest.mark.parametrize("sign", ["n", "\u00e9", "\N{GRINNING FACE}"])
 def test_whatever_a_caller_sent_an_error_fits_into_the_headers_of_any_client(sign: str) -> None:
     name = sign * 9_000
-    error = ServiceError("UNKNOWN_TOPIC", f"there is no topic {name!r}", {"topic": name})
+    error = ServiceError(Reason.UNKNOWN_TOPIC, f"there is no topic {name!r}", {"topic": name})
     assert error.message.startswith("there is no topic '")
     assert error.message.endswith("'")
     text = urllib.parse.quote(error.message)  # as gRPC sends it
@@ -121,9 +120,9 @@ def test_whatever_a_caller_sent_an_error_fits_into_the_headers_of_any_client(sig
 
 
 def test_an_unknown_reason_is_a_programming_error() -> None:
-    with pytest.raises(KeyError):
-        ServiceError("NO_SUCH_REASON", "text")
-    assert reason_name(9999) == "INTERNAL"
+    with pytest.raises(ValueError):
+        Reason("NO_SUCH_REASON")
+    assert Reason.of_number(9999) == "INTERNAL"
 
 
 @pytest.mark.parametrize(

@@ -7,8 +7,8 @@ from google.protobuf.message import Message
 from millstream.v1 import broker_service_pb2 as broker
 from millstream.v1 import group_coordinator_service_pb2 as groups
 from millstream.v1 import metadata_service_pb2 as metadata
+from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as controller
-from millstream_server.runtime.rpc.errors import ServiceError
 from millstream_server.runtime.rpc.requests import HINTS_FROM, parser_of
 
 BROKER = broker.DESCRIPTOR.services_by_name["BrokerService"].methods_by_name

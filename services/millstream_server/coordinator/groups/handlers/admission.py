@@ -2,11 +2,11 @@
 
 from dataclasses import replace
 
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.groups.handlers.assignors import ASSIGNORS, DEFAULT_ASSIGNOR
 from millstream_server.coordinator.groups.handlers.membership import JoinRequest
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.records import ClassicMember, MemberMetadata
-from millstream_server.coordinator.groups.state.refusal import Refusal
 from millstream_server.coordinator.groups.state.topic_pattern import PatternError, TopicPattern
 
 
@@ -22,7 +22,7 @@ class Admission:
         self._config = config
 
     def check_group_id(self, group_id: str, *, allow_empty: bool = False) -> None:
-        """Raises Refusal INVALID_GROUP_ID.
+        """Raises ServiceError INVALID_GROUP_ID.
 
         The empty id was the default of Java's consumer before Kafka 2.2. Kafka therefore allows it
         for committing and fetching offsets, and for describing and deleting the group. That group
@@ -30,15 +30,15 @@ class Admission:
         """
         size = len(group_id.encode())
         if size > self._config.id_bytes_max or not (size or allow_empty):
-            raise Refusal(
-                "INVALID_GROUP_ID",
+            raise ServiceError(
+                Reason.INVALID_GROUP_ID,
                 f"the group id has {size} bytes; 1 to {self._config.id_bytes_max} are allowed",
             )
 
     def check_join(self, request: JoinRequest, *, needs_topics: bool = True) -> JoinRequest:
         """The request with defaults filled in and its session timeout within the limits.
 
-        Raises Refusal INVALID_GROUP_ID, UNSUPPORTED_ASSIGNOR or INVALID_REQUEST.
+        Raises ServiceError INVALID_GROUP_ID, UNSUPPORTED_ASSIGNOR or INVALID_REQUEST.
         """
         self.check_group_id(request.group_id)
         metadata = request.metadata
@@ -51,9 +51,13 @@ class Admission:
         assignor = metadata.assignor or DEFAULT_ASSIGNOR
         if assignor not in ASSIGNORS:
             known = ", ".join(sorted(ASSIGNORS))
-            raise Refusal("UNSUPPORTED_ASSIGNOR", f"no assignor {assignor!r}; there are {known}")
+            raise ServiceError(
+                Reason.UNSUPPORTED_ASSIGNOR, f"no assignor {assignor!r}; there are {known}"
+            )
         if needs_topics and not metadata.topics and not metadata.topic_pattern:
-            raise Refusal("INVALID_REQUEST", "topics: name at least one, or set topic_pattern")
+            raise ServiceError(
+                Reason.INVALID_REQUEST, "topics: name at least one, or set topic_pattern"
+            )
         return replace(
             request,
             metadata=replace(
@@ -71,18 +75,18 @@ class Admission:
         """The member with its default rebalance timeout filled in. Its session timeout cannot be
         adjusted, because the response has no field for it.
 
-        Raises Refusal INVALID_SESSION_TIMEOUT, INCONSISTENT_GROUP_PROTOCOL or INVALID_REQUEST.
+        Raises ServiceError INVALID_SESSION_TIMEOUT, INCONSISTENT_GROUP_PROTOCOL or INVALID_REQUEST.
         """
         config, metadata = self._config, member.metadata
         lowest, highest = config.session_timeout_ms_min, config.session_timeout_ms_max
         if not lowest <= metadata.session_timeout_ms <= highest:
-            raise Refusal(
-                "INVALID_SESSION_TIMEOUT",
+            raise ServiceError(
+                Reason.INVALID_SESSION_TIMEOUT,
                 f"session.timeout.ms is {metadata.session_timeout_ms}, not {lowest} to {highest}",
             )
         if not protocol_type or not 0 < len(member.protocols) <= config.protocols_per_member_max:
-            raise Refusal(
-                "INCONSISTENT_GROUP_PROTOCOL",
+            raise ServiceError(
+                Reason.INCONSISTENT_GROUP_PROTOCOL,
                 f"a member needs a protocol type and 1 to {config.protocols_per_member_max} "
                 "protocols",
             )
@@ -97,25 +101,25 @@ class Admission:
         return replace(member, metadata=replace(metadata, rebalance_timeout_ms=timeout_ms))
 
     def check_topics(self, topics: tuple[str, ...]) -> tuple[str, ...]:
-        """The topic names, sorted and without duplicates. Raises Refusal INVALID_REQUEST."""
+        """The topic names, sorted and without duplicates. Raises ServiceError INVALID_REQUEST."""
         if not all(map(may_name_topic, topics)):
-            raise Refusal("INVALID_REQUEST", "topics: a name is empty or too long")
+            raise ServiceError(Reason.INVALID_REQUEST, "topics: a name is empty or too long")
         return tuple(sorted(set(topics)))
 
     def check_pattern(self, pattern: str) -> str:
-        """The pattern, if it is valid. Raises Refusal INVALID_REQUEST."""
+        """The pattern, if it is valid. Raises ServiceError INVALID_REQUEST."""
         if pattern:
             try:
                 TopicPattern(pattern)
             except PatternError as error:
-                raise Refusal("INVALID_REQUEST", f"topic_pattern: {error}") from None
+                raise ServiceError(Reason.INVALID_REQUEST, f"topic_pattern: {error}") from None
         return pattern
 
     def check_offset_count(self, count: int) -> None:
-        """Raises Refusal REQUEST_TOO_LARGE."""
+        """Raises ServiceError REQUEST_TOO_LARGE."""
         if count > self._config.offsets_per_commit_max:
-            raise Refusal(
-                "REQUEST_TOO_LARGE",
+            raise ServiceError(
+                Reason.REQUEST_TOO_LARGE,
                 f"{count} offsets; at most {self._config.offsets_per_commit_max} are allowed",
             )
 
@@ -123,7 +127,7 @@ class Admission:
         limit = self._config.id_bytes_max
         for name, text in ids.items():
             if len(text.encode()) > limit:
-                raise Refusal("INVALID_REQUEST", f"{name}: longer than {limit} bytes")
+                raise ServiceError(Reason.INVALID_REQUEST, f"{name}: longer than {limit} bytes")
 
     def _session_timeout_ms(self, metadata: MemberMetadata) -> int:
         asked = metadata.session_timeout_ms or self._config.session_timeout_ms

@@ -1,6 +1,6 @@
 """Handlers for members of classic groups: join, sync, heartbeat and leave.
 
-Handlers do all their checks before they emit records, so a Refusal changes nothing. A join or sync
+Handlers do all their checks before they emit records, so an error changes nothing. A join or sync
 without a reply is held: its ticket is answered by the same result or a later one.
 """
 
@@ -8,6 +8,7 @@ from collections import OrderedDict
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.groups.handlers.classic_rebalancing import (
     ClassicRebalancer,
     Joined,
@@ -18,7 +19,12 @@ from millstream_server.coordinator.groups.handlers.classic_rebalancing import (
     shared_protocols,
 )
 from millstream_server.coordinator.groups.handlers.membership import check_room
-from millstream_server.coordinator.groups.state.changes import Changes, Moment, Reason, Result
+from millstream_server.coordinator.groups.state.changes import (
+    AssignmentReason,
+    Changes,
+    Moment,
+    Result,
+)
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.consumer_protocol import topics_of
 from millstream_server.coordinator.groups.state.group import Group
@@ -30,7 +36,6 @@ from millstream_server.coordinator.groups.state.records import (
     ClassicPhase,
     Record,
 )
-from millstream_server.coordinator.groups.state.refusal import Refusal
 from millstream_server.coordinator.groups.state.shard_state import ShardState
 
 # A member id must stay shorter than the longest string of Kafka's protocol.
@@ -70,8 +75,8 @@ class Sender:
 
 
 class ClassicMembership:
-    """The handlers of one shard. All raise Refusal UNKNOWN_MEMBER or FENCED_INSTANCE, and those
-    with a ``Sender`` ILLEGAL_GENERATION."""
+    """The handlers of one shard. All raise ServiceError UNKNOWN_MEMBER or FENCED_INSTANCE, and
+    those with a ``Sender`` ILLEGAL_GENERATION."""
 
     def __init__(
         self,
@@ -93,7 +98,7 @@ class ClassicMembership:
     ) -> Result[Joined | IdGiven | None]:
         """Add a member, or let one join the next generation.
 
-        Raises Refusal INCONSISTENT_GROUP_PROTOCOL, GROUP_FULL, THROTTLED or REQUEST_TOO_LARGE.
+        Raises ServiceError INCONSISTENT_GROUP_PROTOCOL, GROUP_FULL, THROTTLED or REQUEST_TOO_LARGE.
         """
         group_id, member = request.group_id, request.member
         group = self._state.group(group_id)
@@ -123,13 +128,16 @@ class ClassicMembership:
         if former is None:
             if group.member_count == 1:
                 self._rebalancer.open(group, request.protocol_type, changes, now)
-            reply, reason = None, Reason.MEMBER_JOINED
+            reply, reason = None, AssignmentReason.MEMBER_JOINED
         elif member_id == former_id:
-            reply, reason = _repeated(group, member_id, former), Reason.SUBSCRIPTION_CHANGED
+            reply, reason = (
+                _repeated(group, member_id, former),
+                AssignmentReason.SUBSCRIPTION_CHANGED,
+            )
         else:
             self._rebalancer.hand_over(group, former_id, member_id, changes)
             reply = _restarted(group, request, member_id, former_id, former)
-            reason = Reason.RECONNECTED
+            reason = AssignmentReason.RECONNECTED
         if reply is None:
             self._rebalancer.join(group, member_id, ticket, reason, changes, now)
         return changes.result(reply)
@@ -146,8 +154,8 @@ class ClassicMembership:
     ) -> Result[None]:
         """A member asks for its assignment. The leader brings those of all, by member id.
 
-        Raises Refusal REBALANCE_IN_PROGRESS, INCONSISTENT_GROUP_PROTOCOL, GROUP_FULL, THROTTLED or
-        REQUEST_TOO_LARGE.
+        Raises ServiceError REBALANCE_IN_PROGRESS, INCONSISTENT_GROUP_PROTOCOL, GROUP_FULL,
+        THROTTLED or REQUEST_TOO_LARGE.
         """
         group = self._heard_from(sender, now)
         classic = classic_of(group)
@@ -157,8 +165,8 @@ class ClassicMembership:
             None,
             group.assignor,
         ):
-            raise Refusal(
-                "INCONSISTENT_GROUP_PROTOCOL",
+            raise ServiceError(
+                Reason.INCONSISTENT_GROUP_PROTOCOL,
                 f"the group uses protocol {group.assignor!r} of type {classic.protocol_type!r}",
             )
         changes = Changes(self._state)
@@ -179,7 +187,7 @@ class ClassicMembership:
         member_id: str,
         instance_id: str,
         now: Moment,
-        reason: Reason = Reason.MEMBER_LEFT,
+        reason: AssignmentReason = AssignmentReason.MEMBER_LEFT,
     ) -> Result[None]:
         """Remove a member; without a member id, the one that has the instance id."""
         if (group_id, member_id) in self._pending:
@@ -195,7 +203,7 @@ class ClassicMembership:
 
     def check_commit(self, sender: Sender, now: Moment) -> None:
         """Members may commit until the next generation begins, and again once it has assignments.
-        Raises Refusal REBALANCE_IN_PROGRESS in between."""
+        Raises ServiceError REBALANCE_IN_PROGRESS in between."""
         if classic_of(self._heard_from(sender, now)).phase is ClassicPhase.SYNCING:
             raise rebalance_in_progress()
 
@@ -204,8 +212,8 @@ class ClassicMembership:
             self._state.group(sender.group_id), sender.member_id, sender.instance_id
         )
         if sender.generation != group.group_epoch:
-            raise Refusal(
-                "ILLEGAL_GENERATION",
+            raise ServiceError(
+                Reason.ILLEGAL_GENERATION,
                 f"generation {sender.generation}; the current one is {group.group_epoch}",
             )
         self._rebalancer.renew(group, sender.member_id, now)
@@ -238,33 +246,39 @@ class ClassicMembership:
         # A record that the log refuses would interrupt all groups of the shard.
         for key, value in map(encode_record, records):
             if (size := len(key) + len(value or b"")) > config.record_bytes_max:
-                raise Refusal(
-                    "REQUEST_TOO_LARGE",
+                raise ServiceError(
+                    Reason.REQUEST_TOO_LARGE,
                     f"a member's protocols or assignment take {size} bytes; "
                     f"at most {config.record_bytes_max} are stored",
                 )
         limit = config.classic_bytes_per_group_max
         if (group.classic_bytes if group else 0) + growth > limit:
-            raise Refusal("GROUP_FULL", f"the group's members would take more than {limit} bytes")
+            raise ServiceError(
+                Reason.GROUP_FULL, f"the group's members would take more than {limit} bytes"
+            )
         limit = config.classic_bytes_per_shard_max
         if self._state.classic_bytes + growth > limit:
-            raise Refusal("THROTTLED", f"the shard's members would take more than {limit} bytes")
+            raise ServiceError(
+                Reason.THROTTLED, f"the shard's members would take more than {limit} bytes"
+            )
 
 
 def _with_member(group: Group | None, member_id: str, instance_id: str) -> Group:
     if group is not None:
         holder = group.classic_instances.get(instance_id) if instance_id else member_id
         if holder not in (None, member_id):
-            raise Refusal("FENCED_INSTANCE", f"instance {instance_id} is now another member")
+            raise ServiceError(
+                Reason.FENCED_INSTANCE, f"instance {instance_id} is now another member"
+            )
         if holder in group.classic_members:
             return group
-    raise Refusal("UNKNOWN_MEMBER", f"member {member_id} is not in the group")
+    raise ServiceError(Reason.UNKNOWN_MEMBER, f"member {member_id} is not in the group")
 
 
 def _check_protocols(group: Group, request: ClassicJoin, former_id: str) -> None:
     if group.members:
-        raise Refusal(
-            "INCONSISTENT_GROUP_PROTOCOL",
+        raise ServiceError(
+            Reason.INCONSISTENT_GROUP_PROTOCOL,
             "the group has members that do not use Kafka's classic protocol; "
             "set group.protocol=consumer, or use another group",
         )
@@ -272,8 +286,8 @@ def _check_protocols(group: Group, request: ClassicJoin, former_id: str) -> None
         return
     protocol_type = classic_of(group).protocol_type
     if request.protocol_type != protocol_type:
-        raise Refusal(
-            "INCONSISTENT_GROUP_PROTOCOL", f"the group's protocol type is {protocol_type!r}"
+        raise ServiceError(
+            Reason.INCONSISTENT_GROUP_PROTOCOL, f"the group's protocol type is {protocol_type!r}"
         )
     offered = dict(request.member.protocols).keys()
     former = group.classic_members.get(former_id)
@@ -281,8 +295,8 @@ def _check_protocols(group: Group, request: ClassicJoin, former_id: str) -> None
         return  # the usual case, in which not every join has to look at every member
     others = [one for key, one in group.classic_members.items() if key != former_id]
     if others and (shared := shared_protocols(others)).isdisjoint(offered):
-        raise Refusal(
-            "INCONSISTENT_GROUP_PROTOCOL",
+        raise ServiceError(
+            Reason.INCONSISTENT_GROUP_PROTOCOL,
             f"the member offers none of the group's protocols: {', '.join(sorted(shared))}",
         )
 

@@ -12,8 +12,14 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.groups.handlers.rebalancing import RebalanceObserver, Rebalancer
-from millstream_server.coordinator.groups.state.changes import Changes, Moment, Reason, Result
+from millstream_server.coordinator.groups.state.changes import (
+    AssignmentReason,
+    Changes,
+    Moment,
+    Result,
+)
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.group import Group
 from millstream_server.coordinator.groups.state.records import (
@@ -25,7 +31,6 @@ from millstream_server.coordinator.groups.state.records import (
     GroupMetadata,
     GroupMetadataRecord,
 )
-from millstream_server.coordinator.groups.state.refusal import Refusal
 from millstream_server.coordinator.groups.state.sessions import (
     CLASSIC_PHASE,
     CLASSIC_SESSION,
@@ -128,12 +133,15 @@ class ClassicRebalancer:
         group: Group,
         member_id: str,
         ticket: int,
-        reason: Reason,
+        reason: AssignmentReason,
         changes: Changes,
         now: Moment,
     ) -> None:
         """Hold a join until the next generation begins."""
-        if reason is Reason.MEMBER_JOINED or classic_of(group).phase is not ClassicPhase.JOINING:
+        if (
+            reason is AssignmentReason.MEMBER_JOINED
+            or classic_of(group).phase is not ClassicPhase.JOINING
+        ):
             self._note(group, member_id, reason, now)
         self._start_joining(group, changes, now)
         self._hold(group, member_id, ticket, changes)
@@ -168,7 +176,7 @@ class ClassicRebalancer:
     def hand_over(self, group: Group, former_id: str, member_id: str, changes: Changes) -> None:
         """A static member was restarted: its new id gets what the former one had."""
         assignment = group.classic_assignments.get(former_id)
-        refusal = Refusal("FENCED_INSTANCE", "the instance is now another member")
+        refusal = ServiceError(Reason.FENCED_INSTANCE, "the instance is now another member")
         self._drop(group, former_id, refusal, changes)
         if assignment is not None:
             changes.emit(ClassicAssignmentRecord(group.group_id, member_id, assignment))
@@ -176,13 +184,18 @@ class ClassicRebalancer:
             _change(group, replace(classic_of(group), leader_id=member_id), changes)
 
     def remove(
-        self, group: Group, member_ids: Iterable[str], reason: Reason, changes: Changes, now: Moment
+        self,
+        group: Group,
+        member_ids: Iterable[str],
+        reason: AssignmentReason,
+        changes: Changes,
+        now: Moment,
     ) -> None:
         """Remove members, and have the others join again."""
         self._start_joining(group, changes, now)
         for member_id in sorted(member_ids):
             self._note(group, member_id, reason, now)
-            refusal = Refusal("UNKNOWN_MEMBER", f"member {member_id} was removed")
+            refusal = ServiceError(Reason.UNKNOWN_MEMBER, f"member {member_id} was removed")
             self._drop(group, member_id, refusal, changes)
         if group.classic_members:
             self._begin_if_all_joined(group, changes, now)
@@ -203,7 +216,7 @@ class ClassicRebalancer:
         if member_id in self._rounds[group_id].held:
             self.renew(group, member_id, now)
         elif not self._put_off((CLASSIC_SESSION, group_id, member_id), due_ms, now):
-            self.remove(group, [member_id], Reason.MEMBER_FENCED, changes, now)
+            self.remove(group, [member_id], AssignmentReason.MEMBER_FENCED, changes, now)
         return changes.result(None)
 
     def on_phase_timer(self, group_id: str, due_ms: int, now: Moment) -> Result[None]:
@@ -216,7 +229,9 @@ class ClassicRebalancer:
             if classic_of(group).phase is ClassicPhase.JOINING:
                 self._stop_waiting_for_joins(group, changes, now)
             elif current.unsynced:
-                self.remove(group, list(current.unsynced), Reason.MEMBER_FENCED, changes, now)
+                self.remove(
+                    group, list(current.unsynced), AssignmentReason.MEMBER_FENCED, changes, now
+                )
         return changes.result(None)
 
     def _put_off(self, key: TimerKey, due_ms: int, now: Moment) -> bool:
@@ -249,7 +264,7 @@ class ClassicRebalancer:
         late = group.classic_members.keys() - current.held.keys()
         late -= set(group.classic_instances.values())
         # A member joins from its poll, and the rebalance timeout is its max.poll.interval.ms.
-        self.remove(group, late, Reason.POLL_INTERVAL_EXCEEDED, changes, now)
+        self.remove(group, late, AssignmentReason.POLL_INTERVAL_EXCEEDED, changes, now)
         if current.held:
             self._begin_generation(group, changes, now)
         elif classic_of(group).phase is ClassicPhase.JOINING:
@@ -288,7 +303,7 @@ class ClassicRebalancer:
             self.renew(group, member_id, now)
         return held.items()
 
-    def _drop(self, group: Group, member_id: str, refusal: Refusal, changes: Changes) -> None:
+    def _drop(self, group: Group, member_id: str, refusal: ServiceError, changes: Changes) -> None:
         current = self._rounds[group.group_id]
         if member_id in current.held:
             changes.answer(current.held.pop(member_id), refusal)
@@ -296,7 +311,7 @@ class ClassicRebalancer:
         self._timers.cancel((CLASSIC_SESSION, group.group_id, member_id))
         _erase(group, member_id, changes)
 
-    def _note(self, group: Group, member_id: str, reason: Reason, now: Moment) -> None:
+    def _note(self, group: Group, member_id: str, reason: AssignmentReason, now: Moment) -> None:
         member = member_id, group.classic_members[member_id].metadata
         self._history.note(group, reason, now, member=member, epoch=group.group_epoch + 1)
 
@@ -307,9 +322,9 @@ def classic_of(group: Group) -> ClassicGroup:
     return group.classic
 
 
-def rebalance_in_progress() -> Refusal:
+def rebalance_in_progress() -> ServiceError:
     """Makes a member join again."""
-    return Refusal("REBALANCE_IN_PROGRESS", "the group is rebalancing")
+    return ServiceError(Reason.REBALANCE_IN_PROGRESS, "the group is rebalancing")
 
 
 def joined(group: Group, member_id: str) -> Joined:

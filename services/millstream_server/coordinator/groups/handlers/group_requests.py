@@ -3,6 +3,7 @@
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.groups.handlers.rebalancing import Rebalancer
 from millstream_server.coordinator.groups.state.changes import Changes, GroupChange, Result
 from millstream_server.coordinator.groups.state.consumer_protocol import partitions_of, topics_of
@@ -13,7 +14,6 @@ from millstream_server.coordinator.groups.state.records import (
     MemberMetadata,
     Partitions,
 )
-from millstream_server.coordinator.groups.state.refusal import Refusal
 from millstream_server.coordinator.groups.state.shard_state import ShardState
 
 
@@ -70,7 +70,7 @@ class GroupRequests:
         )
 
     def describe(self, group_id: str) -> Result[GroupDescription]:
-        """A group with its members. Raises Refusal UNKNOWN_GROUP."""
+        """A group with its members. Raises ServiceError UNKNOWN_GROUP."""
         group = self.known(group_id)
         members = [
             MemberDescription(
@@ -90,11 +90,13 @@ class GroupRequests:
         )
 
     def delete(self, group_id: str) -> Result[None]:
-        """Delete a group and its committed offsets. Raises Refusal UNKNOWN_GROUP or
+        """Delete a group and its committed offsets. Raises ServiceError UNKNOWN_GROUP or
         GROUP_NOT_EMPTY."""
         group = self.known(group_id)
         if group.member_count:
-            raise Refusal("GROUP_NOT_EMPTY", f"the group has {group.member_count} members")
+            raise ServiceError(
+                Reason.GROUP_NOT_EMPTY, f"the group has {group.member_count} members"
+            )
         changes = Changes(self._state)
         for topic_id, number in sorted(group.committed_offsets):
             changes.emit(CommittedOffsetRecord(group_id, topic_id, number, None))
@@ -105,10 +107,10 @@ class GroupRequests:
         return changes.result(None, divisible=True)
 
     def known(self, group_id: str) -> Group:
-        """The group. Raises Refusal UNKNOWN_GROUP."""
+        """The group. Raises ServiceError UNKNOWN_GROUP."""
         group = self._state.group(group_id)
         if group is None:
-            raise Refusal("UNKNOWN_GROUP", f"no group {group_id!r} is known")
+            raise ServiceError(Reason.UNKNOWN_GROUP, f"no group {group_id!r} is known")
         return group
 
     def _classic_member(self, group: Group, member_id: str) -> MemberDescription:

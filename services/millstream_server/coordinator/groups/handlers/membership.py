@@ -1,14 +1,20 @@
 """Handlers for members: join, heartbeat, leave, and session timers (invariants 25 to 27).
 
-Handlers do all their checks before they emit records, so a Refusal changes nothing.
+Handlers do all their checks before they emit records, so a ServiceError changes nothing.
 """
 
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.groups.handlers.rebalancing import Rebalancer
 from millstream_server.coordinator.groups.handlers.reconciliation import check_member_epoch
-from millstream_server.coordinator.groups.state.changes import Changes, Moment, Reason, Result
+from millstream_server.coordinator.groups.state.changes import (
+    AssignmentReason,
+    Changes,
+    Moment,
+    Result,
+)
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.group import Group
 from millstream_server.coordinator.groups.state.record_codec import encode_record
@@ -23,7 +29,6 @@ from millstream_server.coordinator.groups.state.records import (
     Record,
     TargetAssignmentRecord,
 )
-from millstream_server.coordinator.groups.state.refusal import Refusal
 from millstream_server.coordinator.groups.state.sessions import MemberSession, Sessions
 from millstream_server.coordinator.groups.state.shard_state import ShardState
 
@@ -93,8 +98,8 @@ class Membership:
     def join(self, request: JoinRequest, stream: int, now: Moment) -> Result[JoinReply]:
         """Add a member, or let one rejoin.
 
-        Raises Refusal UNKNOWN_MEMBER, FENCED_MEMBER_EPOCH, FENCED_INSTANCE, UNRELEASED_INSTANCE,
-        GROUP_FULL, THROTTLED or INVALID_REQUEST.
+        Raises ServiceError UNKNOWN_MEMBER, FENCED_MEMBER_EPOCH, FENCED_INSTANCE,
+        UNRELEASED_INSTANCE, GROUP_FULL, THROTTLED or INVALID_REQUEST.
         """
         group = self._state.group(request.group_id)
         held_by = self._holder_of_instance(group, request)
@@ -103,16 +108,18 @@ class Membership:
         if group is not None and request.member_id in group.members:
             return self._rejoin(group, request, stream, changes, now)
         if request.member_epoch > 0:
-            raise Refusal("UNKNOWN_MEMBER", f"member {request.member_id} is not in the group")
+            raise ServiceError(
+                Reason.UNKNOWN_MEMBER, f"member {request.member_id} is not in the group"
+            )
         if request.owned:
-            raise Refusal("UNKNOWN_MEMBER", "a new member cannot own partitions yet")
+            raise ServiceError(Reason.UNKNOWN_MEMBER, "a new member cannot own partitions yet")
         member_id = request.member_id or self._new_member_id()
         if held_by and group is not None:
             return self._replace_static_member(
                 group, held_by, member_id, request, stream, changes, now
             )
         if group is not None and group.classic_members:
-            raise Refusal("INVALID_REQUEST", f"group_id: {CLASSIC_IN_USE}")
+            raise ServiceError(Reason.INVALID_REQUEST, f"group_id: {CLASSIC_IN_USE}")
         check_room(self._state, group, self._config)
         if group is not None and group.metadata is not None and group.classic is not None:
             changes.emit(GroupMetadataRecord(group.group_id, replace(group.metadata, classic=None)))
@@ -121,7 +128,11 @@ class Membership:
         group = self._state.groups[request.group_id]
         self._open_session(group, member_id, stream, NO_PARTITIONS, 0, now)
         self._rebalancer.request(
-            group, Reason.MEMBER_JOINED, changes, now, member=(member_id, request.metadata)
+            group,
+            AssignmentReason.MEMBER_JOINED,
+            changes,
+            now,
+            member=(member_id, request.metadata),
         )
         return changes.result(self._joined(group, member_id))
 
@@ -129,7 +140,7 @@ class Membership:
         """Renew a session and store which partitions the member owns. The reply is the member's
         epoch.
 
-        Raises Refusal UNKNOWN_MEMBER, FENCED_MEMBER_EPOCH, FENCED_INSTANCE or INVALID_REQUEST.
+        Raises ServiceError UNKNOWN_MEMBER, FENCED_MEMBER_EPOCH, FENCED_INSTANCE or INVALID_REQUEST.
         """
         member_id = request.member_id
         group, session = self.member_on(request.group_id, member_id, request.instance_id, stream)
@@ -153,12 +164,18 @@ class Membership:
             self._check_size(group.group_id, member_id, changed)
             changes.emit(MemberMetadataRecord(group.group_id, member_id, changed))
             self._rebalancer.request(
-                group, Reason.SUBSCRIPTION_CHANGED, changes, now, member=(member_id, changed)
+                group,
+                AssignmentReason.SUBSCRIPTION_CHANGED,
+                changes,
+                now,
+                member=(member_id, changed),
             )
         self._rebalancer.watch_release(group, member_id, now)
         if session.may_advance and not group.current(member_id).assigned <= request.owned:
             # The member received these partitions but does not use them: send them again.
-            self._rebalancer.push_assignment(group, member_id, Reason.RECONNECTED, changes, now)
+            self._rebalancer.push_assignment(
+                group, member_id, AssignmentReason.RECONNECTED, changes, now
+            )
         if group.unreconciled:
             self._rebalancer.advance(group, changes, now)
         reply = group.current(member_id).member_epoch
@@ -173,11 +190,11 @@ class Membership:
         instance_id: str,
         stream: int,
         now: Moment,
-        reason: Reason = Reason.MEMBER_LEFT,
+        reason: AssignmentReason = AssignmentReason.MEMBER_LEFT,
     ) -> Result[None]:
         """Remove a member. A static member that leaves temporarily stays and keeps its partitions.
 
-        Raises Refusal UNKNOWN_MEMBER or FENCED_INSTANCE.
+        Raises ServiceError UNKNOWN_MEMBER or FENCED_INSTANCE.
         """
         group, session = self.member_on(group_id, member_id, instance_id, stream)
         changes = Changes(self._state)
@@ -205,17 +222,19 @@ class Membership:
     ) -> tuple[Group, MemberSession]:
         """The group and session of a member, after checking that this is its current stream.
 
-        Raises Refusal UNKNOWN_MEMBER, FENCED_INSTANCE or FENCED_MEMBER_EPOCH.
+        Raises ServiceError UNKNOWN_MEMBER, FENCED_INSTANCE or FENCED_MEMBER_EPOCH.
         """
         group = self._state.group(group_id)
         session = self._sessions.get(group_id, member_id)
         if group is None or member_id not in group.members or session is None:
             if group is not None and instance_id in group.instances:
-                raise Refusal("FENCED_INSTANCE", f"instance {instance_id} is now another member")
-            raise Refusal("UNKNOWN_MEMBER", f"member {member_id} is not in the group")
+                raise ServiceError(
+                    Reason.FENCED_INSTANCE, f"instance {instance_id} is now another member"
+                )
+            raise ServiceError(Reason.UNKNOWN_MEMBER, f"member {member_id} is not in the group")
         _check_rebalance_timeout(session, member_id)
         if session.stream != stream:
-            raise Refusal("FENCED_MEMBER_EPOCH", "the member opened another stream")
+            raise ServiceError(Reason.FENCED_MEMBER_EPOCH, "the member opened another stream")
         return group, session
 
     # Timers
@@ -254,7 +273,7 @@ class Membership:
             session.rebalance_timed_out = True
             if session.stream is not None:
                 why = f"member {member_id}: partitions were not released in time"
-                changes.push(session.stream, Refusal("UNKNOWN_MEMBER", why))
+                changes.push(session.stream, ServiceError(Reason.UNKNOWN_MEMBER, why))
                 session.stream = None
         return changes.result(None)
 
@@ -263,8 +282,8 @@ class Membership:
         key, value = encode_record(MemberMetadataRecord(group_id, member_id, member))
         size = len(key) + len(value or b"") + (0 if member_id else _NEW_MEMBER_ID_BYTES)
         if size > self._config.record_bytes_max:
-            raise Refusal(
-                "INVALID_REQUEST",
+            raise ServiceError(
+                Reason.INVALID_REQUEST,
                 f"topics: a subscription to {len(member.topics)} names takes {size} bytes, more "
                 f"than message.max.bytes={self._config.record_bytes_max}; use a pattern",
             )
@@ -277,15 +296,17 @@ class Membership:
             return ""
         known = group.members.get(request.member_id)
         if known is not None and known.instance_id != instance_id:
-            raise Refusal("INVALID_REQUEST", "instance_id: a member cannot change it")
+            raise ServiceError(Reason.INVALID_REQUEST, "instance_id: a member cannot change it")
         holder = group.instances.get(instance_id) if instance_id else None
         if holder is None or holder == request.member_id:
             return ""
         if request.member_epoch > 0:
-            raise Refusal("FENCED_INSTANCE", f"instance {instance_id} is now another member")
+            raise ServiceError(
+                Reason.FENCED_INSTANCE, f"instance {instance_id} is now another member"
+            )
         if not group.current(holder).away:
-            raise Refusal(
-                "UNRELEASED_INSTANCE", f"instance {instance_id} is in use by member {holder}"
+            raise ServiceError(
+                Reason.UNRELEASED_INSTANCE, f"instance {instance_id} is in use by member {holder}"
             )
         return holder
 
@@ -312,11 +333,13 @@ class Membership:
                 CurrentAssignmentRecord(group.group_id, member_id, replace(current, away=False))
             )
         self._open_session(group, member_id, stream, request.owned, request.member_epoch, now)
-        self._rebalancer.push_assignment(group, member_id, Reason.RECONNECTED, changes, now)
+        self._rebalancer.push_assignment(
+            group, member_id, AssignmentReason.RECONNECTED, changes, now
+        )
         if _subscription(before) != _subscription(request.metadata):
             self._rebalancer.request(
                 group,
-                Reason.SUBSCRIPTION_CHANGED,
+                AssignmentReason.SUBSCRIPTION_CHANGED,
                 changes,
                 now,
                 member=(member_id, request.metadata),
@@ -344,11 +367,13 @@ class Membership:
         changes.emit(TargetAssignmentRecord(group.group_id, member_id, target))
         changes.emit(CurrentAssignmentRecord(group.group_id, member_id, current))
         self._open_session(group, member_id, stream, NO_PARTITIONS, 0, now)
-        self._rebalancer.push_assignment(group, member_id, Reason.RECONNECTED, changes, now)
+        self._rebalancer.push_assignment(
+            group, member_id, AssignmentReason.RECONNECTED, changes, now
+        )
         if _subscription(before) != _subscription(request.metadata):
             self._rebalancer.request(
                 group,
-                Reason.SUBSCRIPTION_CHANGED,
+                AssignmentReason.SUBSCRIPTION_CHANGED,
                 changes,
                 now,
                 member=(member_id, request.metadata),
@@ -385,7 +410,7 @@ class Membership:
         session = self._sessions.get(group.group_id, member_id)
         if session is not None and session.stream not in (None, stream):
             assert session.stream is not None
-            refusal = Refusal("FENCED_MEMBER_EPOCH", "the member opened another stream")
+            refusal = ServiceError(Reason.FENCED_MEMBER_EPOCH, "the member opened another stream")
             changes.push(session.stream, refusal)
 
     def _joined(self, group: Group, member_id: str) -> JoinReply:
@@ -400,14 +425,18 @@ class Membership:
     def _fence(self, group: Group, member_id: str, why: str, changes: Changes, now: Moment) -> None:
         session = self._sessions.get(group.group_id, member_id)
         if session is not None and session.stream is not None:
-            changes.push(session.stream, Refusal("UNKNOWN_MEMBER", f"member {member_id}: {why}"))
+            changes.push(
+                session.stream, ServiceError(Reason.UNKNOWN_MEMBER, f"member {member_id}: {why}")
+            )
         # The rebalance timeout of a member is its max.poll.interval.ms.
         too_slow = session is not None and session.rebalance_timed_out
-        reason = Reason.POLL_INTERVAL_EXCEEDED if too_slow else Reason.MEMBER_FENCED
+        reason = (
+            AssignmentReason.POLL_INTERVAL_EXCEEDED if too_slow else AssignmentReason.MEMBER_FENCED
+        )
         self._remove(group, member_id, reason, changes, now)
 
     def _remove(
-        self, group: Group, member_id: str, reason: Reason, changes: Changes, now: Moment
+        self, group: Group, member_id: str, reason: AssignmentReason, changes: Changes, now: Moment
     ) -> None:
         member = member_id, group.members[member_id]
         self._sessions.close(group.group_id, member_id)
@@ -418,18 +447,21 @@ class Membership:
 
 
 def check_room(state: ShardState, group: Group | None, config: CoordinatorConfig) -> None:
-    """Raises Refusal GROUP_FULL or THROTTLED unless a member may be added. None: to a new group."""
+    """Raises ServiceError GROUP_FULL or THROTTLED unless a member may be added. None: to a new
+    group."""
     if group is None:
         if len(state.groups) >= config.groups_per_shard_max:
-            raise Refusal("THROTTLED", f"the shard has {len(state.groups)} groups already")
+            raise ServiceError(
+                Reason.THROTTLED, f"the shard has {len(state.groups)} groups already"
+            )
     elif group.member_count >= config.entries_max(config.members_per_group_max, group.group_id):
-        raise Refusal("GROUP_FULL", f"the group has {group.member_count} members already")
+        raise ServiceError(Reason.GROUP_FULL, f"the group has {group.member_count} members already")
 
 
 def _check_rebalance_timeout(session: MemberSession | None, member_id: str) -> None:
     if session is not None and session.rebalance_timed_out:
-        raise Refusal(
-            "UNKNOWN_MEMBER", f"member {member_id} did not release its partitions in time"
+        raise ServiceError(
+            Reason.UNKNOWN_MEMBER, f"member {member_id} did not release its partitions in time"
         )
 
 

@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import structlog
 
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.shortening import shortened
 from millstream_server.coordinator.groups.handlers.added_partitions import added_without_offset
 from millstream_server.coordinator.groups.handlers.membership import Membership
@@ -30,7 +31,6 @@ from millstream_server.coordinator.groups.state.records import (
     GroupMetadataRecord,
     Partition,
 )
-from millstream_server.coordinator.groups.state.refusal import Refusal
 from millstream_server.coordinator.groups.state.shard_state import ShardState
 
 _log = structlog.get_logger()
@@ -38,7 +38,7 @@ _log = structlog.get_logger()
 _PROOF = (GroupMetadataRecord("", None),)
 Bounds = Mapping[Partition, LogBounds]
 # One for each requested offset, in order; None: stored.
-Outcomes = Sequence[Refusal | None]
+Outcomes = Sequence[ServiceError | None]
 CommittedOffsets = Sequence[tuple[Partition, CommittedOffset]]
 _Change = Callable[
     [CommittedOffset | None, OffsetCommit, LogBounds | None, OffsetLimits, int],
@@ -80,14 +80,15 @@ class OffsetRequests:
     ) -> Result[Outcomes]:
         """Commit for a member at its current epoch (invariant 27).
 
-        With any other epoch, every outcome is STALE_MEMBER_EPOCH. Raises Refusal UNKNOWN_MEMBER,
-        FENCED_INSTANCE or FENCED_MEMBER_EPOCH.
+        With any other epoch, every outcome is STALE_MEMBER_EPOCH. Raises ServiceError
+        UNKNOWN_MEMBER, FENCED_INSTANCE or FENCED_MEMBER_EPOCH.
         """
         group, _ = self._membership.member_on(group_id, member_id, instance_id, stream)
         current = group.current(member_id).member_epoch
         if member_epoch != current:
-            stale = Refusal(
-                "STALE_MEMBER_EPOCH", f"member epoch {member_epoch}; the current one is {current}"
+            stale = ServiceError(
+                Reason.STALE_MEMBER_EPOCH,
+                f"member epoch {member_epoch}; the current one is {current}",
             )
             return Result([stale] * len(commits))
         return self._change(group_id, group, after_commit, commits, bounds, now)
@@ -95,7 +96,7 @@ class OffsetRequests:
     def commit(
         self, group_id: str, commits: Sequence[OffsetCommit], bounds: Bounds, now: Moment
     ) -> Result[Outcomes]:
-        """Commit for a group without members. Raises Refusal GROUP_NOT_EMPTY or THROTTLED."""
+        """Commit for a group without members. Raises ServiceError GROUP_NOT_EMPTY or THROTTLED."""
         group = self._without_members(group_id)
         return self._change(group_id, group, after_commit, commits, bounds, now)
 
@@ -105,7 +106,7 @@ class OffsetRequests:
         """Replace committed offsets, forward or back, and increment their generations (invariant
         29).
 
-        Raises Refusal GROUP_NOT_EMPTY or THROTTLED.
+        Raises ServiceError GROUP_NOT_EMPTY or THROTTLED.
         """
         group = self._without_members(group_id)
         return self._change(group_id, group, after_reset, commits, bounds, now)
@@ -114,7 +115,7 @@ class OffsetRequests:
         self, group_id: str, commits: Sequence[OffsetCommit], now: Moment, *, by_member: bool
     ) -> Result[Outcomes]:
         """Commit by Kafka's rules: any offset, whatever the log holds. ``by_member``: the caller
-        has checked that a member asks. Raises Refusal GROUP_NOT_EMPTY or THROTTLED."""
+        has checked that a member asks. Raises ServiceError GROUP_NOT_EMPTY or THROTTLED."""
         group = self._state.group(group_id) if by_member else self._without_members(group_id)
         result = self._change(group_id, group, after_overwrite, commits, {}, now)
         return replace(result, divisible=True)
@@ -162,14 +163,16 @@ class OffsetRequests:
         return Result(found, _PROOF)
 
     def delete(self, group_id: str, partitions: Collection[Partition]) -> Result[None]:
-        """Delete committed offsets. Raises Refusal GROUP_NOT_EMPTY if a member subscribes to the
-        topic."""
+        """Delete committed offsets. Raises ServiceError GROUP_NOT_EMPTY if a member subscribes to
+        the topic."""
         group = self._state.group(group_id)
         if group is None:
             return Result(None)
         subscribed = self._subscribed(group)
         if any(topic_id in subscribed for topic_id, _ in partitions):
-            raise Refusal("GROUP_NOT_EMPTY", "a member of the group subscribes to the topic")
+            raise ServiceError(
+                Reason.GROUP_NOT_EMPTY, "a member of the group subscribes to the topic"
+            )
         return self._forget(group, partitions)
 
     def delete_unused(self, group: Group, partitions: Collection[Partition]) -> Result[set[bytes]]:
@@ -235,9 +238,13 @@ class OffsetRequests:
     def _without_members(self, group_id: str) -> Group | None:
         group = self._state.group(group_id)
         if group is not None and group.member_count:
-            raise Refusal("GROUP_NOT_EMPTY", f"the group has {group.member_count} members")
+            raise ServiceError(
+                Reason.GROUP_NOT_EMPTY, f"the group has {group.member_count} members"
+            )
         if group is None and len(self._state.groups) >= self._config.groups_per_shard_max:
-            raise Refusal("THROTTLED", f"the shard has {len(self._state.groups)} groups already")
+            raise ServiceError(
+                Reason.THROTTLED, f"the shard has {len(self._state.groups)} groups already"
+            )
         return group
 
     def _change(
@@ -250,7 +257,7 @@ class OffsetRequests:
         now: Moment,
     ) -> Result[Outcomes]:
         changes = Changes(self._state)
-        outcomes: list[Refusal | None] = []
+        outcomes: list[ServiceError | None] = []
         for commit in commits:
             partition = (commit.topic_id, commit.partition)
             group = self._state.group(group_id)
@@ -260,11 +267,11 @@ class OffsetRequests:
             try:
                 # It may have been deleted while the request waited for the bounds of its log.
                 if commit.topic_id not in self._rebalancer.topics.by_id:
-                    raise Refusal("UNKNOWN_TOPIC", "the topic was deleted")
+                    raise ServiceError(Reason.UNKNOWN_TOPIC, "the topic was deleted")
                 if known is None and group is not None:
                     self._check_room(group)
                 committed = rule(known, commit, bounds.get(partition), self._limits, now.wall_ms)
-            except Refusal as refusal:
+            except ServiceError as refusal:
                 outcomes.append(refusal)
                 continue
             if known and committed and committed.generation == known.generation and not beyond_end:
@@ -302,8 +309,8 @@ class OffsetRequests:
         if len(group.committed_offsets) >= self._config.entries_max(
             self._config.offsets_per_group_max, group.group_id
         ):
-            raise Refusal(
-                "THROTTLED", f"the group has {len(group.committed_offsets)} offsets already"
+            raise ServiceError(
+                Reason.THROTTLED, f"the group has {len(group.committed_offsets)} offsets already"
             )
 
     def _forget(self, group: Group, partitions: Collection[Partition]) -> Result[None]:

@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import Any
 
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.groups.handlers.membership import (
     CLASSIC_IN_USE,
     HeartbeatRequest,
@@ -20,7 +21,6 @@ from millstream_server.coordinator.groups.state.changes import Changes, Moment, 
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.group import Group, GroupState
 from millstream_server.coordinator.groups.state.records import NO_PARTITIONS, Partitions
-from millstream_server.coordinator.groups.state.refusal import Refusal
 from millstream_server.coordinator.groups.state.sessions import MemberSession, Sessions
 from millstream_server.coordinator.groups.state.shard_state import ShardState
 
@@ -78,11 +78,11 @@ class PollingMembership:
         self._config = config
 
     def join(self, request: JoinRequest, now: Moment) -> Result[PollReply]:
-        """Add a member, or let one begin again without partitions. Raises Refusal UNKNOWN_GROUP for
-        a classic group, as Kafka does."""
+        """Add a member, or let one begin again without partitions. Raises ServiceError
+        UNKNOWN_GROUP for a classic group, as Kafka does."""
         group = self._state.group(request.group_id)
         if group is not None and group.classic_members:
-            raise Refusal("UNKNOWN_GROUP", CLASSIC_IN_USE)
+            raise ServiceError(Reason.UNKNOWN_GROUP, CLASSIC_IN_USE)
         self._has_released(request.group_id, request.member_id)
         result = self._membership.join(request, _REQUEST, now)
         member_id = result.reply.member_id
@@ -100,7 +100,7 @@ class PollingMembership:
         with self._connected(poll.group_id, member_id, poll.instance_id) as (group, session):
             before = group.current(member_id)
             if before.away:
-                raise Refusal("FENCED_MEMBER_EPOCH", f"member {member_id} has left")
+                raise ServiceError(Reason.FENCED_MEMBER_EPOCH, f"member {member_id} has left")
             owned = session.owned if poll.owned is None else poll.owned
             # No assignment changes until its member has taken all of it, which it would never do.
             taken = owned | self._unusable(group, member_id, owned)
@@ -138,11 +138,14 @@ class PollingMembership:
             )
 
     def check_commit(self, group_id: str, member_id: str, instance_id: str, epoch: int) -> None:
-        """Raises Refusal STALE_MEMBER_EPOCH unless the member has this epoch (invariant 27)."""
+        """Raises ServiceError STALE_MEMBER_EPOCH unless the member has this epoch (invariant
+        27)."""
         with self._connected(group_id, member_id, instance_id) as (group, _):
             current = group.current(member_id)
         if current.away or epoch != current.member_epoch:
-            raise Refusal("STALE_MEMBER_EPOCH", f"member epoch {epoch} is not the current one")
+            raise ServiceError(
+                Reason.STALE_MEMBER_EPOCH, f"member epoch {epoch} is not the current one"
+            )
 
     @contextmanager
     def _connected(

@@ -27,13 +27,14 @@ from millstream_server.coordinator.groups.handlers.assignors import (
 from millstream_server.coordinator.groups.handlers.reconciliation import next_assignment
 from millstream_server.coordinator.groups.state.changes import (
     AssignmentPush,
+    AssignmentReason,
     Changes,
     GroupChange,
     Moment,
-    Reason,
 )
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.group import TRANSITIONS, Group, GroupState
+from millstream_server.coordinator.groups.state.illegal_state import IllegalState
 from millstream_server.coordinator.groups.state.records import (
     CurrentAssignment,
     CurrentAssignmentRecord,
@@ -42,7 +43,6 @@ from millstream_server.coordinator.groups.state.records import (
     MemberMetadata,
     TargetAssignmentRecord,
 )
-from millstream_server.coordinator.groups.state.refusal import IllegalState
 from millstream_server.coordinator.groups.state.sessions import (
     GRACE,
     REBALANCE,
@@ -72,7 +72,7 @@ class RebalanceObserver(Protocol):
 class _Cause:
     """Why and since when a group is not stable."""
 
-    reason: Reason
+    reason: AssignmentReason
     since_ms: int
 
 
@@ -105,14 +105,14 @@ class Rebalancer:
         history = self._history.get(group_id)
         return (
             history is not None
-            and history[-1].reason is Reason.POLL_INTERVAL_EXCEEDED
+            and history[-1].reason is AssignmentReason.POLL_INTERVAL_EXCEEDED
             and now.wall_ms - history[-1].wall_ms < self._config.first_commit_grace_ms
         )
 
     def request(
         self,
         group: Group,
-        reason: Reason,
+        reason: AssignmentReason,
         changes: Changes,
         now: Moment,
         *,
@@ -136,7 +136,7 @@ class Rebalancer:
                 )
             )
             self._sessions.timers.cancel((REBALANCE, group.group_id, ""))
-            if reason is Reason.MEMBER_LEFT:
+            if reason is AssignmentReason.MEMBER_LEFT:
                 self._sessions.timers.cancel(_grace_key(group.group_id))
         else:
             if metadata.empty_since_ms and not (group.committed_offsets or self._has_grace(group)):
@@ -155,7 +155,7 @@ class Rebalancer:
     def note(
         self,
         group: Group,
-        reason: Reason,
+        reason: AssignmentReason,
         now: Moment,
         *,
         member: tuple[str, MemberMetadata] | None = None,
@@ -174,7 +174,7 @@ class Rebalancer:
             topics[:_TOPICS_TOLD],
         )
         self._history.setdefault(group.group_id, deque(maxlen=_CHANGES_KEPT)).append(change)
-        if reason is Reason.POLL_INTERVAL_EXCEEDED:
+        if reason is AssignmentReason.POLL_INTERVAL_EXCEEDED:
             _log.warning(
                 "a member exceeded max.poll.interval.ms and lost its partitions",
                 action="poll more often, or raise max.poll.interval.ms",
@@ -182,7 +182,7 @@ class Rebalancer:
                 client_id=shortened(client_id),
             )
 
-    def expect_target(self, group: Group, reason: Reason, now: Moment) -> None:
+    def expect_target(self, group: Group, reason: AssignmentReason, now: Moment) -> None:
         """Start the timer for the target assignment, unless it is running."""
         cause = self._causes.get(group.group_id)
         if cause is None:
@@ -275,7 +275,7 @@ class Rebalancer:
         self.state_changed(group, before, now)
 
     def push_assignment(
-        self, group: Group, member_id: str, reason: Reason, changes: Changes, now: Moment
+        self, group: Group, member_id: str, reason: AssignmentReason, changes: Changes, now: Moment
     ) -> None:
         """Send a member its current assignment."""
         session = self._sessions.get(group.group_id, member_id)
@@ -352,9 +352,9 @@ class Rebalancer:
             self.watch_release(group, member_id, now)
             return
         cause = self._causes.get(group.group_id)
-        reason = cause.reason if cause is not None else Reason.RECONNECTED
+        reason = cause.reason if cause is not None else AssignmentReason.RECONNECTED
         if current.member_epoch == before.member_epoch and not current.revoking:
-            reason = Reason.PARTITION_RELEASED
+            reason = AssignmentReason.PARTITION_RELEASED
         self.push_assignment(group, member_id, reason, changes, now)
 
     def _store(

@@ -8,12 +8,12 @@ other members still hold are added in the same epoch, once they are released.
 from collections.abc import Callable
 from dataclasses import replace
 
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.groups.state.records import (
     CurrentAssignment,
     Partition,
     Partitions,
 )
-from millstream_server.coordinator.groups.state.refusal import Refusal
 
 
 def next_assignment(
@@ -54,7 +54,7 @@ def next_assignment(
 def check_member_epoch(
     current: CurrentAssignment, epoch: int, owned: Partitions, confirmed_epoch: int | None
 ) -> None:
-    """Check the epoch and partitions that a member reports (invariant 26). Raises Refusal
+    """Check the epoch and partitions that a member reports (invariant 26). Raises ServiceError
     FENCED_MEMBER_EPOCH.
 
     An older epoch is accepted if the member may not have received a newer one: several pushes in a
@@ -63,20 +63,20 @@ def check_member_epoch(
     fenced.
     """
     if epoch > current.member_epoch:
-        raise Refusal(
-            "FENCED_MEMBER_EPOCH",
+        raise ServiceError(
+            Reason.FENCED_MEMBER_EPOCH,
             f"member epoch {epoch} is ahead of {current.member_epoch}, the newest one given out",
         )
     oldest = current.previous_epoch
     if confirmed_epoch is not None:
         oldest = min(oldest, confirmed_epoch)
     if epoch < current.member_epoch and epoch < oldest:
-        raise Refusal(
-            "FENCED_MEMBER_EPOCH",
+        raise ServiceError(
+            Reason.FENCED_MEMBER_EPOCH,
             f"member epoch {epoch} is behind {oldest}; the current one is {current.member_epoch}",
         )
     if not owned <= current.held:
-        raise Refusal(
-            "FENCED_MEMBER_EPOCH",
+        raise ServiceError(
+            Reason.FENCED_MEMBER_EPOCH,
             f"the member uses {len(owned - current.held)} partitions that are not assigned to it",
         )

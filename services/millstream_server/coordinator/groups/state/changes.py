@@ -10,14 +10,14 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Generic, TypeVar
 
+from millstream_protocol.errors import ServiceError
 from millstream_server.coordinator.groups.state.records import Partitions, Record
-from millstream_server.coordinator.groups.state.refusal import Refusal
 from millstream_server.coordinator.groups.state.shard_state import ShardState
 
 T = TypeVar("T")
 
 
-class Reason(Enum):
+class AssignmentReason(Enum):
     """Why an assignment changed; see ``AssignmentReason`` in the public proto."""
 
     MEMBER_JOINED = 1
@@ -35,7 +35,7 @@ class GroupChange:
     """What made a group rebalance."""
 
     wall_ms: int
-    reason: Reason
+    reason: AssignmentReason
     group_epoch: int
     # The member that came, changed or went, if it was one.
     member_id: str = ""
@@ -61,7 +61,7 @@ class AssignmentPush:
     partitions: Partitions
     # Assigned to the member once their current owners release them.
     pending: Partitions
-    reason: Reason
+    reason: AssignmentReason
     group_epoch: int
 
 
@@ -71,7 +71,7 @@ class Push:
 
     # Number of the member's stream.
     stream: int
-    message: AssignmentPush | Refusal
+    message: AssignmentPush | ServiceError
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +85,7 @@ class Result(Generic[T]):
     divisible: bool = False
     # Set if reply and pushes say nothing but what a member of this group has to know.
     membership_of: str = ""
-    # (ticket, reply or Refusal) for requests that were held, see ``ShardRuntime.hold``.
+    # (ticket, reply or ServiceError) for requests that were held, see ``ShardRuntime.hold``.
     answers: Sequence[tuple[int, object]] = ()
 
 
@@ -103,12 +103,12 @@ class Changes:
         self._state.apply(record)
         self.records.append(record)
 
-    def push(self, stream: int, message: AssignmentPush | Refusal) -> None:
+    def push(self, stream: int, message: AssignmentPush | ServiceError) -> None:
         """Send a message on a stream, or end the stream with a refusal."""
         self.pushes.append(Push(stream, message))
 
     def answer(self, ticket: int, reply: object) -> None:
-        """Answer a request that is held, maybe with a Refusal."""
+        """Answer a request that is held, maybe with a ServiceError."""
         self.answers.append((ticket, reply))
 
     def result(self, reply: T, *, divisible: bool = False, membership_of: str = "") -> Result[T]:

@@ -11,8 +11,8 @@ Kafka's protocol has one request for both, which overwrites the offset.
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.groups.state.records import CommittedOffset
-from millstream_server.coordinator.groups.state.refusal import Refusal
 
 Ranges = tuple[tuple[int, int], ...]
 _OFFSET_MAX = (1 << 63) - 1
@@ -60,22 +60,22 @@ def after_commit(
 ) -> CommittedOffset:
     """The committed offset after a commit. ``bounds`` is None if the log's are not known.
 
-    Raises Refusal INVALID_COMMIT_OFFSET or INVALID_REQUEST.
+    Raises ServiceError INVALID_COMMIT_OFFSET or INVALID_REQUEST.
     """
     _check(commit, bounds, limits)
     if known is None:
         known = CommittedOffset(0)
     elif commit.generation is not None and commit.generation < known.generation:
-        raise Refusal(
-            "INVALID_COMMIT_OFFSET",
+        raise ServiceError(
+            Reason.INVALID_COMMIT_OFFSET,
             f"the group was reset to offset {known.offset} after this client had begun to read; "
             "begin again there",
         )
     elif _was_cut(known, commit, bounds):
         known = CommittedOffset(0, generation=known.generation)
     elif commit.offset < known.offset and not commit.ranges:
-        raise Refusal(
-            "INVALID_COMMIT_OFFSET",
+        raise ServiceError(
+            Reason.INVALID_COMMIT_OFFSET,
             f"offset {commit.offset} is before the committed offset {known.offset}; "
             "only a reset moves it back",
         )
@@ -83,8 +83,8 @@ def after_commit(
         known.offset, known.ranges, commit.offset, commit.ranges, _clip(commit, known, bounds)
     )
     if len(ranges) > limits.ranges_max:
-        raise Refusal(
-            "INVALID_REQUEST",
+        raise ServiceError(
+            Reason.INVALID_REQUEST,
             f"ranges: {len(ranges)} ranges would follow the committed offset, "
             f"at most {limits.ranges_max} are kept; commit a higher offset",
         )
@@ -146,12 +146,12 @@ def after_reset(
 ) -> CommittedOffset:
     """The committed offset after a reset, which may go forward or back.
 
-    Raises Refusal INVALID_COMMIT_OFFSET or INVALID_REQUEST.
+    Raises ServiceError INVALID_COMMIT_OFFSET or INVALID_REQUEST.
     """
     _check(commit, bounds, limits)
     offset, ranges = union(0, (), commit.offset, commit.ranges, 0)
     if len(ranges) > limits.ranges_max:
-        raise Refusal("INVALID_REQUEST", f"ranges: at most {limits.ranges_max} are kept")
+        raise ServiceError(Reason.INVALID_REQUEST, f"ranges: at most {limits.ranges_max} are kept")
     generation = 1 if known is None else known.generation + 1
     return CommittedOffset(
         offset, commit.leader_epoch, commit.metadata, wall_ms, generation, ranges
@@ -169,7 +169,7 @@ def after_overwrite(
     a reset. Negative offsets are stored too, because clients read them back. Only -1 without
     metadata deletes the offset, since that is what clients read if there is none.
 
-    Raises Refusal INVALID_REQUEST for too much metadata.
+    Raises ServiceError INVALID_REQUEST for too much metadata.
     """
     _check(commit, bounds, limits)
     if commit.offset == -1 and not commit.metadata:
@@ -220,17 +220,17 @@ def _clip(commit: OffsetCommit, known: CommittedOffset, bounds: LogBounds | None
 def _check(commit: OffsetCommit, bounds: LogBounds | None, limits: OffsetLimits) -> None:
     size = len(commit.metadata)
     if size > limits.metadata_characters_max:
-        raise Refusal(
-            "INVALID_REQUEST",
+        raise ServiceError(
+            Reason.INVALID_REQUEST,
             f"metadata: {size} characters, at most {limits.metadata_characters_max} are kept",
         )
     if commit.offset > _OFFSET_MAX:
-        raise Refusal("INVALID_COMMIT_OFFSET", f"offset {commit.offset} is out of range")
+        raise ServiceError(Reason.INVALID_COMMIT_OFFSET, f"offset {commit.offset} is out of range")
     _check_ranges(commit.offset, commit.ranges)
     last = commit.ranges[-1][1] if commit.ranges else commit.offset
     if bounds is not None and last > bounds.end_offset:
-        raise Refusal(
-            "INVALID_COMMIT_OFFSET",
+        raise ServiceError(
+            Reason.INVALID_COMMIT_OFFSET,
             f"offset {last} is beyond the end of the log, {bounds.end_offset}",
         )
 
@@ -239,8 +239,8 @@ def _check_ranges(offset: int, ranges: Sequence[tuple[int, int]]) -> None:
     before = offset
     for begin, end in ranges:
         if not before <= begin < end <= _OFFSET_MAX:
-            raise Refusal(
-                "INVALID_REQUEST",
+            raise ServiceError(
+                Reason.INVALID_REQUEST,
                 f"ranges: [{begin}, {end}) is empty, or overlaps or precedes the one before",
             )
         before = end

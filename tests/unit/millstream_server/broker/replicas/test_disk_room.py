@@ -2,8 +2,8 @@
 
 import pytest
 
+from millstream_protocol.errors import ServiceError
 from millstream_server.broker.replicas.disk import DiskRoom
-from millstream_server.broker.replicas.refusal import Refusal
 
 GIB = 1 << 30
 
@@ -15,7 +15,7 @@ def room() -> DiskRoom:
 def refused(subject: DiskRoom, now_ms: int = 0, *, essential: bool = False) -> bool:
     try:
         subject.check(now_ms, essential=essential)
-    except Refusal as refusal:
+    except ServiceError as refusal:
         return refusal.reason == "DISK_FULL" and not refusal.indeterminate
     return False
 

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from millstream_metadata.image import PartitionState
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.replicas.appends import Append, Outcome
 from millstream_server.broker.replicas.partition import (
     TRANSITIONS,
@@ -13,7 +14,6 @@ from millstream_server.broker.replicas.partition import (
     Partition,
     Role,
 )
-from millstream_server.broker.replicas.refusal import Refusal
 from tests.fakes.appends import waiting_append
 
 TOPIC = bytes(16)
@@ -61,14 +61,14 @@ def refused(outcomes: list[Outcome]) -> list[str]:
 
 def test_a_new_replica_serves_nobody() -> None:
     partition = Partition(TOPIC, "logs", 0, 1)
-    with pytest.raises(Refusal, match="LEADER_NOT_AVAILABLE"):
+    with pytest.raises(ServiceError, match="LEADER_NOT_AVAILABLE"):
         partition.check_epoch(None)
 
 
 def test_an_elected_leader_waits_for_its_epoch_to_be_durable() -> None:
     partition = Partition(TOPIC, "logs", 0, 1)
     partition.elect(ALONE, 10, 10)
-    with pytest.raises(Refusal, match="LEADER_NOT_AVAILABLE"):
+    with pytest.raises(ServiceError, match="LEADER_NOT_AVAILABLE"):
         partition.check_produce(5, True)
     partition.begin_epoch(5, 10, 10, 10)
     partition.check_produce(5, True)
@@ -134,7 +134,7 @@ def test_reports_of_another_epoch_count_for_nothing() -> None:
 
 def test_after_an_election_the_end_is_unknown_until_the_mark_reaches_the_epoch_start() -> None:
     partition = leading(THREE)
-    with pytest.raises(Refusal, match="OFFSET_NOT_AVAILABLE"):
+    with pytest.raises(ServiceError, match="OFFSET_NOT_AVAILABLE"):
         partition.readable_end()
     report(partition, 2, 5, 10, 10)
     report(partition, 3, 5, 10, 10)
@@ -150,7 +150,7 @@ def test_losing_leadership_fails_every_waiter_for_good() -> None:
     assert all(outcome.failure and outcome.failure.indeterminate for outcome in outcomes)
     # A later mark of another epoch completes nothing (invariant 11).
     assert partition.written(12, 12) == []
-    with pytest.raises(Refusal, match="NOT_LEADER"):
+    with pytest.raises(ServiceError, match="NOT_LEADER"):
         partition.check_produce(None, True)
 
 
@@ -163,16 +163,16 @@ def test_re_election_of_the_same_leader_fails_waiters_too() -> None:
 
 def test_epochs_are_compared_both_ways() -> None:
     partition = leading()
-    with pytest.raises(Refusal, match="FENCED_LEADER_EPOCH"):
+    with pytest.raises(ServiceError, match="FENCED_LEADER_EPOCH"):
         partition.check_epoch(4)
-    with pytest.raises(Refusal, match="UNKNOWN_LEADER_EPOCH"):
+    with pytest.raises(ServiceError, match="UNKNOWN_LEADER_EPOCH"):
         partition.check_epoch(6)
     partition.check_epoch(5)
 
 
 def test_below_the_minimum_all_is_refused_before_the_append() -> None:
     partition = leading(replace(THREE, isr=(1,)))
-    with pytest.raises(Refusal, match="NOT_ENOUGH_REPLICAS") as caught:
+    with pytest.raises(ServiceError, match="NOT_ENOUGH_REPLICAS") as caught:
         partition.check_produce(None, True)
     assert not caught.value.indeterminate
     partition.check_produce(None, False)
@@ -248,7 +248,7 @@ def test_a_failed_append_is_taken_back_alone() -> None:
     failed = append(partition, 5)
     repeat = waiter(failed.last_offset)
     assert not partition.await_ack(repeat)
-    full = Refusal("DISK_FULL", "no room")
+    full = ServiceError(Reason.DISK_FULL, "no room")
     assert partition.cut(15, full) == [Outcome(failed, full), Outcome(repeat, full)]
     assert partition.end_offset == 15
     assert not partition.forget(failed)
@@ -260,7 +260,7 @@ def test_the_mark_never_goes_back_within_an_epoch_and_never_passes_the_end() -> 
     append(partition, 5)
     partition.written(15, 15)
     with pytest.raises(ValueError, match="below the mark"):
-        partition.cut(14, Refusal("DISK_FULL", "no room"))
+        partition.cut(14, ServiceError(Reason.DISK_FULL, "no room"))
     with pytest.raises(ValueError, match="went back"):
         partition.appended(14)
     with pytest.raises(ValueError, match="passes the log end"):
@@ -291,7 +291,7 @@ def test_rule_9_nothing_is_answered_before_the_epoch_is_durable() -> None:
     partition = leading(THREE)
     partition.elect(replace(THREE, leader_epoch=6, partition_epoch=8), 10, 10)
     assert report(partition, 2, 6, 10, 10) == []
-    with pytest.raises(Refusal, match="LEADER_NOT_AVAILABLE"):
+    with pytest.raises(ServiceError, match="LEADER_NOT_AVAILABLE"):
         partition.check_epoch(6)
 
 
@@ -353,7 +353,7 @@ def test_rule_12_only_replicas_of_the_partition_count() -> None:
 
 def test_rule_18_the_end_is_unknown_until_the_mark_reaches_the_epoch_start_whoever_joins() -> None:
     partition = leading(replace(THREE, isr=(1,)))
-    with pytest.raises(Refusal, match="OFFSET_NOT_AVAILABLE"):
+    with pytest.raises(ServiceError, match="OFFSET_NOT_AVAILABLE"):
         partition.readable_end()
     report(partition, 2, 5, 10, 10)
     partition.update(replace(THREE, isr=(1, 2), partition_epoch=8))

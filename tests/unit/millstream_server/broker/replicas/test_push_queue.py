@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from millstream.record.batch import frame
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.replicas.cold_reads import ColdReads
 from millstream_server.broker.replicas.push_queue import PushedPartition, PushQueue
-from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.runs import Run
 from tests.fakes.broker_node import batch_of
 
@@ -28,7 +28,7 @@ class Partition(PushedPartition):
         self.offset = 0
         self.end = batches
         self.reads = 0
-        self.refusals: list[Refusal] = []
+        self.refusals: list[ServiceError] = []
 
     @property
     def has_records(self) -> bool:
@@ -43,7 +43,7 @@ class Partition(PushedPartition):
         count = min(max(1, bytes_max // len(FRAME)), self.end - offset)
         return Run(FRAME * count, offset, offset + count)
 
-    def lost(self, refusal: Refusal) -> None:
+    def lost(self, refusal: ServiceError) -> None:
         self.refusals.append(refusal)
 
 
@@ -66,7 +66,7 @@ class Broker:
     def submit(self, job: Callable[[], Run], done: Callable[..., None]) -> None:
         self.jobs.append((job, done))
 
-    def end_read(self, error: Refusal | None = None) -> None:
+    def end_read(self, error: ServiceError | None = None) -> None:
         """The oldest cold read is over."""
         self.now_s += 0.001
         job, done = self.jobs.pop(0)
@@ -175,7 +175,7 @@ async def test_a_partition_whose_old_records_cannot_be_read_is_lost(broker: Any)
     one = Partition("a", cold=True)
     queue = queue_of(broker, one)
     assert names(queue, 1) == ""
-    refusal = Refusal("OFFSET_OUT_OF_RANGE", "deleted")
+    refusal = ServiceError(Reason.OFFSET_OUT_OF_RANGE, "deleted")
     broker.end_read(refusal)
     assert one.refusals == [refusal]
 

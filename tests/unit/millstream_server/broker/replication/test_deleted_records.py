@@ -11,10 +11,9 @@ import pytest
 
 from millstream.record import iterate_frames, parse_header
 from millstream.v1 import broker_service_pb2 as pb
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.admin import deletions, offsets
 from millstream_server.broker.replicas.followers import Followers
-from millstream_server.broker.replicas.refusal import Refusal
-from millstream_server.runtime.rpc.errors import reason_name
 from millstream_server.storage.checkpoints.offset_checkpoint import OffsetCheckpoint
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.model.errors import DiskFullError, OffsetOutOfRangeError
@@ -221,7 +220,7 @@ async def test_where_a_follower_deleted_more_than_its_leader_it_sends_readers_th
     await until(lambda: follower.state.high_watermark == 4)
     await asyncio.to_thread(follower.log.delete_before, 3)  # by its own clock, say
     nodes[0].replica("logs").check_offset(1)
-    with pytest.raises(Refusal) as caught:
+    with pytest.raises(ServiceError) as caught:
         follower.check_offset(1)
     assert caught.value.reason == "OFFSET_NOT_AVAILABLE"
     with pytest.raises(OffsetOutOfRangeError) as missed:
@@ -280,7 +279,7 @@ async def test_a_deletion_says_which_replica_still_has_the_records(
     deletion = pb.RecordDeletion(topic="logs", partition=0, before_offset=1)
     response = await nodes[0].stub.DeleteRecords(pb.DeleteRecordsRequest(deletions=[deletion]))
     result = response.results[0]
-    assert (reason_name(result.error), "nodes [2]" in result.message) == ("TIMED_OUT", True)
+    assert (Reason.of_number(result.error), "nodes [2]" in result.message) == ("TIMED_OUT", True)
 
 
 async def test_rule_22_a_copy_that_begins_after_the_deletion_knows_the_producers(
@@ -310,7 +309,7 @@ async def deleted(node: BrokerNode, offset: int) -> str:
     deletion = pb.RecordDeletion(topic="logs", partition=0, before_offset=offset)
     response = await node.stub.DeleteRecords(pb.DeleteRecordsRequest(deletions=[deletion]))
     error = response.results[0].error
-    return reason_name(error) if error else ""
+    return Reason.of_number(error) if error else ""
 
 
 async def three_everywhere(nodes: list[BrokerNode]) -> None:

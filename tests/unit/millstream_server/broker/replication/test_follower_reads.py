@@ -7,8 +7,8 @@ import grpc
 import pytest
 
 from millstream.v1 import broker_service_pb2 as pb
+from millstream_protocol.errors import Reason
 from millstream_server.broker.replicas.partition import Role
-from millstream_server.runtime.rpc.errors import reason_name
 from tests.fakes.broker_node import BrokerNode
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.scripted_leader import ScriptedLeader, leader_frame
@@ -56,14 +56,14 @@ async def test_a_follower_in_sync_serves_what_it_knows_to_be_committed(reading: 
 
 async def test_an_offset_not_copied_yet_is_no_reason_to_reset(reading: Reading) -> None:
     await reading.at(9)
-    assert reason_name((await reading.pushed()).error) == "OFFSET_NOT_AVAILABLE"
+    assert Reason.of_number((await reading.pushed()).error) == "OFFSET_NOT_AVAILABLE"
 
 
 async def test_a_record_of_an_epoch_not_copied_yet_is_not_called_truncated(
     reading: Reading,
 ) -> None:
     await reading.at(2, last_epoch=4)
-    assert reason_name((await reading.pushed()).error) == "OFFSET_NOT_AVAILABLE"
+    assert Reason.of_number((await reading.pushed()).error) == "OFFSET_NOT_AVAILABLE"
 
 
 async def test_a_follower_that_left_the_in_sync_replicas_serves_no_more(
@@ -75,7 +75,7 @@ async def test_a_follower_that_left_the_in_sync_replicas_serves_no_more(
     pushed = await reading.pushed()
     while not pushed.error:
         pushed = await reading.pushed()
-    assert reason_name(pushed.error) == "NOT_LEADER"
+    assert Reason.of_number(pushed.error) == "NOT_LEADER"
 
 
 async def test_only_the_leader_answers_end_offsets(

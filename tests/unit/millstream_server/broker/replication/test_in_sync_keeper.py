@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.broker.replicas.in_sync import InSyncSet
-from millstream_server.runtime.rpc.errors import ServiceError, reason_name
 from tests.fakes.broker_node import BrokerNode, with_config
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.scripted_follower import ScriptedFollower
@@ -116,11 +116,11 @@ async def test_a_proposal_of_unknown_fate_stands_until_the_image_passes_it(
 ) -> None:
     # Lost, then refused: perhaps because the lost one did it.
     node.metadata.alter_refusals = [
-        ServiceError("QUORUM_UNAVAILABLE", "no answer"),
+        ServiceError(Reason.QUORUM_UNAVAILABLE, "no answer"),
         "INVALID_UPDATE_VERSION",
-        ServiceError("TIMED_OUT", "no answer"),
+        ServiceError(Reason.TIMED_OUT, "no answer"),
         "INELIGIBLE_REPLICA",
-        ServiceError("TIMED_OUT", "no answer"),
+        ServiceError(Reason.TIMED_OUT, "no answer"),
     ]
     await begin(node, joiner)
     await until(lambda: in_sync(node).in_doubt)
@@ -161,7 +161,7 @@ async def test_who_knows_a_newer_partition_epoch_is_to_begin_again(
 ) -> None:
     await joiner.begin(topic_id(node), partition_epoch=in_sync(node).partition_epoch + 1)
     answer = await joiner.next(news=False)
-    assert reason_name(answer.error) == "UNKNOWN_LEADER_EPOCH"
+    assert Reason.of_number(answer.error) == "UNKNOWN_LEADER_EPOCH"
     assert node.replica("logs").state.followers.node_epoch(3) == 0
 
 

@@ -3,8 +3,8 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import replication_service_pb2 as pb
-from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replication.leader_wire import (
     ENTRY_BYTES,
     divergence_entry,
@@ -15,7 +15,6 @@ from millstream_server.broker.replication.leader_wire import (
     welcome_message,
 )
 from millstream_server.broker.replication.transfers import Transfer
-from millstream_server.runtime.rpc.errors import reason_name
 from millstream_server.storage.model.epochs import EpochEnd
 from tests.fakes.broker_node import batch_of
 
@@ -58,12 +57,12 @@ def test_entries_of_all_kinds_share_a_message() -> None:
         push_entry(KEY, transfer(9), 4, frames, 8, 2),
         progress_entry(KEY, transfer(9), 8, 2),
         divergence_entry(KEY, 6, 5, EpochEnd(4, 7), 8, 2),
-        error_entry(KEY, 6, 5, Refusal("NOT_LEADER", "no"), 2),
+        error_entry(KEY, 6, 5, ServiceError(Reason.NOT_LEADER, "no"), 2),
     ).partitions
     assert push.frames == frames
     assert (news.high_watermark, news.log_start_offset, news.frames) == (8, 2, b"")
     assert (parted.divergence.epoch, parted.divergence.end_offset, parted.round) == (4, 7, 6)
-    assert (reason_name(failed.error), failed.message, failed.leader_epoch) == (
+    assert (Reason.of_number(failed.error), failed.message, failed.leader_epoch) == (
         "NOT_LEADER",
         "no",
         5,

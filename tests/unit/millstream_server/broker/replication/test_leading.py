@@ -9,9 +9,9 @@ import pytest
 
 from millstream.v1 import broker_service_pb2 as broker_pb
 from millstream.v1 import errors_pb2
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import replication_service_pb2 as pb
 from millstream_server.broker.replicas.config import BrokerConfig
-from millstream_server.runtime.rpc.errors import ServiceError, reason_name
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request, with_config
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.scripted_follower import CATCH_UP, TAIL, ScriptedFollower, records_in
@@ -150,9 +150,9 @@ async def test_rule_13_leader_epochs_are_compared_both_ways(node: BrokerNode) ->
         for epoch, reason in ((0, "FENCED_LEADER_EPOCH"), (2, "UNKNOWN_LEADER_EPOCH")):
             number = await copying.begin(topic_id, leader_epoch=epoch)
             answer = await copying.next()
-            assert (reason_name(answer.error), answer.round) == (reason, number)
+            assert (Reason.of_number(answer.error), answer.round) == (reason, number)
         await copying.begin(bytes(16))
-        assert reason_name((await copying.next()).error) == "UNKNOWN_LEADER_EPOCH"
+        assert Reason.of_number((await copying.next()).error) == "UNKNOWN_LEADER_EPOCH"
 
 
 async def test_rule_13_the_end_of_leadership_ends_the_pushing(node: BrokerNode) -> None:
@@ -162,12 +162,12 @@ async def test_rule_13_the_end_of_leadership_ends_the_pushing(node: BrokerNode) 
         await copying.next()
         node.metadata.change_partition("logs", 0, leader_id=2, leader_epoch=2)
         answer = await copying.next(news=False)
-        assert reason_name(answer.error) == "FENCED_LEADER_EPOCH"
+        assert Reason.of_number(answer.error) == "FENCED_LEADER_EPOCH"
         assert answer.leader_epoch == 2
         # A report that was under way counts for nothing and answers nothing.
         await copying.report(topic_id, 0)
         await copying.begin(topic_id, leader_epoch=2)
-        assert reason_name((await copying.next()).error) == "NOT_LEADER"
+        assert Reason.of_number((await copying.next()).error) == "NOT_LEADER"
 
 
 async def test_rule_13_a_new_leader_epoch_here_ends_the_pushing_under_the_old(
@@ -178,7 +178,7 @@ async def test_rule_13_a_new_leader_epoch_here_ends_the_pushing_under_the_old(
         await copying.begin(topic_id)
         await copying.next()
         node.metadata.change_partition("logs", 0, leader_epoch=2)
-        assert reason_name((await copying.next(news=False)).error) == "FENCED_LEADER_EPOCH"
+        assert Reason.of_number((await copying.next(news=False)).error) == "FENCED_LEADER_EPOCH"
         await node.until_leading("logs")
         await copying.begin(topic_id, leader_epoch=2)
         assert (await copying.next()).leader_epoch == 2
@@ -228,7 +228,10 @@ async def test_a_follower_behind_the_log_start_is_told_where_it_begins(node: Bro
     async with follower(node) as copying:
         await copying.begin(topic_id, 0)
         answer = await copying.next()
-        assert (reason_name(answer.error), answer.log_start_offset) == ("OFFSET_OUT_OF_RANGE", 1)
+        assert (Reason.of_number(answer.error), answer.log_start_offset) == (
+            "OFFSET_OUT_OF_RANGE",
+            1,
+        )
         await copying.begin(topic_id, 1)
         push = await copying.next(news=False)
         assert (push.previous_offset, push.HasField("previous_epoch")) == (1, False)
@@ -244,7 +247,10 @@ async def test_a_follower_is_told_of_the_batch_that_holds_its_end_or_the_log_sta
     async with follower(node) as copying:
         await copying.begin(topic_id, 1)
         answer = await copying.next(news=False)
-        assert (reason_name(answer.error), answer.log_start_offset) == ("OFFSET_OUT_OF_RANGE", 0)
+        assert (Reason.of_number(answer.error), answer.log_start_offset) == (
+            "OFFSET_OUT_OF_RANGE",
+            0,
+        )
     replica = node.replica("logs")
     await asyncio.get_running_loop().run_in_executor(None, replica.log.delete_before, 2)
     async with follower(node) as copying:
@@ -263,7 +269,7 @@ async def test_reports_that_cannot_be_true_end_the_copying(node: BrokerNode) -> 
         for end, synced in ((3, 3), (2, 3)):
             await copying.report(topic_id, end, synced)
             answer = await copying.next(news=False)
-            assert reason_name(answer.error) == "INVALID_REQUEST"
+            assert Reason.of_number(answer.error) == "INVALID_REQUEST"
             assert node.replica("logs").state.high_watermark == 0
             await copying.begin(topic_id, 2, last_epoch=1, synced=0)
 

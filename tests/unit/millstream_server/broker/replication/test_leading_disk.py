@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from millstream_server.runtime.rpc.errors import reason_name
+from millstream_protocol.errors import Reason
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.scripted_follower import ScriptedFollower, records_in
@@ -76,7 +76,7 @@ async def test_an_append_that_was_not_written_is_never_pushed(
         await follower.begin(topic_id)
         await follower.next()
         files.write_error = errno.ENOSPC
-        assert reason_name((await answer(await produce(node))).error) == "DISK_FULL"
+        assert Reason.of_number((await answer(await produce(node))).error) == "DISK_FULL"
         files.write_error = 0
         async with asyncio.timeout(10):
             pushed = asyncio.create_task(follower.next(news=False))
@@ -100,9 +100,9 @@ async def test_rule_32_a_failed_sync_ends_the_pushing_and_acknowledges_nothing(
         await follower.report(topic_id, 1)
         files.syncing.set()
         failed = await answer(call)
-        assert reason_name(failed.error) == "STORAGE_ERROR"
+        assert Reason.of_number(failed.error) == "STORAGE_ERROR"
         assert failed.indeterminate  # the follower may well have it
-        assert reason_name((await follower.next(news=False)).error) == "STORAGE_ERROR"
+        assert Reason.of_number((await follower.next(news=False)).error) == "STORAGE_ERROR"
         assert node.view.offline_reported
 
 

@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 
 from millstream.v1 import broker_service_pb2 as pb
+from millstream_protocol.errors import Reason
 from millstream_server.broker.replicas.config import BrokerConfig
-from millstream_server.runtime.rpc.errors import reason_name
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request, with_config
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.scripted_leader import ScriptedLeader
@@ -43,10 +43,10 @@ async def test_an_append_whose_followers_are_silent_fails_before_its_time(
     producing = await lead(follower, metadata)
     follower.view.session = False
     waited = await producing.send()
-    assert reason_name(waited.error) == "NOT_LEADER"
+    assert Reason.of_number(waited.error) == "NOT_LEADER"
     assert waited.indeterminate
     refused = await producing.send()
-    assert reason_name(refused.error) == "NOT_LEADER"
+    assert Reason.of_number(refused.error) == "NOT_LEADER"
     assert not refused.indeterminate
     producing.end()
 

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from millstream.v1 import broker_service_pb2 as pb
+from millstream_protocol.errors import Reason
 from millstream_server.broker.replicas.partition import Role
-from millstream_server.runtime.rpc.errors import reason_name
 from millstream_server.storage.directory import LogDirectory
 from millstream_server.storage.model.errors import LogDamagedError
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request
@@ -120,7 +120,7 @@ async def refusals(node: BrokerNode, leader_epoch: int | None) -> set[str]:
     answers = (await producing.read()).results[0], (await fetching.read()).partitions[0]
     producing.cancel()
     fetching.cancel()
-    return {reason_name(answer.error) for answer in answers}
+    return {Reason.of_number(answer.error) for answer in answers}
 
 
 async def test_clients_are_asked_to_wait_from_the_operators_order_until_the_log_is_cut(
@@ -193,10 +193,10 @@ async def test_what_waits_when_rot_is_found_may_be_stored_and_only_a_sole_copy_i
     replica.log.fail(error)
     replica.note_failure(error)
     result = (await call.read()).results[0]
-    assert reason_name(result.error) == reason
+    assert Reason.of_number(result.error) == reason
     assert result.indeterminate
     await call.write(produce_request(topic_id, batch_of(b"value 1")))
     result = (await call.read()).results[0]
     call.cancel()
-    assert reason_name(result.error) == reason
+    assert Reason.of_number(result.error) == reason
     assert not result.indeterminate

@@ -2,7 +2,7 @@
 
 import pytest
 
-from millstream_server.broker.replicas.refusal import Refusal
+from millstream_protocol.errors import ServiceError
 from millstream_server.broker.replication.transfers import (
     BeginElsewhere,
     Lane,
@@ -79,7 +79,7 @@ def test_a_report_that_cannot_be_is_refused_and_changes_nothing(end: int, synced
     transfer = Transfer(1, 6, 2, 2)
     transfer.pushed(5)
     transfer.reported(3, 2)
-    with pytest.raises(Refusal, match="INVALID_REQUEST"):
+    with pytest.raises(ServiceError, match="INVALID_REQUEST"):
         transfer.reported(end, synced)
     assert (transfer.reported_end, transfer.reported_synced_end) == (3, 2)
 

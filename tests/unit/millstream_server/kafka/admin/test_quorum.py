@@ -4,11 +4,11 @@ import pytest
 
 from millstream import Admin
 from millstream.v1 import metadata_service_pb2 as public
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.kafka.admin.quorum import describe_quorum
 from millstream_server.kafka.protocol.messages import describe_quorum as describe
-from millstream_server.kafka.protocol.messages.error_codes import ErrorCode
-from millstream_server.runtime.rpc.errors import ServiceError
 
 TOPIC = "__cluster_metadata"
 REQUEST = describe.DescribeQuorumRequest([describe.TopicData(TOPIC, [describe.PartitionData(0)])])
@@ -20,7 +20,7 @@ class Plane:
 
     async def describe_quorum(self):
         if self._quorum is None:
-            raise ServiceError("UNAVAILABLE", "no metadata node answers")
+            raise ServiceError(Reason.UNAVAILABLE, "no metadata node answers")
         return pb.DescribeQuorumResponse(quorum=self._quorum)
 
 

@@ -8,9 +8,9 @@ import pytest
 from kio.schema.errors import ErrorCode
 
 from millstream import Consumer
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.produce import kafka_intake
 from millstream_server.broker.produce.limits import ByteBudget
-from millstream_server.broker.replicas.refusal import Refusal
 from millstream_server.broker.replicas.replica import Replica
 from tests.fakes.kafka_batches import MIB, Sent, changed, kafka_batch, read_by_kafka
 from tests.fakes.kafka_partitions import Requests, ask, results
@@ -134,7 +134,7 @@ def test_a_repeat_is_stored_once_and_a_gap_not_at_all(client, topic):
 def test_batches_behind_a_refused_one_get_its_error(client, topic, monkeypatch, stored_before):
     def refuse_once(*_):
         monkeypatch.undo()
-        raise Refusal("NOT_ENOUGH_REPLICAS", "for a moment")
+        raise ServiceError(Reason.NOT_ENOUGH_REPLICAS, "for a moment")
 
     requests = [topic.produce(numbered(sequence)) for sequence in range(4)]
     at_once(client, requests[:stored_before])
@@ -154,7 +154,7 @@ def test_no_batch_overtakes_one_that_is_refused_late(
 
     def refuse_once(*_):
         monkeypatch.undo()
-        raise Refusal("NOT_ENOUGH_REPLICAS", "for a moment")
+        raise ServiceError(Reason.NOT_ENOUGH_REPLICAS, "for a moment")
 
     at_once(client, requests[:1])
     used_ms = cluster._nodes[1]._node._broker.replicas.find(topic.topic_id, 0).log._used_ms

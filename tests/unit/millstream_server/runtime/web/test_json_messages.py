@@ -11,7 +11,8 @@ from hypothesis import strategies as st
 
 from millstream.v1 import broker_service_pb2 as pb
 from millstream.v1 import metadata_service_pb2
-from millstream_server.runtime.rpc.errors import ServiceError, status_of
+from millstream_protocol.errors import ServiceError
+from millstream_server.runtime.rpc.errors import status_of
 from millstream_server.runtime.web.json_messages import JSON_BYTES_MAX, request_from_json
 
 METHODS = {

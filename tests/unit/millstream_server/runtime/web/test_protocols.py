@@ -11,8 +11,8 @@ from hypothesis import given, seed
 from hypothesis import strategies as st
 
 from millstream.transport.messages import MessageFault, prefix
+from millstream_protocol.errors import ServiceError
 from millstream_server.runtime.network.channels import MESSAGE_BYTES_MAX
-from millstream_server.runtime.rpc.errors import ServiceError
 from millstream_server.runtime.web.protocols import WebProtocol
 from millstream_server.runtime.web.statuses import Status
 
