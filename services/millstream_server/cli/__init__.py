@@ -1,2 +1,2 @@
-"""The command line ``millstream``. It uses the SDK's public API. Only commands that run a server or
+"""The ``millstream`` command. It uses the SDK's public API. Only the commands that run a node or
 read its files import server code."""

@@ -9,8 +9,9 @@ from importlib import import_module
 from typing import Any
 
 import typer
-from typer.core import TyperGroup
+from typer.core import TyperCommand, TyperGroup
 
+from millstream_server.cli.help import format_help
 from millstream_server.cli.invocation.invocation import Access, with_common_options
 
 
@@ -155,6 +156,15 @@ class LazyGroup(TyperGroup):
         """Return the names of the commands without building them."""
         return list(self.commands)
 
+    def get_help(self, ctx: Any) -> str:
+        """Return the help of the group."""
+        return format_help(self, ctx.command_path)
+
+
+class _CommandWithHelp(TyperCommand):
+    def get_help(self, ctx: Any) -> str:
+        return format_help(self, ctx.command_path)
+
 
 class _LazyCommands(Mapping[str, Any]):
     """Typer's commands by name and by alias."""
@@ -184,5 +194,6 @@ def _build(entry: Command | Group, name: str) -> Any:
     module, _, function_name = entry.function.partition(":")
     function = getattr(import_module(f"millstream_server.cli.commands.{module}"), function_name)
     single = typer.Typer(add_completion=False)
-    single.command(name, hidden=hidden)(with_common_options(function, entry.access))
+    register = single.command(name, cls=_CommandWithHelp, hidden=hidden)
+    register(with_common_options(function, entry.access))
     return typer.main.get_command(single)

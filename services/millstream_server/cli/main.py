@@ -1,5 +1,4 @@
-"""Runs the command line: parses the arguments, prints each error as one sentence on stderr, and
-returns the exit code."""
+"""Parses the arguments and runs a command. An error becomes one line on stderr and an exit code."""
 
 import os
 import sys
@@ -23,7 +22,6 @@ PROGRAM = "millstream"
 app = typer.Typer(
     name=PROGRAM,
     cls=LazyGroup,
-    help="Millstream: a durable, ordered log. Start one with `millstream up`.",
     no_args_is_help=True,
     pretty_exceptions_enable=False,
     context_settings={"help_option_names": ["-h", "--help"]},
@@ -45,7 +43,11 @@ def _root(
         typer.Option("--version", callback=_show_version, is_eager=True, help="Show the version."),
     ] = False,
 ) -> None:
-    """Millstream: a durable, ordered log. Start one with `millstream up`."""
+    """Millstream is a durable, ordered log.
+
+    Run `millstream up` to start it on this machine. For the help of a command, run `millstream
+    COMMAND --help`.
+    """
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -62,16 +64,16 @@ def main(arguments: Sequence[str] | None = None) -> int:
     except KeyboardInterrupt:
         return EXIT_INTERRUPTED
     except BrokenPipeError:
-        # The reader closed the pipe. Avoid an error of the interpreter when it flushes at exit.
+        # The reader closed the pipe. Keep the interpreter's final flush from failing as well.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return EXIT_OK
-    except Exception as error:  # noqa: BLE001 - what typer raises has no public base class
+    except Exception as error:  # noqa: BLE001 - typer's parser errors have no public base class
         return _report_usage(error)
     return code if isinstance(code, int) else EXIT_OK
 
 
 def _report_usage(error: Exception) -> int:
-    """Print an error of typer's parser, or an unexpected error. Returns the exit code."""
+    """Print a parser error or an unexpected error, and return the exit code."""
     if isinstance(error, typer.Abort):
         return EXIT_INTERRUPTED
     describe = getattr(error, "format_message", None)
@@ -80,7 +82,7 @@ def _report_usage(error: Exception) -> int:
         return EXIT_FAILED
     context = getattr(error, "ctx", None)
     if type(error).__name__ == "NoArgsIsHelpError":
-        print(describe(), file=sys.stderr)
+        typer.echo(describe())
         return EXIT_USAGE
     path = PROGRAM if context is None else context.command_path
     message = " ".join(describe().split()).rstrip(".?")

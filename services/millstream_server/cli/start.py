@@ -1,5 +1,5 @@
-"""The script ``millstream``. If libraries of the command line are missing, as in a base install, it
-says what to install. It also lets SIGTERM stop any command cleanly."""
+"""The entry point of the ``millstream`` script. It lets SIGTERM stop any command cleanly. If a
+library is missing, as in an installation of only the SDK, it prints what to install."""
 
 import gc
 import signal
@@ -23,16 +23,16 @@ def main() -> int:
     # Without a handler, the first process of a container ignores the signal and is killed after its
     # grace period. Nodes replace this handler with their own.
     signal.signal(signal.SIGTERM, terminate)
-    collect_garbage_rarely()  # before the imports, which make many objects and no garbage
+    collect_garbage_rarely()  # before the imports, which create many objects and no garbage
     code = _run()
     if terminated:
         sys.stdout.flush()
-        # End by the signal, so that the parent sees it. In a container the first process ignores it
-        # and continues after this.
+        # Exit by the signal, so that the parent process sees the cause. The first process of a
+        # container ignores the signal and reaches the return statement.
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
         signal.raise_signal(signal.SIGTERM)
         return 128 + signal.SIGTERM
-    gc.freeze()  # or Python searches all its objects for garbage again before it exits
+    gc.freeze()  # avoids a full garbage collection at exit
     return code
 
 

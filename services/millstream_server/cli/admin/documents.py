@@ -29,6 +29,6 @@ def document(value: Any) -> Any:
 
 
 def camel(name: str) -> str:
-    """``log_start_offset`` as ``logStartOffset``."""
+    """Convert a name such as ``log_start_offset`` to ``logStartOffset``."""
     first, *others = name.split("_")
     return first + "".join(other.capitalize() for other in others)

@@ -5,21 +5,19 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from millstream_server.cli.admin.documents import document
-from millstream_server.cli.records.positions import StartPosition
+from millstream_server.cli.records.positions import PartitionId, StartPosition
 
 if TYPE_CHECKING:
     from millstream import Admin, OffsetSpec
 
-Place = tuple[str, int]
-
 
 def describe_cluster(admin: "Admin") -> dict[str, Any]:
-    """The nodes of the cluster."""
+    """Describe the cluster and its nodes."""
     return _record(admin.describe_cluster())
 
 
 def with_versions(admin: "Admin", nodes: list[dict[str, Any]]) -> list[dict[str, Any]]:
-    """Add missing versions of nodes from the metadata quorum, if it answers."""
+    """Fill in missing node versions from the metadata quorum, if it responds."""
     from millstream import MillstreamError
 
     if all(node["version"] for node in nodes):
@@ -32,24 +30,24 @@ def with_versions(admin: "Admin", nodes: list[dict[str, Any]]) -> list[dict[str,
 
 
 def describe_quorum(admin: "Admin") -> dict[str, Any]:
-    """The metadata quorum."""
+    """Describe the metadata quorum."""
     return _record(admin.describe_quorum())
 
 
 def unregister_node(admin: "Admin", node_id: int) -> None:
-    """Remove a registration. Raises UnknownNodeError or NodeInUseError."""
+    """Unregister a node. Raises UnknownNodeError or NodeInUseError."""
     admin.unregister_node(node_id)
 
 
 def describe_brokers(admin: "Admin") -> list[dict[str, Any]]:
-    """The brokers with their numbers of leaders and replicas, by id."""
+    """Return the brokers with their leader and replica counts, sorted by ID."""
     found = [_record(broker) for broker in admin.describe_brokers()]
     return [{**broker.pop("node"), **broker} for broker in found]
 
 
-def refusing_disks(admin: "Admin") -> dict[int, str]:
-    """Why brokers refuse appends, by id, for those whose disk has no room or failed."""
-    # No topic has such a name: the logs themselves do not matter here.
+def disk_problems(admin: "Admin") -> dict[int, str]:
+    """Map the ID of each broker whose disk is full or has failed to the reason."""
+    # No topic can have this name, so the response lists no partitions.
     found = admin.describe_log_dirs(topics=["/"])
     reasons = {one.node_id: one.refusal or one.offline_reason for one in found}
     return {node_id: reason for node_id, reason in reasons.items() if reason}
@@ -61,61 +59,64 @@ def drain_broker(admin: "Admin", node_id: int) -> None:
 
 
 def decommission_broker(admin: "Admin", node_id: int, *, cancel: bool) -> int:
-    """Start to move all replicas away from a broker, or cancel that. Returns how many replicas it
-    has. Raises UnknownNodeError or InvalidReplicationFactorError."""
+    """Start or cancel the decommissioning of a broker, and return its number of replicas. Raises
+    UnknownNodeError or InvalidReplicationFactorError."""
     return admin.decommission_broker(node_id, cancel=cancel)
 
 
 def elect_leaders(
-    admin: "Admin", kind: str, places: Mapping[Place, int | None] | None
+    admin: "Admin", kind: str, partition_ids: Mapping[PartitionId, int | None] | None
 ) -> list[dict[str, Any]]:
-    """Elect leaders of these partitions, or of all that need it. Returns the new leaders."""
+    """Elect leaders for these partitions, or for all that need one. Returns the new leaders."""
     from millstream import TopicPartition
 
     wanted = None
-    if places is not None:
-        wanted = {TopicPartition(*place): replica for place, replica in places.items()}
+    if partition_ids is not None:
+        wanted = {
+            TopicPartition(*partition_id): replica
+            for partition_id, replica in partition_ids.items()
+        }
     elected = admin.elect_leaders(kind, wanted)
     return [
-        {"topic": place.topic, "partition": place.partition, "leaderId": leader_id}
-        for place, leader_id in elected.items()
+        {"topic": partition.topic, "partition": partition.partition, "leaderId": leader_id}
+        for partition, leader_id in elected.items()
     ]
 
 
 def reassign(
     admin: "Admin",
-    targets: Mapping[Place, Sequence[int] | int | None],
+    targets: Mapping[PartitionId, Sequence[int] | int | None],
     throttle_bytes_per_s: int | None,
     *,
     validate_only: bool,
 ) -> list[dict[str, Any]]:
-    """Move partitions to these brokers, to this number of brokers, or (None) cancel their move.
-    Returns the new replicas."""
+    """Reassign partitions, and return their new replicas. A target is a list of broker IDs, a
+    replication factor, or None to cancel the reassignment."""
     from millstream import TopicPartition
 
     replicas = admin.alter_partition_reassignments(
-        {TopicPartition(*place): target for place, target in targets.items()},
+        {TopicPartition(*partition_id): target for partition_id, target in targets.items()},
         throttle_bytes_per_s=throttle_bytes_per_s,
         validate_only=validate_only,
     )
     return [
-        {"topic": place.topic, "partition": place.partition, "replicaIds": list(ids)}
-        for place, ids in replicas.items()
+        {"topic": partition.topic, "partition": partition.partition, "replicaIds": list(ids)}
+        for partition, ids in replicas.items()
     ]
 
 
 def reassignments(admin: "Admin", topics: Sequence[str]) -> dict[str, Any]:
-    """The partitions of these topics (none: all) that are being moved, and the throttle."""
+    """Return the throttle and the reassignments in progress. An empty ``topics`` means all."""
     return _record(admin.list_partition_reassignments(list(topics)))
 
 
 def list_topics(admin: "Admin", *, include_internal: bool) -> list[dict[str, Any]]:
-    """All topics with their partitions, by name."""
+    """Return all topics with their partitions, sorted by name."""
     return [_record(topic) for topic in admin.list_topics(include_internal=include_internal)]
 
 
 def describe_topics(admin: "Admin", names: Sequence[str]) -> list[dict[str, Any]]:
-    """Topics by name, in order. Raises UnknownTopicError."""
+    """Describe topics in the order of ``names``. Raises UnknownTopicError."""
     return [_record(topic) for topic in admin.describe_topics(list(names))]
 
 
@@ -128,7 +129,7 @@ def create_topic(
     *,
     validate_only: bool,
 ) -> dict[str, Any]:
-    """Create a topic. 0 means the cluster's default."""
+    """Create a topic. A partition or replica count of 0 selects the cluster's default."""
     from millstream import NewTopic
 
     wanted = NewTopic(
@@ -149,7 +150,7 @@ def create_partitions(admin: "Admin", name: str, total: int, *, validate_only: b
 
 
 def describe_configs(admin: "Admin", topic: str) -> list[dict[str, Any]]:
-    """Every configuration key of a topic."""
+    """Return every setting of a topic, sorted by name."""
     entries = admin.describe_configs([topic])[topic]
     return [_record(entries[key]) for key in sorted(entries)]
 
@@ -162,42 +163,42 @@ def alter_configs(
     *,
     validate_only: bool,
 ) -> None:
-    """Set and unset keys of a topic, all or none."""
+    """Set and reset settings of a topic atomically."""
     wanted: dict[str, object | None] = {**changes, **dict.fromkeys(unset)}
     admin.alter_configs({topic: wanted}, validate_only=validate_only)
 
 
-def delete_records(admin: "Admin", before: Mapping[Place, int]) -> list[dict[str, Any]]:
-    """Delete the records before these offsets. Returns the new start offsets."""
+def delete_records(admin: "Admin", before: Mapping[PartitionId, int]) -> list[dict[str, Any]]:
+    """Delete the records before these offsets. Returns the new log start offsets."""
     from millstream import TopicPartition
 
-    targets = {TopicPartition(*place): offset for place, offset in before.items()}
+    targets = {TopicPartition(*partition_id): offset for partition_id, offset in before.items()}
     return [
-        {"topic": place.topic, "partition": place.partition, "logStartOffset": start}
-        for place, start in admin.delete_records(targets).items()
+        {"topic": partition.topic, "partition": partition.partition, "logStartOffset": start}
+        for partition, start in admin.delete_records(targets).items()
     ]
 
 
 def list_groups(admin: "Admin") -> list[dict[str, Any]]:
-    """All groups, by id."""
+    """Return all consumer groups, sorted by ID."""
     return [_record(group) for group in admin.list_groups()]
 
 
 def describe_group(admin: "Admin", group: str) -> dict[str, Any]:
-    """A group with its members. Raises UnknownGroupError."""
+    """Describe a group and its members. Raises UnknownGroupError."""
     (found,) = admin.describe_groups([group])
-    made = _record(found)
-    for member in made["members"]:
+    converted = _record(found)
+    for member in converted["members"]:
         for name in ("owned", "target"):
             member[name] = _by_topic(member[name])
-    return made
+    return converted
 
 
-def _by_topic(places: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:
+def _by_topic(partitions: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:
     """Group partitions by topic, as in the proto."""
     numbers: dict[str, list[int]] = {}
-    for place in places:
-        numbers.setdefault(place["topic"], []).append(place["partition"])
+    for partition in partitions:
+        numbers.setdefault(partition["topic"], []).append(partition["partition"])
     return [{"topic": topic, "partitions": sorted(of)} for topic, of in numbers.items()]
 
 
@@ -206,67 +207,71 @@ def delete_groups(admin: "Admin", groups: Sequence[str]) -> None:
     admin.delete_groups(list(groups))
 
 
-def committed_offsets(admin: "Admin", group: str) -> dict[Place, dict[str, Any]]:
-    """All committed offsets of a group."""
+def committed_offsets(admin: "Admin", group: str) -> dict[PartitionId, dict[str, Any]]:
+    """Return all committed offsets of a group."""
     return {
-        (place.topic, place.partition): _record(found)
-        for place, found in admin.list_group_offsets(group).items()
+        (partition.topic, partition.partition): _record(found)
+        for partition, found in admin.list_group_offsets(group).items()
     }
 
 
-def reset_offsets(admin: "Admin", group: str, offsets: Mapping[Place, int]) -> None:
+def reset_offsets(admin: "Admin", group: str, offsets: Mapping[PartitionId, int]) -> None:
     """Change committed offsets of a group without members."""
     from millstream import TopicPartition
 
     admin.reset_group_offsets(
-        group, {TopicPartition(*place): offset for place, offset in offsets.items()}
+        group, {TopicPartition(*partition_id): offset for partition_id, offset in offsets.items()}
     )
 
 
-def delete_offsets(admin: "Admin", group: str, places: Iterable[Place]) -> None:
+def delete_offsets(admin: "Admin", group: str, partition_ids: Iterable[PartitionId]) -> None:
     """Delete committed offsets."""
     from millstream import TopicPartition
 
-    admin.delete_group_offsets(group, [TopicPartition(*place) for place in places])
+    admin.delete_group_offsets(
+        group, [TopicPartition(*partition_id) for partition_id in partition_ids]
+    )
 
 
-def log_bounds(admin: "Admin", places: Sequence[Place]) -> dict[Place, tuple[int, int]]:
-    """First offset and high watermark of partitions, without those that cannot be read now."""
+def log_bounds(
+    admin: "Admin", partition_ids: Sequence[PartitionId]
+) -> dict[PartitionId, tuple[int, int]]:
+    """Return the log start offset and the high watermark of each available partition."""
     from millstream import OffsetSpec
 
-    begins = _list_offsets(admin, places, OffsetSpec.earliest())
-    ends = _list_offsets(admin, places, OffsetSpec.latest())
-    out: dict[Place, tuple[int, int]] = {}
-    for place in places:
-        begin, end = begins.get(place), ends.get(place)
+    begins = _list_offsets(admin, partition_ids, OffsetSpec.earliest())
+    ends = _list_offsets(admin, partition_ids, OffsetSpec.latest())
+    out: dict[PartitionId, tuple[int, int]] = {}
+    for partition_id in partition_ids:
+        begin, end = begins.get(partition_id), ends.get(partition_id)
         if begin is not None and end is not None:
-            out[place] = (begin, end)
+            out[partition_id] = (begin, end)
     return out
 
 
 def offsets_at(
-    admin: "Admin", places: Sequence[Place], timestamp_ms: int
-) -> dict[Place, int | None]:
-    """First offset at or after a time; None if there is no such record."""
+    admin: "Admin", partition_ids: Sequence[PartitionId], timestamp_ms: int
+) -> dict[PartitionId, int | None]:
+    """Return the first offset at or after a time in each partition, or None if there is none."""
     from millstream import OffsetSpec
 
-    return _list_offsets(admin, places, OffsetSpec.at(timestamp_ms))
+    return _list_offsets(admin, partition_ids, OffsetSpec.at(timestamp_ms))
 
 
 def _list_offsets(
-    admin: "Admin", places: Sequence[Place], spec: "OffsetSpec"
-) -> dict[Place, int | None]:
-    """Look up offsets, without those of partitions that fail. Raises MillstreamError if all
-    fail."""
+    admin: "Admin", partition_ids: Sequence[PartitionId], spec: "OffsetSpec"
+) -> dict[PartitionId, int | None]:
+    """Look up offsets, and omit the partitions whose lookup fails. Raises MillstreamError if all
+    lookups fail."""
     from millstream import MillstreamError, TopicPartition
 
-    wanted = [TopicPartition(*place) for place in places]
+    wanted = [TopicPartition(*partition_id) for partition_id in partition_ids]
     while wanted:
         try:
             found = admin.list_offsets(dict.fromkeys(wanted, spec))
         except MillstreamError as error:
             failed = getattr(error, "failures", None) or {}
-            left = [place for place in wanted if place not in failed]
+            left = [partition_id for partition_id in wanted if partition_id not in failed]
             if not left or len(left) == len(wanted):
                 raise
             wanted = left
@@ -276,19 +281,19 @@ def _list_offsets(
 
 
 def resolve_positions(
-    admin: "Admin", places: Sequence[Place], position: StartPosition
-) -> dict[Place, int]:
-    """The offset of a position in each partition."""
-    bounds = log_bounds(admin, places)
-    at_time: dict[Place, int | None] = {}
+    admin: "Admin", partition_ids: Sequence[PartitionId], position: StartPosition
+) -> dict[PartitionId, int]:
+    """Return the offset that a position denotes in each partition."""
+    bounds = log_bounds(admin, partition_ids)
+    at_time: dict[PartitionId, int | None] = {}
     if position.kind == "time":
-        at_time = offsets_at(admin, places, position.number)
+        at_time = offsets_at(admin, partition_ids, position.number)
     return {
-        place: position.resolve(begin, end, at_time.get(place))
-        for place, (begin, end) in bounds.items()
+        partition_id: position.resolve(begin, end, at_time.get(partition_id))
+        for partition_id, (begin, end) in bounds.items()
     }
 
 
 def _record(value: Any) -> dict[str, Any]:
-    made: dict[str, Any] = document(value)
-    return made
+    converted: dict[str, Any] = document(value)
+    return converted

@@ -1,4 +1,4 @@
-"""Calculates the new committed offsets for a reset of a group. Pure.
+"""Calculates the new committed offsets for a consumer group reset, without I/O.
 
 As in Kafka's tool, a target outside the log is moved to its start or end, and a shift is relative
 to the committed offset.
@@ -18,9 +18,9 @@ class ResetTarget:
     kind: ResetKind
     # Depends on the kind: an offset, a signed number of records, or milliseconds since 1970.
     number: int = 0
-    # The offsets to set, if they are listed.
+    # The offsets to set, for the kind "listed".
     offsets: Mapping[tuple[str, int], int] = field(default_factory=dict)
-    # The parts of their file that were skipped.
+    # Notes about the parts of the offsets file that were skipped.
     notes: Sequence[str] = ()
 
 
@@ -51,8 +51,8 @@ class PlannedReset:
 
 
 def plan_resets(target: ResetTarget, partitions: Iterable[PartitionBounds]) -> list[PlannedReset]:
-    """The new offset of each partition. For a shift or "current", partitions without a committed
-    offset are left out."""
+    """Return the new offset of each partition. The kinds "shift" and "current" omit partitions
+    without a committed offset."""
     plan = []
     for bounds in partitions:
         wanted = _wanted(target, bounds)
@@ -84,10 +84,13 @@ def _wanted(target: ResetTarget, bounds: PartitionBounds) -> int | None:
     return bounds.committed + (target.number if target.kind == "shift" else 0)
 
 
-def is_chosen(place: tuple[str, int], choices: Iterable[tuple[str, Sequence[int] | None]]) -> bool:
-    """True if a partition is among the choices of ``parse_topic_choice``."""
+def is_chosen(
+    partition_id: tuple[str, int], choices: Iterable[tuple[str, Sequence[int] | None]]
+) -> bool:
+    """Return True if a partition is in one of the results of ``parse_topic_choice``."""
     return any(
-        place[0] == name and (numbers is None or place[1] in numbers) for name, numbers in choices
+        partition_id[0] == name and (numbers is None or partition_id[1] in numbers)
+        for name, numbers in choices
     )
 
 

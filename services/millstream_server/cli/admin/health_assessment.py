@@ -1,4 +1,4 @@
-"""Assesses the health of a cluster from its description. Pure."""
+"""Assesses the health of a cluster from its description, without I/O."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -25,7 +25,7 @@ class Finding:
 
 @dataclass(frozen=True)
 class Assessment:
-    """The health of a cluster: problems and figures."""
+    """The health of a cluster: its problems, and counts of its nodes, topics and partitions."""
 
     findings: tuple[Finding, ...]
     figures: Mapping[str, int]
@@ -37,7 +37,7 @@ class Assessment:
 
     @property
     def summary(self) -> str:
-        """The findings with the highest severity, or the figures if there are no findings."""
+        """The findings with the highest severity, or the counts if there are no findings."""
         worst = [each.text for each in self.findings if each.severity == self.severity]
         if worst:
             return "; ".join(worst)
@@ -45,7 +45,7 @@ class Assessment:
         return ", ".join(_counted(self.figures[name], name) for name in names)
 
     def document(self) -> dict[str, Any]:
-        """The assessment as a document for programs."""
+        """Return the assessment as a machine-readable document."""
         return {
             "status": self.severity.name,
             "healthy": self.severity == Severity.OK,
@@ -57,7 +57,7 @@ class Assessment:
         }
 
     def nagios_line(self) -> str:
-        """One line in the format of Nagios plug-ins, with performance data."""
+        """Return the output line of a Nagios plug-in, with performance data."""
         data = " ".join(f"{name}={number}" for name, number in self.figures.items())
         return f"MILLSTREAM {self.severity.name} - {self.summary} | {data}"
 
@@ -66,27 +66,29 @@ def assess(
     cluster: Mapping[str, Any],
     topics: Sequence[Mapping[str, Any]],
     quorum: Mapping[str, Any] | None,
-    refusing_disks: Mapping[int, str] | None = None,
+    disk_problems: Mapping[int, str] | None = None,
 ) -> Assessment:
-    """Assess the documents of `cluster describe`, `topic describe` (for all topics, including
-    internal ones) and `metadata quorum describe` (None if the quorum did not answer), and why
-    brokers refuse appends, by id."""
+    """Assess the documents that describe the cluster, all its topics and its metadata quorum.
+
+    ``quorum`` is None if the quorum did not respond. ``disk_problems`` maps the ID of each broker
+    that rejects writes to the reason.
+    """
     nodes = cluster["nodes"]
     brokers = [node for node in nodes if "broker" in node["roles"]]
     coordinators = [node for node in nodes if "coordinator" in node["roles"]]
     partitions = [
         (topic["name"], partition) for topic in topics for partition in topic["partitions"]
     ]
-    leaderless = [place for place in partitions if place[1].get("leaderId") is None]
+    leaderless = [entry for entry in partitions if entry[1].get("leaderId") is None]
     under_min_isr = [
-        place
-        for place in partitions
-        if place[1]["underMinInSyncReplicas"] and place[1].get("leaderId") is not None
+        entry
+        for entry in partitions
+        if entry[1]["underMinInSyncReplicas"] and entry[1].get("leaderId") is not None
     ]
     lagging = [
-        place
-        for place in partitions
-        if len(place[1]["inSyncReplicaIds"]) < len(place[1]["replicaIds"])
+        entry
+        for entry in partitions
+        if len(entry[1]["inSyncReplicaIds"]) < len(entry[1]["replicaIds"])
     ]
     findings = [
         *_check_nodes("broker", brokers),
@@ -99,7 +101,7 @@ def assess(
         ),
         *_check_partitions(Severity.WARNING, "under-replicated", lagging),
         *_check_quorum(cluster, quorum),
-        *_check_disks(refusing_disks or {}),
+        *_check_disks(disk_problems or {}),
     ]
     figures = {
         "brokers": sum(not node["fenced"] for node in brokers),
@@ -113,7 +115,7 @@ def assess(
 
 
 def unreachable(text: str) -> Assessment:
-    """The assessment of a cluster that does not answer."""
+    """Return the assessment of a cluster that does not respond."""
     return Assessment((Finding(Severity.CRITICAL, text),), {})
 
 
@@ -127,20 +129,20 @@ def _check_nodes(role: str, nodes: Sequence[Mapping[str, Any]]) -> list[Finding]
 
 
 def _check_partitions(
-    severity: Severity, what: str, places: Sequence[tuple[str, Mapping[str, Any]]]
+    severity: Severity, state: str, partitions: Sequence[tuple[str, Mapping[str, Any]]]
 ) -> list[Finding]:
-    if not places:
+    if not partitions:
         return []
-    shown = ", ".join(f"{topic}:{partition['partition']}" for topic, partition in places[:3])
-    more = ", …" if len(places) > 3 else ""
-    count = "1 partition is" if len(places) == 1 else f"{len(places)} partitions are"
-    return [Finding(severity, f"{count} {what} ({shown}{more})")]
+    shown = ", ".join(f"{topic}:{partition['partition']}" for topic, partition in partitions[:3])
+    more = ", …" if len(partitions) > 3 else ""
+    count = "1 partition is" if len(partitions) == 1 else f"{len(partitions)} partitions are"
+    return [Finding(severity, f"{count} {state} ({shown}{more})")]
 
 
-def _check_disks(refusing: Mapping[int, str]) -> list[Finding]:
+def _check_disks(problems: Mapping[int, str]) -> list[Finding]:
     return [
         Finding(Severity.CRITICAL, f"broker {node_id} takes no records: {reason}")
-        for node_id, reason in sorted(refusing.items())
+        for node_id, reason in sorted(problems.items())
     ]
 
 
@@ -150,10 +152,10 @@ def _check_quorum(cluster: Mapping[str, Any], quorum: Mapping[str, Any] | None) 
     findings = []
     if cluster.get("controllerId") is None:
         findings.append(Finding(Severity.CRITICAL, "there is no active controller"))
-    apart = [node["nodeId"] for node in quorum["nodes"] if not node["connected"]]
-    if apart:
+    disconnected = [node["nodeId"] for node in quorum["nodes"] if not node["connected"]]
+    if disconnected:
         findings.append(
-            Finding(Severity.WARNING, f"metadata node {_numbers(apart)} is not connected")
+            Finding(Severity.WARNING, f"metadata node {_numbers(disconnected)} is not connected")
         )
     return findings
 

@@ -1,4 +1,4 @@
-"""Reads a file of offsets for ``millstream group reset --from-file``. Pure.
+"""Parses a file of offsets for ``millstream group reset --from-file``.
 
 The file may be the output of ``group describe`` or ``group reset`` in any format, or the lines
 ``topic,partition,offset`` that Kafka's tool exports, also after a spreadsheet has saved them. A
@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
-Place = tuple[str, int]
+from millstream_server.cli.records.positions import PartitionId
 
 _JSON = re.compile(r"\{|\[\s*([{\]]|$)")
 _YAML = re.compile(r"(---\s+)?- \w+:")
@@ -33,7 +33,7 @@ _GROUP_TITLES = ("group", "groupid", "consumergroup")
 class OffsetFile:
     """The content of a file of offsets."""
 
-    offsets: dict[Place, int] = field(default_factory=dict)
+    offsets: dict[PartitionId, int] = field(default_factory=dict)
     # One sentence for each part of the file that was skipped.
     notes: list[str] = field(default_factory=list)
 
@@ -66,8 +66,8 @@ _WITHOUT_HEADER = {3: _Columns(0, 1, 2, None, 3), 4: _Columns(1, 2, 3, 0, 4)}
 
 
 def parse_offsets(text: str, group: str) -> OffsetFile:
-    """The offset of each partition. Where the file has several groups, those of ``group``. Raises
-    ValueError."""
+    """Parse the offset of each partition. If the file has several groups, only the offsets of
+    ``group`` are used. Raises ValueError."""
     found = OffsetFile()
     if _JSON.match(text.strip()):
         entries = list(_from_documents(_json_documents(text), group))
@@ -91,7 +91,7 @@ def parse_offsets(text: str, group: str) -> OffsetFile:
     return found
 
 
-def _add(offsets: dict[Place, int], entry: _Entry) -> None:
+def _add(offsets: dict[PartitionId, int], entry: _Entry) -> None:
     partition = _number(entry.where, "partition", entry.partition)
     offset = _number(entry.where, "offset", entry.offset)
     earlier = offsets.setdefault((entry.topic, partition), offset)
@@ -111,7 +111,7 @@ def _number(where: str, name: str, value: object) -> int:
 
 
 def _json_documents(text: str) -> list[Any]:
-    """The items of one JSON document or of several, as in JSON Lines."""
+    """Return the items of one JSON document, or of several as in JSON Lines."""
     items: list[Any] = []
     at = len(text) - len(text.lstrip())
     while at < len(text):
@@ -189,7 +189,7 @@ def _from_lines(text: str, notes: list[str]) -> Iterator[_Entry]:
 
 
 def _table_start(lines: list[tuple[str, str]]) -> int:
-    """The index of the first line after the titles. Raises ValueError."""
+    """Return the index of the first line after any title lines. Raises ValueError."""
     delimiter = ""
     for at, (where, line) in enumerate(lines):
         if _header(where, line):
@@ -215,7 +215,8 @@ def _is_row(line: str) -> bool:
 
 
 def _row_cells(line: str, header: _Columns | None, keep: int) -> list[str]:
-    """In an aligned table, a cell such as an IPv6 address or a client id may contain delimiters."""
+    """Split a row into cells. A row of an aligned table is split only at spaces, because a cell
+    such as an IPv6 address or a client ID may contain delimiters."""
     if header is not None and header.is_aligned:
         cells = line.split()
         if len(cells) > header.partition and cells[header.partition].isdigit():
@@ -235,7 +236,7 @@ def _fits(cells: list[str], columns: _Columns) -> bool:
 
 
 def _header(where: str, line: str) -> _Columns | None:
-    """The columns that a line names; None if it is not a header. Raises ValueError."""
+    """Return the columns that a header names, or None for any other line. Raises ValueError."""
     # Titles in a table that is aligned with spaces may contain single spaces.
     is_aligned = not _delimiter(line)
     is_padded = is_aligned and "  " in line.strip()
@@ -254,14 +255,15 @@ def _header(where: str, line: str) -> _Columns | None:
 
 
 def _delimiter(line: str) -> str:
-    """The delimiter that occurs at least twice in a line; empty if there is none."""
+    """Return the delimiter that occurs at least twice in a line, or an empty string."""
     # A tab at the end of the line counts only if the line also has one between its cells.
     inner = (one for one in _DELIMITERS if one in line.strip())
     return next((one for one in inner if line.lstrip().count(one) >= 2), "")
 
 
 def _cells(line: str, keep: int = 0) -> list[str]:
-    """The cells of a line. Empty cells at its end are removed, except among the first ``keep``."""
+    """Split a line into cells. Trailing empty cells are removed, except among the first
+    ``keep``."""
     delimiter = _delimiter(line)
     if not delimiter:
         return line.split()

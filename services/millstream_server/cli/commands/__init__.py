@@ -1,1 +1,1 @@
-"""The commands: one module for each command or group of commands."""
+"""The functions of the commands. Their docstrings are the help texts that users see."""

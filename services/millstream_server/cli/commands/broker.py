@@ -10,9 +10,10 @@ from millstream_server.cli.invocation.failures import CommandError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Column, Table
 
-_ID = Annotated[int, typer.Argument(metavar="ID", help="Id of the broker.", min=1)]
+_ID = Annotated[int, typer.Argument(metavar="ID", help="The ID of the broker.", min=1)]
 _WAIT = Annotated[
-    bool, typer.Option("-w", "--wait", help="Wait until it has no replicas, up to --timeout.")
+    bool,
+    typer.Option("-w", "--wait", help="Wait up to `--timeout` until the broker has no replicas."),
 ]
 _WAIT_PERIOD_S = 0.5
 _BROKER_COLUMNS = (
@@ -36,14 +37,14 @@ _REPLICA_COLUMNS = (
 
 
 def list_brokers(invocation: Invocation) -> None:
-    """List the brokers with their number of leaders and replicas."""
+    """List the brokers with their leader and replica counts."""
     with invocation.admin() as admin:
         brokers = gateway.describe_brokers(admin)
     invocation.output.show(brokers, Table(_BROKER_COLUMNS, [_row(one) for one in brokers]))
 
 
 def describe(invocation: Invocation, node_id: _ID) -> None:
-    """Describe a broker with its replicas."""
+    """Show a broker and its replicas."""
     with invocation.admin() as admin:
         broker = _broker(gateway.describe_brokers(admin), node_id)
         topics = gateway.list_topics(admin, include_internal=True)
@@ -67,7 +68,10 @@ def describe(invocation: Invocation, node_id: _ID) -> None:
 
 
 def drain(invocation: Invocation, node_id: _ID) -> None:
-    """Move all partition leaders and groups away from a node, until it restarts."""
+    """Move partition leadership and consumer groups off a node.
+
+    The node keeps its replicas, but leads no partitions until it restarts.
+    """
     with invocation.admin() as admin:
         if invocation.dry_run:
             invocation.output.note(f"would move leaders and groups away from node {node_id}")
@@ -81,11 +85,19 @@ def decommission(
     invocation: Invocation,
     node_id: _ID,
     cancel: Annotated[
-        bool, typer.Option("--cancel", help="Cancel it: the broker can get new replicas again.")
+        bool,
+        typer.Option(
+            "--cancel",
+            help="Cancel the decommissioning, so that the broker can be assigned replicas again.",
+        ),
     ] = False,
     wait: _WAIT = False,
 ) -> None:
-    """Move all replicas of a broker to others, and give it no new ones."""
+    """Move all replicas off a broker.
+
+    The broker is assigned no new replicas. The reassignments continue in the background, and
+    `millstream partition reassignments` shows their progress.
+    """
     with invocation.admin() as admin:
         if invocation.dry_run:
             count = _broker(gateway.describe_brokers(admin), node_id)["replicaCount"]

@@ -36,7 +36,7 @@ _WAIT_PERIOD_S = 0.5
 
 
 def describe(invocation: Invocation) -> None:
-    """Describe the nodes of the cluster."""
+    """Show the nodes of the cluster with their roles and states."""
     with invocation.admin() as admin:
         document = gateway.describe_cluster(admin)
         document["nodes"] = gateway.with_versions(admin, document["nodes"])
@@ -56,10 +56,18 @@ def _node_row(node: dict[str, Any], document: dict[str, Any]) -> dict[str, Any]:
 def health(
     invocation: Invocation,
     wait: Annotated[
-        bool, typer.Option("-w", "--wait", help="Wait until it is healthy, up to --timeout.")
+        bool,
+        typer.Option(
+            "-w", "--wait", help="Wait up to `--timeout` for the cluster to become healthy."
+        ),
     ] = False,
 ) -> None:
-    """Check the cluster; exit code 0 if it is healthy, else 1."""
+    """List the problems of the cluster.
+
+    The exit code is 0 if the cluster is healthy, and 1 otherwise. Use this command in a terminal or
+    a script. `millstream health` runs the same check for monitoring systems, with the output and
+    the exit codes of a Nagios plug-in.
+    """
     deadline = time.monotonic() + invocation.timeout_s
     assessment = assess_cluster(invocation)
     while wait and assessment.severity != Severity.OK and time.monotonic() < deadline:
@@ -82,7 +90,7 @@ def _show(invocation: Invocation, assessment: Assessment) -> None:
 
 
 def describe_quorum(invocation: Invocation) -> None:
-    """Describe the metadata quorum: leader, term, and the log of each node."""
+    """Show the Raft leader, the term and the lag of each voter."""
     with invocation.admin() as admin:
         document = gateway.describe_quorum(admin)
     leader = document.get("leaderId")

@@ -1,4 +1,4 @@
-"""``millstream completion``: prints a script that lets a shell complete the command line."""
+"""``millstream completion``: prints a shell completion script."""
 
 from typing import Annotated
 
@@ -12,13 +12,21 @@ SHELLS = ("bash", "zsh", "fish")
 
 def completion(
     invocation: Invocation,
-    shell: Annotated[str, typer.Argument(help="bash, zsh or fish.")],
+    shell: Annotated[
+        str, typer.Argument(metavar="SHELL", help="The shell: `bash`, `zsh` or `fish`.")
+    ],
 ) -> None:
-    """Print a completion script, for example: eval "$(millstream completion bash)"."""
+    """Print a shell completion script.
+
+    The script completes commands, options, and the names of topics and consumer groups. To enable
+    it, add a line like this to the startup file of your shell:
+
+        eval "$(millstream completion bash)"
+    """
     from typer.completion import get_completion_script  # type: ignore[attr-defined]
 
     if shell not in SHELLS:
-        raise UsageError(f"no completion for {shell}: there are {', '.join(SHELLS)}")
+        raise UsageError(f"the shell {shell} is not supported: use one of {', '.join(SHELLS)}")
     script = get_completion_script(
         prog_name="millstream", complete_var="_MILLSTREAM_COMPLETE", shell=shell
     )

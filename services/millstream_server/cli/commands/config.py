@@ -20,22 +20,34 @@ _COLUMNS = (
 
 def show(
     invocation: Invocation,
-    config: Annotated[str, typer.Option("--config", help="The node's TOML file.")] = "",
+    config: Annotated[
+        str,
+        typer.Option(
+            "--config",
+            metavar="FILE",
+            help="Read the node's settings from a TOML or `.properties` file.",
+        ),
+    ] = "",
     effective: Annotated[
-        bool, typer.Option("--effective", help="Include keys with their default values.")
+        bool,
+        typer.Option("--effective", help="Include the settings that have their default values."),
     ] = False,
     settings: Annotated[
         list[str] | None,
-        typer.Option("-X", metavar="KEY=VALUE", help="Set a key, as with serve."),
+        typer.Option("-X", metavar="KEY=VALUE", help="Set any node setting."),
     ] = None,
 ) -> None:
-    """Show a node's configuration: flags override environment, file and defaults."""
+    """Show a node's settings and the source of each value.
+
+    The command loads the configuration in the same way as `millstream serve`, and does not contact
+    a running node. `-X` overrides the environment, which overrides the file.
+    """
     from millstream_server.node.config_sources import known_keys
 
     flags = parse_assignments(settings or (), "-X")
     loaded = load_node_config(config, os.environ, flags)
     for variable in loaded.unread_variables:
-        invocation.output.note(f"{variable} matches no configuration key and is ignored")
+        invocation.output.note(f"{variable} matches no setting and is ignored")
     values = loaded.config.model_dump(by_alias=True)
     rows = [
         {
@@ -49,7 +61,7 @@ def show(
     ]
     invocation.output.show(
         rows,
-        Table(_COLUMNS, rows, empty="All keys have their defaults; --effective shows them."),
+        Table(_COLUMNS, rows, empty="No setting is changed; --effective shows the defaults."),
     )
 
 

@@ -13,70 +13,109 @@ from millstream_server.cli.invocation.failures import CommandError, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_topic
 from millstream_server.cli.invocation.wall_clock import now_ms
-from millstream_server.cli.records.consume_progress import EndOfLog, Place
-from millstream_server.cli.records.positions import StartPosition, parse_partitions, parse_start
+from millstream_server.cli.records.consume_progress import EndOfLog
+from millstream_server.cli.records.positions import (
+    PartitionId,
+    StartPosition,
+    parse_partitions,
+    parse_start,
+)
 from millstream_server.cli.records.record_format import RecordFormat, record_object, unescape
 from millstream_server.runtime.text.time_formats import format_moment, parse_moment_ms
 
 DEFAULT_FORMAT = "%v\\n"
 _POLL_MS = 250
 _RECORDS_PER_POLL = 500
-# How often positions are compared with the ends while records keep arriving.
+# How often positions are compared with the end offsets while records keep arriving.
 _POSITION_CHECK_S = 2.0
 
 
 def consume(
     invocation: Invocation,
-    topics: Annotated[list[str], typer.Argument(metavar="TOPIC…", autocompletion=complete_topic)],
+    topics: Annotated[
+        list[str],
+        typer.Argument(metavar="TOPIC", help="The topics to read.", autocompletion=complete_topic),
+    ],
     offset: Annotated[
         str,
         typer.Option(
-            "-o", "--offset",
-            help="start, end, an offset, +N after the start, -N before the end, or a time such as "
-            "'@yesterday 14:00', @2026-01-31T12:00 (UTC, unless a zone follows: +01:00, "
-            "Europe/Berlin, local) or @-2h; with a group: where it starts without committed "
-            "offsets.",
+            "-o",
+            "--offset",
+            metavar="POSITION",
+            help="Where to start in each partition: `start` (the default), `end`, an offset, "
+            "`+N` after the start, `-N` before the end, or `@TIME`. With `--group`, "
+            "only `start` and `end` are allowed, and they apply to partitions without a "
+            "committed offset.",
         ),
     ] = "",
     number: Annotated[
-        int, typer.Option("-n", "--num", help="Stop after this many records; 0: never.", min=0)
+        int, typer.Option("-n", "--num", metavar="N", help="Exit after N records.", min=0)
     ] = 0,
     last: Annotated[
         int | None,
         typer.Option(
             "--last",
-            help="The newest N records of all partitions together, by time; -o -N reads N of each.",
+            metavar="N",
+            help="Print the N newest records of all partitions together, by timestamp, and exit.",
             min=1,
         ),
     ] = None,
     until: Annotated[
         str,
         typer.Option(
-            "--until", metavar="TIME", help="Stop before the records of this time, such as -1h."
+            "--until", metavar="TIME", help="Exit after the last record before this time."
         ),
     ] = "",
     partitions: Annotated[
-        str, typer.Option("-p", "--partitions", help="Partitions such as 0,2-4; default: all.")
+        str,
+        typer.Option(
+            "-p",
+            "--partitions",
+            metavar="LIST",
+            help="Read only these partitions, such as `0,2-4`.",
+        ),
     ] = "",
     group: Annotated[
-        str, typer.Option("-g", "--group", help="Read as a member of this group, and commit.")
+        str,
+        typer.Option(
+            "-g", "--group", metavar="GROUP", help="Join this consumer group, and commit offsets."
+        ),
     ] = "",
     exit_at_end: Annotated[
-        bool, typer.Option("-e", "--exit", help="Stop at the current end of the log.")
+        bool,
+        typer.Option(
+            "-e",
+            "--exit",
+            help="Exit at the current end of the log, instead of waiting for new records.",
+        ),
     ] = False,
     record_format: Annotated[
         str,
         typer.Option(
             "-f",
-            help=r"%t topic %p partition %o offset %k key %v value %h headers %T time %K %V "
-            r"lengths %d date %e epoch \n \t \xHH.",
+            metavar="FORMAT",
+            help="The output format of a record: `%t` topic, `%p` partition, `%o` offset, "
+            "`%k` key, `%v` value, `%K` and `%V` their lengths, `%h` headers, `%T` "
+            "timestamp in milliseconds, `%d` ISO 8601 timestamp, `%e` leader epoch, and "
+            r"the escapes `\n`, `\t` and `\xHH`.",
         ),
     ] = DEFAULT_FORMAT,
     null: Annotated[
-        str, typer.Option("-Z", "--null", help="Written for null keys and values.")
+        str,
+        typer.Option(
+            "-Z", "--null", metavar="TEXT", help="Print this text for null keys and values."
+        ),
     ] = "",
-) -> None:  # fmt: skip
-    """Read records, from the start by default, and write them to stdout."""
+) -> None:
+    r"""Read records and write them to stdout.
+
+    A TIME can be `-2h` (two hours ago), `'yesterday 14:00'`, `2026-01-31T12:00`, or a Unix time in
+    seconds or milliseconds. It is in UTC unless a time zone follows, such as `+01:00`,
+    `Europe/Berlin` or `local`. For example:
+
+        millstream consume logs -o @-2h --until -1h
+        millstream consume logs -o end -f '%d %k %v\n'
+    """
     try:
         form = RecordFormat(record_format, unescape(null))
         start = parse_start(offset or ("stored" if group else "start"), now_ms())
@@ -85,9 +124,9 @@ def consume(
     except ValueError as error:
         raise UsageError(str(error)) from None
     if group and chosen is not None:
-        raise UsageError("-p and -g exclude each other: a group assigns the partitions itself")
+        raise UsageError("-p cannot be combined with -g, because the group assigns the partitions")
     if until_ms is not None and (group or last is not None or exit_at_end):
-        raise UsageError("--until excludes -g, --last and -e")
+        raise UsageError("--until cannot be combined with -g, --last or -e")
     if until_ms is not None and until_ms > now_ms():
         raise UsageError(f"--until {until} is in the future: there are no later records to stop at")
     writer = _Writer(invocation, form)
@@ -95,14 +134,14 @@ def consume(
         invocation.output.note(f"Reading from {format_moment(start.number)}.")
     if last is not None:
         if group or offset or number:
-            raise UsageError("--last excludes -g, -o and -n")
+            raise UsageError("--last cannot be combined with -g, -o or -n")
         kept = _Newest(last)
-        _read_alone(invocation, topics, chosen, StartPosition("before_end", last), 0, True, kept)
+        _read_assigned(invocation, topics, chosen, StartPosition("before_end", last), 0, True, kept)
         writer.write(kept.records())
     elif group:
         _read_as_member(invocation, topics, group, start, number, exit_at_end, writer)
     else:
-        _read_alone(invocation, topics, chosen, start, number, exit_at_end, writer, until_ms)
+        _read_assigned(invocation, topics, chosen, start, number, exit_at_end, writer, until_ms)
 
 
 class _Sink(Protocol):
@@ -131,14 +170,14 @@ class _Writer:
 
 
 class _Before:
-    """Passes the records before these offsets on, for ``--until``."""
+    """Forwards only the records before the given offsets, for ``--until``."""
 
     def __init__(self, ends: Mapping[tuple[str, int], int], sink: _Sink) -> None:
         self._ends = ends
         self._sink = sink
 
     def write(self, records: list[Any]) -> None:
-        """Process records."""
+        """Forward the records that are before the end offset of their partition."""
         ends = self._ends
         self._sink.write([one for one in records if one.offset < ends[one.topic, one.partition]])
 
@@ -156,11 +195,11 @@ class _Newest:
             self._logs.setdefault((record.topic, record.partition), []).append(record)
 
     def records(self) -> list[Any]:
-        """The newest records, oldest first."""
+        """Return the newest records, oldest first."""
         return newest(self._logs.values(), self._count, lambda record: record.timestamp_ms)
 
 
-def _read_alone(
+def _read_assigned(
     invocation: Invocation,
     topics: list[str],
     chosen: list[int] | None,
@@ -173,38 +212,45 @@ def _read_alone(
     from millstream import TopicPartition
 
     if start.kind == "stored":
-        raise UsageError("-o stored needs a group: pass -g too")
+        raise UsageError("-o stored requires a group: pass -g too")
     with invocation.admin() as admin:
-        places = [
+        partition_ids = [
             (topic["name"], partition["partition"])
             for topic in gateway.describe_topics(admin, topics)
             for partition in topic["partitions"]
             if chosen is None or partition["partition"] in chosen
         ]
-        if not places:
+        if not partition_ids:
             raise CommandError(f"{', '.join(topics)} has none of these partitions")
-        starts = gateway.resolve_positions(admin, places, start)
-        ends = {place: end for place, (_, end) in gateway.log_bounds(admin, places).items()}
-        _tell_beyond(invocation, starts, ends)
+        starts = gateway.resolve_positions(admin, partition_ids, start)
+        ends = {
+            partition_id: end
+            for partition_id, (_, end) in gateway.log_bounds(admin, partition_ids).items()
+        }
+        _note_starts_beyond_end(invocation, starts, ends)
         if until_ms is not None:
-            later = gateway.offsets_at(admin, places, until_ms)
-            ends = {place: _or(later.get(place), end) for place, end in ends.items()}
+            later = gateway.offsets_at(admin, partition_ids, until_ms)
+            ends = {
+                partition_id: _or(later.get(partition_id), end)
+                for partition_id, end in ends.items()
+            }
             writer, exit_at_end = _Before(ends, writer), True
     progress = EndOfLog(ends if exit_at_end else None, starts)
     with invocation.consumer({"auto.offset.reset": "none"}) as consumer:
-        consumer.assign([TopicPartition(*place) for place in places])
-        for place, position in starts.items():
-            consumer.seek(TopicPartition(*place), position)
+        consumer.assign([TopicPartition(*partition_id) for partition_id in partition_ids])
+        for partition_id, position in starts.items():
+            consumer.seek(TopicPartition(*partition_id), position)
         wait_s_max = invocation.timeout_s if exit_at_end else None
         _read_all(consumer, progress, number, writer, wait_s_max=wait_s_max)
 
 
-def _tell_beyond(
+def _note_starts_beyond_end(
     invocation: Invocation,
     starts: Mapping[tuple[str, int], int],
     ends: Mapping[tuple[str, int], int],
 ) -> None:
-    """Say where a start lies beyond the end, because nothing is read there for a while."""
+    """Print a note for each start offset beyond the high watermark, where nothing can be read
+    yet."""
     for (topic, partition), start in starts.items():
         end = ends.get((topic, partition), start)
         if start > end:
@@ -233,19 +279,19 @@ def _read_as_member(
         )
     config = {"group.id": group, "auto.offset.reset": resets[start.kind]}
     with invocation.admin() as admin:
-        places = [
+        partition_ids = [
             (topic["name"], partition["partition"])
             for topic in gateway.describe_topics(admin, topics)
             for partition in topic["partitions"]
         ]
         committed = gateway.committed_offsets(admin, group)
-        bounds = gateway.log_bounds(admin, places)
+        bounds = gateway.log_bounds(admin, partition_ids)
     starts = {
-        place: committed[place]["offset"] if place in committed else begin
-        for place, (begin, end) in bounds.items()
-        if place in committed or start.kind != "end"
+        partition_id: committed[partition_id]["offset"] if partition_id in committed else begin
+        for partition_id, (begin, end) in bounds.items()
+        if partition_id in committed or start.kind != "end"
     }
-    ends = {place: end for place, (_, end) in bounds.items()}
+    ends = {partition_id: end for partition_id, (_, end) in bounds.items()}
     progress = EndOfLog(ends if exit_at_end else None, starts)
     with invocation.consumer(config) as consumer:
         consumer.subscribe(topics)
@@ -261,9 +307,11 @@ def _read_all(
     shared: bool = False,
     wait_s_max: float | None = None,
 ) -> None:
-    """Read until the number or the end is reached. ``shared``: only the partitions that this
-    member owns must reach the end. Raises CommandError if nothing arrives for ``wait_s_max``
-    seconds although there is more to read."""
+    """Read until ``number`` records or the end offsets are reached.
+
+    With ``shared``, only the partitions assigned to this group member must reach their end. Raises
+    CommandError if records remain but none arrives for ``wait_s_max`` seconds.
+    """
     left = number
     arrived_s = checked_s = monotonic()
     while True:
@@ -287,18 +335,18 @@ def _read_all(
         if waits and wait_s_max is not None and monotonic() - arrived_s > wait_s_max:
             raise CommandError(
                 f"no record arrived for {wait_s_max:g} s, although there are more to read; "
-                "`millstream health` shows what is down; try again, or raise --timeout"
+                "`millstream cluster health` shows what is down; try again, or raise --timeout"
             )
 
 
-def _positions(consumer: Any, places: frozenset[Place]) -> dict[Place, int]:
-    """The consumer's positions in those of these partitions that it is reading."""
+def _positions(consumer: Any, partition_ids: frozenset[PartitionId]) -> dict[PartitionId, int]:
+    """Return the consumer's position in each of these partitions that is assigned to it."""
     from millstream import InvalidRequestError
 
     positions = {}
-    for partition in consumer.assignment() if places else ():
+    for partition in consumer.assignment() if partition_ids else ():
         with suppress(InvalidRequestError):  # a rebalance has just revoked it
-            # Without a lag the position is unknown, and asking for it would wait.
-            if partition in places and consumer.lag(partition) is not None:
+            # Without a lag the position is unknown, and requesting it would block.
+            if partition in partition_ids and consumer.lag(partition) is not None:
                 positions[partition.topic, partition.partition] = consumer.position(partition)
     return positions

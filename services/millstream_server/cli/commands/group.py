@@ -1,4 +1,4 @@
-"""``millstream group``: list, describe, delete, offset-delete. ``reset.py`` adds ``reset``."""
+"""``millstream group``: list, describe, delete and offset-delete."""
 
 from datetime import UTC, datetime
 from typing import Annotated, Any
@@ -12,8 +12,18 @@ from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_group
 from millstream_server.cli.invocation.output import Column, Table
 
-_GROUP = Annotated[str, typer.Argument(metavar="GROUP", autocompletion=complete_group)]
-_GROUPS = Annotated[list[str], typer.Argument(metavar="GROUP…", autocompletion=complete_group)]
+_GROUP = Annotated[
+    str,
+    typer.Argument(
+        metavar="GROUP", help="The ID of the consumer group.", autocompletion=complete_group
+    ),
+]
+_GROUPS = Annotated[
+    list[str],
+    typer.Argument(
+        metavar="GROUP", help="The IDs of the consumer groups.", autocompletion=complete_group
+    ),
+]
 _LIST_COLUMNS = (
     Column("group", "groupId"),
     Column("state", "state"),
@@ -55,10 +65,10 @@ _CHANGE_COLUMNS = (
 def list_groups(
     invocation: Invocation,
     lag: Annotated[
-        bool, typer.Option("--lag", help="Show how many records each group is behind.")
+        bool, typer.Option("--lag", help="Show the total lag of each group, in records.")
     ] = False,
 ) -> None:
-    """List groups."""
+    """List the consumer groups."""
     columns: tuple[Column, ...] = _LIST_COLUMNS
     with invocation.admin() as admin:
         rows = gateway.list_groups(admin)
@@ -73,13 +83,18 @@ def describe(
     invocation: Invocation,
     groups: _GROUPS,
     members: Annotated[
-        bool, typer.Option("--members", help="Show the members and what they own.")
+        bool, typer.Option("--members", help="Show the members and their assigned partitions.")
     ] = False,
     history: Annotated[
-        bool, typer.Option("--history", help="Show what made the group rebalance.")
+        bool,
+        typer.Option(
+            "--history",
+            help="Show the causes of recent rebalances, such as members that joined, left or "
+            "timed out.",
+        ),
     ] = False,
 ) -> None:
-    """Describe groups: state, committed offsets and lag per partition, members, history."""
+    """Show the state, committed offsets and lag of groups."""
     documents, tables = [], []
     with invocation.admin() as admin:
         for name in groups:
@@ -91,7 +106,7 @@ def describe(
                 f"epoch {document['groupEpoch']}, lag {total}"
             )
             rows = document["offsets"]
-            tables.append(Table(_LAG_COLUMNS, rows, title, empty=f"{title}; nothing is committed."))
+            tables.append(Table(_LAG_COLUMNS, rows, title, empty=f"{title}; no committed offsets."))
             if members:
                 rows = [_member_row(member) for member in document["members"]]
                 tables.append(Table(_MEMBER_COLUMNS, rows, f"Members of {name}", "No members."))
@@ -102,12 +117,13 @@ def describe(
 
 
 def total_lag(group: dict[str, Any]) -> int:
-    """The lag over all partitions of what ``describe_group`` returns."""
+    """Return the sum of the partition lags in a result of ``describe_group``."""
     return sum(row["lag"] or 0 for row in group["offsets"])
 
 
 def describe_group(admin: Any, name: str) -> dict[str, Any]:
-    """The group, with one row per partition that has an owner or a committed offset."""
+    """Describe a group, with a row for each partition that is assigned or has a committed
+    offset."""
     document = gateway.describe_group(admin, name)
     committed = gateway.committed_offsets(admin, name)
     owners = {
@@ -116,17 +132,22 @@ def describe_group(admin: Any, name: str) -> dict[str, Any]:
         for owned in member["owned"]
         for partition in owned["partitions"]
     }
-    places = sorted({*committed, *owners})
-    bounds = gateway.log_bounds(admin, places)
+    partition_ids = sorted({*committed, *owners})
+    bounds = gateway.log_bounds(admin, partition_ids)
     document["offsets"] = [
-        _lag_row(place, committed.get(place), bounds.get(place), owners.get(place))
-        for place in places
+        _lag_row(
+            partition_id,
+            committed.get(partition_id),
+            bounds.get(partition_id),
+            owners.get(partition_id),
+        )
+        for partition_id in partition_ids
     ]
     return document
 
 
 def _lag_row(
-    place: tuple[str, int],
+    partition_id: tuple[str, int],
     committed: dict[str, Any] | None,
     bounds: tuple[int, int] | None,
     owner: dict[str, Any] | None,
@@ -134,8 +155,8 @@ def _lag_row(
     offset = None if committed is None else committed["offset"]
     end = None if bounds is None else bounds[1]
     return {
-        "topic": place[0],
-        "partition": place[1],
+        "topic": partition_id[0],
+        "partition": partition_id[1],
         "committedOffset": offset,
         "highWatermark": end,
         "lag": None if offset is None or end is None else max(0, end - offset),
@@ -166,7 +187,7 @@ def _partitions_text(topics: list[dict[str, Any]]) -> str:
 
 
 def delete(invocation: Invocation, groups: _GROUPS) -> None:
-    """Delete groups with their committed offsets."""
+    """Delete groups and their committed offsets."""
     with invocation.admin() as admin:
         for name in groups:
             gateway.describe_group(admin, name)
@@ -183,28 +204,37 @@ def offset_delete(
     group: _GROUP,
     topics: Annotated[
         list[str],
-        typer.Option("-t", "--topic", metavar="TOPIC[:0,1]", help="Delete the offsets of these."),
+        typer.Option(
+            "-t",
+            "--topic",
+            metavar="TOPIC[:N,...]",
+            help="Delete the offsets of this topic, or of some of its partitions, such as "
+            "`orders:0,1`.",
+        ),
     ],
 ) -> None:
-    """Delete committed offsets of topics that no member subscribes to."""
+    """Delete a group's committed offsets for some topics.
+
+    The command fails if a member of the group subscribes to one of the topics.
+    """
     try:
         choices = [parse_topic_choice(text) for text in topics]
     except ValueError as error:
         raise UsageError(str(error)) from None
     with invocation.admin() as admin:
         committed = gateway.committed_offsets(admin, group)
-        places = [
+        partition_ids = [
             (topic, number)
             for topic, number in sorted(committed)
             if is_chosen((topic, number), choices)
         ]
-        shown = ", ".join(f"{topic}:{number}" for topic, number in places)
-        if not places:
+        shown = ", ".join(f"{topic}:{number}" for topic, number in partition_ids)
+        if not partition_ids:
             invocation.output.note("there are no committed offsets")
             return
         if invocation.dry_run:
             invocation.output.note(f"would delete the offsets of {shown}")
             return
         invocation.confirm(f"Delete the committed offsets of {group} for {shown}?")
-        gateway.delete_offsets(admin, group, places)
+        gateway.delete_offsets(admin, group, partition_ids)
     invocation.output.note(f"deleted the offsets of {shown}")

@@ -13,7 +13,13 @@ from millstream_server.cli.invocation.invocation import Invocation
 
 
 def health(invocation: Invocation) -> None:
-    """Check the cluster as a Nagios plug-in: exit code 0 ok, 1 warning, 2 critical, 3 unknown."""
+    """Check the cluster as a Nagios plug-in.
+
+    The command prints one line with performance data. The exit code is 0 for OK, 1 for a warning, 2
+    for a critical problem, and 3 if the check itself failed. `millstream cluster health` runs the
+    same check for people and scripts: it lists every problem, and it can wait until the cluster is
+    healthy.
+    """
     try:
         assessment = assess_cluster(invocation)
     except Exception as error:  # noqa: BLE001 - Nagios needs a line and exit code 3 in any case
@@ -27,7 +33,7 @@ def health(invocation: Invocation) -> None:
 
 
 def assess_cluster(invocation: Invocation) -> Assessment:
-    """Get the state of the cluster and assess it. A cluster that does not answer is critical."""
+    """Fetch the state of the cluster and assess it. An unreachable cluster is critical."""
     from millstream import MillstreamError
 
     try:
@@ -39,9 +45,9 @@ def assess_cluster(invocation: Invocation) -> Assessment:
             except MillstreamError:
                 quorum = None
             try:
-                disks = gateway.refusing_disks(admin)
+                disks = gateway.disk_problems(admin)
             except MillstreamError:
-                disks = {}  # a broker is down, which the rest tells
+                disks = {}  # a broker is down, which another finding reports
     except MillstreamError as error:
         return unreachable(sentence_of(error, invocation.bootstrap_servers))
     return assess(cluster, topics, quorum, disks)

@@ -28,7 +28,10 @@ from millstream_server.storage.segment.names import SegmentName
 from millstream_server.storage.segment.segment import LOG_SUFFIX
 
 _FILES = Annotated[
-    list[str], typer.Argument(help="Segment files, or folders with them.", metavar="FILE…")
+    list[str],
+    typer.Argument(
+        metavar="FILE", help="Segment files, or folders that are searched for segment files."
+    ),
 ]
 _DUMP_COLUMNS = (
     Column("position", "position", right=True),
@@ -63,13 +66,22 @@ _PROGRESS_PERIOD_S = 0.1
 def dump(
     invocation: Invocation,
     files: _FILES,
-    records: Annotated[bool, typer.Option("--records", help="Show records, not batches.")] = False,
+    records: Annotated[
+        bool, typer.Option("--records", help="Show records instead of batches.")
+    ] = False,
     record_format: Annotated[
-        str, typer.Option("-f", help="Format of records, as in consume.")
+        str,
+        typer.Option(
+            "-f",
+            metavar="FORMAT",
+            help="The output format of a record, as in `millstream consume`.",
+        ),
     ] = "%o %T %k %v\\n",
-    limit: Annotated[int, typer.Option("-n", help="Stop after this many; 0: never.", min=0)] = 0,
+    limit: Annotated[
+        int, typer.Option("-n", metavar="N", help="Stop after N batches or records.", min=0)
+    ] = 0,
 ) -> None:
-    """Show the batches, or the records, of segment files."""
+    """Show the batches or the records in segment files."""
     if records:
         _dump_records(invocation, expand(files), record_format, limit)
         return
@@ -111,14 +123,21 @@ def verify(
     invocation: Invocation,
     files: _FILES,
     shallow: Annotated[
-        bool, typer.Option("--shallow", help="Check headers and checksums, not the payloads.")
+        bool,
+        typer.Option(
+            "--shallow", help="Check only headers and checksums, without decoding the records."
+        ),
     ] = False,
     compacted: Annotated[
-        bool, typer.Option("--compacted", help="The log is compacted: offsets may be missing.")
+        bool,
+        typer.Option("--compacted", help="Allow gaps between offsets, which a compacted log has."),
     ] = False,
 ) -> None:
-    """Check segment files: format, both checksums, order of offsets, payloads. The exit code is 1
-    if anything is wrong."""
+    """Check segment files for corruption.
+
+    The command checks the format and both checksums of each batch, the order of the offsets, and
+    the records. The exit code is 1 if it finds a problem.
+    """
     output = invocation.output
     paths = expand(files)
     rows = []
@@ -130,14 +149,15 @@ def verify(
             before += row["bytes"]
             rows.append(row)
     output.show(rows, Table(_VERIFY_COLUMNS, rows))
-    damaged = [row for row in rows if row["problemCount"]]
-    for row in damaged:
+    corrupt = [row for row in rows if row["problemCount"]]
+    for row in corrupt:
         for problem in row["problems"]:
             output.note(f"{row['file']}: {problem}")
-    if damaged:
+    if corrupt:
         output.note(
-            f"{len(damaged)} of {len(rows)} files are damaged: the node cuts a torn tail when it "
-            "starts; for other damage, restore the partition from a copy"
+            f"{len(corrupt)} of {len(rows)} files are damaged: at startup, a node truncates an "
+            "incomplete write at the end of a log; for other corruption, restore the partition "
+            "from a replica or a backup"
         )
         raise Finished(EXIT_FAILED)
 
@@ -180,7 +200,7 @@ def _verify_file(
 
 
 def batch_object(batch: InspectedBatch) -> dict[str, Any]:
-    """The batch with the field names of the proto."""
+    """Convert a batch to a document with the JSON field names of the proto."""
     header = batch.header
     if header is None:
         return {"position": batch.position, "problem": batch.problem}
@@ -223,7 +243,7 @@ def expand(files: Sequence[str]) -> list[str]:
             continue
         found = [
             os.path.join(folder, name)
-            for folder, _, names in os.walk(path, onerror=_refuse)
+            for folder, _, names in os.walk(path, onerror=_raise_unreadable)
             for name in names
             if name.endswith(LOG_SUFFIX) and offset_in_name(name) is not None
         ]
@@ -234,8 +254,8 @@ def expand(files: Sequence[str]) -> list[str]:
 
 
 def _check_is_segment(path: str) -> None:
-    """A segment may have been renamed, or its first batch may be corrupt. Raises CommandError if
-    neither the name nor the content is that of a segment."""
+    """Raise CommandError if neither the name nor the content of a file is that of a segment. One of
+    them is enough, because a segment may have been renamed, or its first batch may be corrupt."""
     if path.endswith(LOG_SUFFIX) and offset_in_name(path) is not None:
         return
     with mapped(path) as data:
@@ -250,12 +270,12 @@ def _unreadable(error: OSError) -> CommandError:
     return CommandError(f"{error.filename} cannot be read: {error.strerror}")
 
 
-def _refuse(error: OSError) -> None:
+def _raise_unreadable(error: OSError) -> None:
     raise _unreadable(error)
 
 
 def offset_in_name(path: str) -> int | None:
-    """The first offset according to the file's name; None if no segment has such a name."""
+    """Return the base offset in a segment's file name, or None for any other name."""
     stem = os.path.basename(path).partition(".")[0]
     name = SegmentName.parse(stem)
     # A date such as 2026-12-01 parses too, but lacks the padding.
@@ -264,7 +284,7 @@ def offset_in_name(path: str) -> int | None:
 
 @contextmanager
 def mapped(path: str) -> Iterator[memoryview]:
-    """The content of a file without reading it all into memory. Raises OSError."""
+    """Map a file into memory, read-only. Raises OSError."""
     with open(path, "rb") as file:
         if os.fstat(file.fileno()).st_size == 0:
             yield memoryview(b"")

@@ -14,27 +14,54 @@ from millstream_server.cli.invocation.server_extra import load_node_config
 if TYPE_CHECKING:  # other commands must work without the server's libraries
     from millstream_server.node.data_folder import FolderIdentity
 
-_CONFIG = Annotated[str, typer.Option("--config", metavar="FILE", help="The node's TOML file.")]
+_CONFIG = Annotated[
+    str,
+    typer.Option(
+        "--config",
+        metavar="FILE",
+        help="Read the node's settings from a TOML or `.properties` file.",
+    ),
+]
 _SETTINGS = Annotated[
     list[str] | None,
-    typer.Option("-X", metavar="KEY=VALUE", help="Set any configuration key; see config show."),
+    typer.Option(
+        "-X",
+        metavar="KEY=VALUE",
+        help="Set any node setting. `millstream config show --effective` lists them.",
+    ),
 ]
 _ROLES = Annotated[
-    str, typer.Option("--roles", help="Any of broker,metadata,coordinator. [process.roles]")
+    str,
+    typer.Option(
+        "--roles",
+        metavar="ROLES",
+        help="The node's roles, separated by commas: `broker`, `metadata`, `coordinator`. "
+        "Sets `process.roles`.",
+    ),
 ]
 _NODE_ID = Annotated[
-    int | None, typer.Option("--node-id", help="Id of the node, unique. [node.id]", min=1)
+    int | None,
+    typer.Option(
+        "--node-id",
+        metavar="ID",
+        help="The node's ID, which must be unique in the cluster. Sets `node.id`.",
+        min=1,
+    ),
 ]
-_DATA = Annotated[str, typer.Option("--data", metavar="FOLDER", help="Data folder. [data.dir]")]
+_DATA = Annotated[
+    str, typer.Option("--data", metavar="FOLDER", help="The node's data folder. Sets `data.dir`.")
+]
 _VOTERS = Annotated[
     str,
     typer.Option(
         "--voters",
-        metavar="ID@HOST:PORT,…",
-        help="The metadata nodes. [controller.quorum.voters]",
+        metavar="ID@HOST:PORT",
+        help="The metadata nodes, separated by commas. Sets `controller.quorum.voters`.",
     ),
 ]
-_CLUSTER_ID = Annotated[str, typer.Option("--cluster-id", help="Id of the cluster. [cluster.id]")]
+_CLUSTER_ID = Annotated[
+    str, typer.Option("--cluster-id", metavar="ID", help="The cluster ID. Sets `cluster.id`.")
+]
 
 
 def serve(
@@ -44,20 +71,26 @@ def serve(
     node_id: _NODE_ID = None,
     data: _DATA = "",
     listen: Annotated[
-        str, typer.Option("--listen", metavar="HOST:PORT", help="The gRPC port. [listeners]")
+        str,
+        typer.Option(
+            "--listen", metavar="HOST:PORT", help="The address of the gRPC port. Sets `listeners`."
+        ),
     ] = "",
     advertise: Annotated[
         str,
         typer.Option(
             "--advertise",
             metavar="HOST:PORT",
-            help="The address that others connect to. [advertised.listeners]",
+            help="The address that clients and other nodes connect to. Sets "
+            "`advertised.listeners`.",
         ),
     ] = "",
     admin_listen: Annotated[
         str,
         typer.Option(
-            "--admin-listen", metavar="HOST:PORT", help="Metrics and probes. [admin.listener]"
+            "--admin-listen",
+            metavar="HOST:PORT",
+            help="The address for metrics and health probes. Sets `admin.listener`.",
         ),
     ] = "",
     voters: _VOTERS = "",
@@ -66,12 +99,17 @@ def serve(
         bool,
         typer.Option(
             "--plaintext-allow",
-            help="Allow plaintext on addresses other than loopback. [plaintext.allow]",
+            help="Allow connections without TLS on addresses other than loopback. Sets "
+            "`plaintext.allow`.",
         ),
     ] = False,
     settings: _SETTINGS = None,
 ) -> None:
-    """Run one node in the foreground until SIGTERM or Ctrl-C."""
+    """Run one node in the foreground.
+
+    Prepare the data folder with `millstream format` first. SIGTERM or Ctrl-C shuts the node down
+    gracefully.
+    """
     flags: dict[str, Any] = {
         "process.roles": roles,
         "node.id": node_id,
@@ -107,13 +145,13 @@ def format_(
         bool,
         typer.Option(
             "--replace-lost-disk",
-            help="Format the new disk of a metadata node that lost its old one. All other metadata "
-            "nodes must be running, and this one stopped.",
+            help="Format the replacement disk of a metadata node. This node must be stopped, "
+            "and all other metadata nodes must be running.",
         ),
     ] = False,
     settings: _SETTINGS = None,
 ) -> None:
-    """Format the data folder of a node, once, before its first start."""
+    """Format a node's data folder before its first start."""
     flags = {
         "process.roles": roles,
         "node.id": node_id,
@@ -127,12 +165,12 @@ def format_(
     from millstream_server.node.format import AlreadyFormattedError
 
     try:
-        make = replace_lost_disk if replace_disk else format_data_folder
-        identity = make(loaded.config)
+        format_folder = replace_lost_disk if replace_disk else format_data_folder
+        identity = format_folder(loaded.config)
     except AlreadyFormattedError as error:
         if not if_not_formatted:
             raise CommandError(
-                f"{error}: nothing was changed; pass --ignore-formatted if that is fine"
+                f"{error}: nothing was changed; pass --ignore-formatted to accept this"
             ) from None
         invocation.output.note(str(error))
         return

@@ -10,10 +10,13 @@ from millstream_server.cli.admin import gateway
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Column, Table
+from millstream_server.cli.records.positions import PartitionId
 
 _PARTITIONS = Annotated[
     list[str] | None,
-    typer.Argument(metavar="TOPIC[:N]…", help="Topics, or single partitions such as orders:3."),
+    typer.Argument(
+        metavar="TOPIC[:N]", help="Whole topics, or single partitions such as `orders:3`."
+    ),
 ]
 _ELECTED_COLUMNS = (
     Column("topic", "topic"),
@@ -33,37 +36,52 @@ _MOVING_COLUMNS = (
     Column("removing", "removingReplicaIds"),
     Column("in sync", "inSyncReplicaIds"),
 )
-_PLACE = re.compile(r"(?P<topic>[^:]+)(?::(?P<number>\d+))?\Z")
+_PARTITION = re.compile(r"(?P<topic>[^:]+)(?::(?P<number>\d+))?\Z")
 
 
 def elect(
     invocation: Invocation,
     partitions: _PARTITIONS = None,
-    all_: Annotated[bool, typer.Option("--all", help="All partitions that need it.")] = False,
+    all_: Annotated[
+        bool, typer.Option("--all", help="Elect leaders for all partitions that need an election.")
+    ] = False,
     unclean: Annotated[
         bool,
-        typer.Option("--unclean", help="Allow leaders that may lack acknowledged records."),
+        typer.Option(
+            "--unclean",
+            help="Allow a replica outside the ISR to lead a partition that has no leader. "
+            "This can lose acknowledged records.",
+        ),
     ] = False,
     replica: Annotated[
         int | None,
-        typer.Option("--replica", help="The replica to elect; with --unclean.", min=1),
+        typer.Option(
+            "--replica",
+            metavar="ID",
+            help="With `--unclean`, elect the replica on this broker.",
+            min=1,
+        ),
     ] = None,
 ) -> None:
-    """Elect preferred leaders, or with --unclean any replica for partitions without a leader."""
+    """Run a preferred or an unclean leader election.
+
+    By default, leadership moves to the preferred leader, which is the first replica of the
+    partition. Specify either partitions or `--all`.
+    """
     if bool(partitions) == all_:
-        raise UsageError("name partitions, or pass --all")
+        raise UsageError("specify either partitions or --all")
     if replica is not None and (not unclean or all_):
-        raise UsageError("--replica needs --unclean and named partitions")
+        raise UsageError("--replica requires --unclean and a list of partitions")
     kind = "unclean" if unclean else "preferred"
     with invocation.admin() as admin:
-        chosen = None if all_ else dict.fromkeys(_places(admin, partitions or ()), replica)
+        chosen = None if all_ else dict.fromkeys(_partition_ids(admin, partitions or ()), replica)
         if invocation.dry_run:
             count = "all" if chosen is None else str(len(chosen))
             invocation.output.note(f"would elect {kind} leaders of {count} partitions")
             return
         if unclean:
             invocation.confirm(
-                "Elect leaders that may lack acknowledged records? Those records are lost then."
+                "Elect leaders that may lack acknowledged records? Those records will be lost."
             )
         rows = gateway.elect_leaders(admin, kind, chosen)
     table = Table(_ELECTED_COLUMNS, rows, empty="No partition needed an election.")
@@ -75,57 +93,73 @@ def reassign(
     partitions: _PARTITIONS = None,
     replicas: Annotated[
         str,
-        typer.Option("--to", metavar="ID,ID…", help="Brokers, the preferred leader first."),
+        typer.Option(
+            "--to",
+            metavar="ID,...",
+            help="Move the replicas to these brokers. The first is the preferred leader.",
+        ),
     ] = "",
     factor: Annotated[
         int,
         typer.Option(
             "-r",
             "--replication-factor",
-            help="This many replicas, on brokers chosen by load and rack.",
+            metavar="N",
+            help="Change the number of replicas. Brokers are chosen by load and rack.",
             min=0,
         ),
     ] = 0,
-    cancel: Annotated[bool, typer.Option("--cancel", help="Cancel the move.")] = False,
+    cancel: Annotated[
+        bool, typer.Option("--cancel", help="Cancel the reassignment of these partitions.")
+    ] = False,
     balance: Annotated[
         bool,
         typer.Option(
             "--balance",
-            help="Spread the replicas evenly over the brokers, for example after adding one. "
-            "Without names: the replicas of all topics.",
+            help="Spread the replicas evenly over the brokers, for example after you add a "
+            "broker. Without arguments, this applies to all topics.",
         ),
     ] = False,
     throttle: Annotated[
         int | None,
         typer.Option(
             "--throttle",
-            metavar="BYTES/S",
-            help="Most bytes per second that each leader sends for moves; 0: no limit.",
+            metavar="BYTES",
+            help="Limit the bytes per second that each leader sends for reassignments. 0 "
+            "removes the limit.",
             min=0,
         ),
     ] = None,
 ) -> None:
-    """Move partitions to other brokers, change their number of replicas, or cancel a move."""
+    """Move replicas, or change the replication factor.
+
+    Pass one of `--to`, `--replication-factor`, `--cancel` and `--balance`, or pass only
+    `--throttle` to change the rate of the reassignments in progress. For example:
+
+        millstream partition reassign orders:3 --to 4,5,6
+        millstream partition reassign --balance --throttle 50000000
+    """
     ways = [bool(replicas), bool(factor), cancel]
     if balance and any(ways):
-        raise UsageError("--balance chooses the brokers itself")
+        raise UsageError("--balance cannot be combined with --to, --replication-factor or --cancel")
     if not balance and (
         sum(ways) != (1 if partitions else 0) or (not partitions and throttle is None)
     ):
         raise UsageError(
-            "name partitions and one of --to, --replication-factor and --cancel, or pass --balance"
+            "specify partitions and one of --to, --replication-factor and --cancel, or pass "
+            "--balance"
         )
     target: Sequence[int] | int | None = None if cancel else factor
     if replicas:
         target = _broker_ids(replicas)
     with invocation.admin() as admin:
-        targets: dict[gateway.Place, Sequence[int] | int | None]
+        targets: dict[PartitionId, Sequence[int] | int | None]
         if balance:
             targets = dict(_balanced(admin, partitions or ()))
             if not targets:
                 invocation.output.note("The replicas are already spread evenly.")
         else:
-            targets = dict.fromkeys(_places(admin, partitions or ()), target)
+            targets = dict.fromkeys(_partition_ids(admin, partitions or ()), target)
         rows = gateway.reassign(admin, targets, throttle, validate_only=invocation.dry_run)
     if targets or not invocation.output.for_people:
         invocation.output.show(rows, Table(_TARGET_COLUMNS, rows))
@@ -133,36 +167,39 @@ def reassign(
 
 def reassignments(
     invocation: Invocation,
-    topics: Annotated[list[str] | None, typer.Argument(metavar="TOPIC…")] = None,
+    topics: Annotated[
+        list[str] | None,
+        typer.Argument(metavar="TOPIC", help="List only the reassignments of these topics."),
+    ] = None,
 ) -> None:
-    """List the partitions that are being moved, with their progress."""
+    """List the reassignments in progress."""
     with invocation.admin() as admin:
         document = gateway.reassignments(admin, topics or ())
     rows = document["reassignments"]
     rate = document["throttleBytesPerS"]
     title = f"At most {rate} bytes/s from each leader" if rate and rows else ""
-    empty = "No partition is being moved."
+    empty = "No reassignment is in progress."
     invocation.output.show(document, Table(_MOVING_COLUMNS, rows, title, empty=empty))
 
 
-def _places(admin: Any, texts: Sequence[str]) -> list[gateway.Place]:
-    """The partitions in the arguments. A topic without a number means all its partitions."""
-    places: list[gateway.Place] = []
+def _partition_ids(admin: Any, texts: Sequence[str]) -> list[PartitionId]:
+    """Return the partitions that the arguments name. A topic alone means all its partitions."""
+    partition_ids: list[PartitionId] = []
     for text in texts:
-        match = _PLACE.match(text)
+        match = _PARTITION.match(text)
         if match is None:
             raise UsageError(f"{text!r} is neither a topic nor topic:number")
         topic, number = match["topic"], match["number"]
         if number is not None:
-            places.append((topic, int(number)))
+            partition_ids.append((topic, int(number)))
             continue
         (found,) = gateway.describe_topics(admin, [topic])
-        places += [(topic, partition["partition"]) for partition in found["partitions"]]
-    return places
+        partition_ids += [(topic, partition["partition"]) for partition in found["partitions"]]
+    return partition_ids
 
 
-def _balanced(admin: Any, texts: Sequence[str]) -> dict[gateway.Place, tuple[int, ...]]:
-    """New replicas for the partitions that must move so that all brokers have equally many."""
+def _balanced(admin: Any, texts: Sequence[str]) -> dict[PartitionId, tuple[int, ...]]:
+    """Return the reassignments that give all brokers the same number of replicas."""
     from millstream_metadata.placement import even_out
 
     topics = gateway.list_topics(admin, include_internal=True)
@@ -172,8 +209,8 @@ def _balanced(admin: Any, texts: Sequence[str]) -> dict[gateway.Place, tuple[int
         for one in topic["partitions"]
     }
     if texts:
-        wanted = _places(admin, texts)
-        partitions = {place: partitions[place] for place in wanted}
+        wanted = _partition_ids(admin, texts)
+        partitions = {partition_id: partitions[partition_id] for partition_id in wanted}
     racks = {
         broker["nodeId"]: broker["rack"]
         for broker in gateway.describe_brokers(admin)
@@ -185,5 +222,5 @@ def _balanced(admin: Any, texts: Sequence[str]) -> dict[gateway.Place, tuple[int
 def _broker_ids(text: str) -> list[int]:
     parts = [part.strip() for part in text.split(",")]
     if not all(part.isdecimal() for part in parts):
-        raise UsageError(f"--to {text}: write broker ids with commas, such as 1,2,3")
+        raise UsageError(f"--to {text}: separate broker IDs with commas, such as 1,2,3")
     return [int(part) for part in parts]

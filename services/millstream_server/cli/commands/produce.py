@@ -26,58 +26,103 @@ from millstream_server.cli.records.text_input import TextInput
 
 _CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 _ACKS = ("all", "-1", "1", "0")
-# Most unfinished sends. With more, the command waits for the oldest one, to limit memory.
+# The maximum number of pending sends. Beyond it, the command waits for the oldest, to limit memory.
 _PENDING_MAX = 20_000
-# The most that a topic can allow, so that the topic's max.message.bytes is the only limit.
+# The largest value that a topic allows, so that the topic's max.message.bytes is the only limit.
 _RECORD_BYTES_MAX = 15 * 1024 * 1024
-# So many invalid lines are reported as they are read.
+# Only this many invalid lines are reported individually.
 _NOTED_FAILURES_MAX = 10
 
 
 def produce(
     invocation: Invocation,
-    topic: Annotated[str, typer.Argument(metavar="TOPIC", autocompletion=complete_topic)],
+    topic: Annotated[
+        str,
+        typer.Argument(
+            metavar="TOPIC", help="The topic to write to.", autocompletion=complete_topic
+        ),
+    ],
     file: Annotated[
-        str, typer.Option("-f", "--file", metavar="FILE", help="File with the lines; -: stdin.")
+        str,
+        typer.Option("-f", "--file", metavar="FILE", help="The file to read, or `-` for stdin."),
     ] = "-",
-    key: Annotated[str | None, typer.Option("-k", "--key", help="Key of every record.")] = None,
+    key: Annotated[
+        str | None,
+        typer.Option("-k", "--key", metavar="KEY", help="Use this key for every record."),
+    ] = None,
     key_delimiter: Annotated[
         str | None,
-        typer.Option("-K", "--key-delimiter", help="Splits each line into key and value."),
+        typer.Option(
+            "-K",
+            "--key-delimiter",
+            metavar="TEXT",
+            help="Split each line into a key and a value at the first occurrence of this "
+            r"text, such as `:` or `\t`.",
+        ),
     ] = None,
     headers: Annotated[
         list[str] | None,
-        typer.Option("-H", "--header", metavar="NAME=VALUE", help="A header of every record."),
+        typer.Option("-H", "--header", metavar="NAME=VALUE", help="Add a header to every record."),
     ] = None,
     partition: Annotated[
-        int | None, typer.Option("-p", "--partition", help="Default: by the key.", min=0)
+        int | None,
+        typer.Option(
+            "-p",
+            "--partition",
+            metavar="N",
+            help="Send every record to this partition. By default, the key determines the "
+            "partition.",
+            min=0,
+        ),
     ] = None,
     codec: Annotated[
-        str, typer.Option("-z", "--compression", help=f"One of {', '.join(_CODECS)}.")
+        str,
+        typer.Option(
+            "-z",
+            "--compression",
+            metavar="CODEC",
+            help="The compression codec: `none`, `gzip`, `snappy`, `lz4` or `zstd`.",
+        ),
     ] = "none",
     acks: Annotated[
-        str, typer.Option("--acks", help="all, 1 (only the leader) or 0 (none).")
+        str,
+        typer.Option(
+            "--acks",
+            metavar="ACKS",
+            help="The acknowledgements to wait for: `all` for the whole ISR, 1 for the "
+            "leader, or 0 for none.",
+        ),
     ] = "all",
     empty_is_null: Annotated[
-        bool, typer.Option("-Z", "--null", help="Empty keys and values become null.")
+        bool, typer.Option("-Z", "--null", help="Send empty keys and values as null.")
     ] = False,
     from_json: Annotated[
         bool,
         typer.Option(
             "-J",
             "--json",
-            help="Each line is a record in the format of `consume --format jsonl` or `kcat -J`; "
-            "partition, key, value, headers and time are kept.",
+            help="Read each line as a JSON record, in the format of `millstream consume "
+            "--format jsonl` or `kcat -J`. The record keeps its partition, key, value, "
+            "headers and timestamp.",
         ),
     ] = False,
     raw: Annotated[
         bool,
-        typer.Option("--raw", help="Send input that begins with a byte-order mark as it is."),
+        typer.Option(
+            "--raw",
+            help="Send input that starts with a byte-order mark unchanged, instead of "
+            "converting it to UTF-8.",
+        ),
     ] = False,
 ) -> None:
-    """Send each line as a record. With --format json, print the partition and offset of each."""
+    """Send each line of stdin or a file as a record.
+
+    With `--format json`, the command prints the partition and offset of each record. For example:
+
+        millstream produce logs -f app.log -z zstd
+    """
     if codec not in _CODECS:
-        raise UsageError(f"-z {codec} is unknown: there are {', '.join(_CODECS)}")
+        raise UsageError(f"-z {codec} is unknown: use one of {', '.join(_CODECS)}")
     if acks not in _ACKS:
         raise UsageError(f"--acks {acks} is unknown: use all, 1 or 0")
     try:
@@ -88,7 +133,7 @@ def produce(
     if delimiter == b"":
         raise UsageError("-K needs a delimiter, such as -K : or -K '\\t'")
     if from_json and (key is not None or delimiter or headers or empty_is_null):
-        raise UsageError("-J takes key, value and headers from the line: leave out -k, -K, -H, -Z")
+        raise UsageError("-J cannot be combined with -k, -K, -H or -Z")
     key_bytes = None if key is None else key.encode("utf-8", "surrogateescape")
     reader = LineReader(key_bytes, delimiter, empty_is_null)
 
@@ -106,7 +151,7 @@ def produce(
         invocation.producer(config) as producer,
     ):
         if opened.isatty():
-            invocation.output.note(f"each line is a record for {topic}; Ctrl-D ends")
+            invocation.output.note(f"each line is a record for {topic}; press Ctrl-D to finish")
         lines = TextInput(opened, raw=raw)
         if lines.note:
             invocation.output.note(lines.note)
@@ -130,8 +175,8 @@ class _Sending:
     ) -> None:
         self._invocation = invocation
         self._producer = producer
-        # How long to wait for the first result and, at the end, between results. No limit if the
-        # user has set delivery.timeout.ms, which then applies alone.
+        # The timeout for the first result and, after the last line, between results. If the user
+        # has set delivery.timeout.ms, only that timeout applies.
         given = "delivery.timeout.ms" in invocation.properties
         self._wait_s_max = None if given else invocation.timeout_s
         self._topic = topic
@@ -141,11 +186,11 @@ class _Sending:
         self._pending: deque[tuple[int, Any]] = deque()
         self._delivered = 0
         self._failed = 0
-        # The line, and an error of the SDK or the reason why the line is invalid.
+        # The line number, and the SDK's error or the reason why the line is invalid.
         self._first_failure: tuple[int, Any] | None = None
-        # The error of each partition that the topic lacks: the producer would wait for it again.
+        # The error for each unknown partition, so that the producer waits for it only once.
         self._missing: dict[int, Any] = {}
-        self._gave_up = False
+        self._aborted = False
         # The last line that was read, if the command stopped before the end of its input.
         self._stopped_at: int | None = None
 
@@ -162,7 +207,7 @@ class _Sending:
                 self._send_line(number, line, read)
                 self._progress.advance(len(line))
                 self._settle(_PENDING_MAX)
-                if self._gave_up:
+                if self._aborted:
                     self._stopped_at = number
                     break
         except UnicodeDecodeError as error:
@@ -205,7 +250,7 @@ class _Sending:
             if isinstance(error, UnknownPartitionError) and self._partition is None:
                 self._missing[record["partition"]] = error
             else:  # the other lines would fail in the same way
-                self._gave_up = not isinstance(error, RecordTooLargeError)
+                self._aborted = not isinstance(error, RecordTooLargeError)
         else:
             self._pending.append((number, receipt))
 
@@ -217,12 +262,12 @@ class _Sending:
     def _wait_for_results(self) -> None:
         """Wait until every send has finished, or no result has arrived for too long."""
         waiting = len(self._producer)
-        while waiting and not self._gave_up:
+        while waiting and not self._aborted:
             left = self._producer.flush(self._wait_s_max)
-            self._gave_up = left >= waiting
+            self._aborted = left >= waiting
             waiting = left
         self._settle(0)
-        if self._gave_up:
+        if self._aborted:
             self._producer.purge()
 
     def _settle(self, pending_max: int) -> None:
@@ -235,24 +280,24 @@ class _Sending:
             number, receipt = pending.popleft()
             limit_s = None if self._delivered else self._wait_s_max
             try:
-                place = receipt.result(0 if self._gave_up else limit_s)
+                metadata = receipt.result(0 if self._aborted else limit_s)
             except MillstreamError as error:
-                self._gave_up = self._gave_up or not receipt.done()
+                self._aborted = self._aborted or not receipt.done()
                 self._fail(number, error)
                 continue
             self._delivered += 1
             if not self._invocation.output.for_people:
                 self._invocation.output.json_line(
                     {
-                        "topic": place.topic,
-                        "partition": place.partition,
-                        "offset": place.offset,
-                        "timestampMs": place.timestamp_ms,
+                        "topic": metadata.topic,
+                        "partition": metadata.partition,
+                        "offset": metadata.offset,
+                        "timestampMs": metadata.timestamp_ms,
                     }
                 )
 
     def report(self) -> None:
-        """Print how many records were sent. Raises CommandError if any was not."""
+        """Print how many records were sent. Raises CommandError if any record failed."""
         if self._first_failure is not None:
             number, error = self._first_failure
             text, code = str(error), EXIT_FAILED
@@ -275,7 +320,7 @@ class _Sending:
 def _progress(
     invocation: Invocation, topic: str, file: BinaryIO
 ) -> AbstractContextManager[Progress]:
-    if file.isatty():  # it would be drawn over what is typed
+    if file.isatty():  # a progress bar would overwrite the user's typing
         return nullcontext(Progress(None, None))
     return invocation.output.progress(f"sending to {topic}", _size(file), "bytes")
 
@@ -283,7 +328,7 @@ def _progress(
 def _open(path: str) -> BinaryIO:
     if path != "-":
         return open(path, "rb")
-    # A duplicate, so that closing it does not close the stdin of the process.
+    # Duplicate the descriptor, so that closing the file does not close stdin.
     return os.fdopen(os.dup(sys.stdin.fileno()), "rb")
 
 

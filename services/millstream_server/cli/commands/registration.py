@@ -1,4 +1,4 @@
-"""``millstream node``: removes the registrations of brokers and coordinators."""
+"""``millstream node unregister``: removes the registration of a broker or a coordinator."""
 
 from typing import Annotated
 
@@ -10,9 +10,13 @@ from millstream_server.cli.invocation.invocation import Invocation
 
 def unregister(
     invocation: Invocation,
-    node_id: Annotated[int, typer.Argument(metavar="ID", help="Id of the node.", min=1)],
+    node_id: Annotated[int, typer.Argument(metavar="ID", help="The ID of the node.", min=1)],
 ) -> None:
-    """Remove the registration of a node for good. Fails while it runs or has replicas."""
+    """Permanently remove a node from the cluster metadata.
+
+    The command fails if the node is running or still has replicas. Run `millstream broker
+    decommission` first, and then stop the node.
+    """
     with invocation.admin() as admin:
         if invocation.dry_run:
             invocation.output.note(f"would unregister node {node_id}")

@@ -1,5 +1,4 @@
-"""``millstream group reset``: changes committed offsets. Without --execute it only shows the
-plan."""
+"""``millstream group reset``: changes the committed offsets of a consumer group."""
 
 from pathlib import Path
 from typing import Annotated, Any
@@ -36,46 +35,65 @@ _COLUMNS = (
 _TOPICS = Annotated[
     list[str] | None,
     typer.Option(
-        "-t", "--topic", metavar="TOPIC[:0,1]", help="Default: all with committed offsets."
+        "-t",
+        "--topic",
+        metavar="TOPIC[:N,...]",
+        help="Reset this topic, or some of its partitions, such as `orders:0,1`. The default "
+        "is every partition with a committed offset.",
     ),
 ]
-_TO_EARLIEST = Annotated[bool, typer.Option("--to-earliest", help="To the start of the log.")]
-_TO_LATEST = Annotated[bool, typer.Option("--to-latest", help="To the end of the log.")]
+_TO_EARLIEST = Annotated[bool, typer.Option("--to-earliest", help="Reset to the log start offset.")]
+_TO_LATEST = Annotated[bool, typer.Option("--to-latest", help="Reset to the high watermark.")]
 _TO_CURRENT = Annotated[
-    bool, typer.Option("--to-current", help="Only move offsets that are outside the log into it.")
+    bool,
+    typer.Option("--to-current", help="Keep the offsets, except for those that are out of range."),
 ]
-_TO_OFFSET = Annotated[int | None, typer.Option("--to-offset", help="To this offset.", min=0)]
+_TO_OFFSET = Annotated[
+    int | None, typer.Option("--to-offset", metavar="OFFSET", help="Reset to this offset.", min=0)
+]
 _TO_DATETIME = Annotated[
     str,
     typer.Option(
         "--to-datetime",
-        help="To the first record at or after a time, such as 'yesterday 14:00' (UTC, unless a "
-        "zone follows).",
+        metavar="TIME",
+        help="Reset to the first record at or after this time, such as `'yesterday 14:00'`. "
+        "The time is in UTC unless a time zone follows.",
     ),
 ]
 _BY_DURATION = Annotated[
-    str, typer.Option("--by-duration", help="To this long ago, such as 2h or PT2H.")
+    str,
+    typer.Option(
+        "--by-duration",
+        metavar="DURATION",
+        help="Reset to the first record that is at most this old, such as `2h` or `PT2H`.",
+    ),
 ]
 _SHIFT_BY = Annotated[
-    int | None, typer.Option("--shift-by", help="Forward by N records, back by -N.")
+    int | None,
+    typer.Option(
+        "--shift-by", metavar="N", help="Move the offsets forward by N, or back if N is negative."
+    ),
 ]
 _FROM_FILE = Annotated[
     Path | None,
     typer.Option(
         "--from-file",
         metavar="FILE",
-        help="To the offsets in a file: the saved output of `group describe`, or lines of "
-        "topic,partition,offset.",
+        help="Reset to the offsets in a file: the saved output of `millstream group "
+        "describe`, or lines of `topic,partition,offset`.",
     ),
 ]
-_EXECUTE = Annotated[
-    bool, typer.Option("--execute", help="Apply the plan. Without this it is only shown.")
-]
+_EXECUTE = Annotated[bool, typer.Option("--execute", help="Apply the new offsets.")]
 
 
 def reset(
     invocation: Invocation,
-    group: Annotated[str, typer.Argument(metavar="GROUP", autocompletion=complete_group)],
+    group: Annotated[
+        str,
+        typer.Argument(
+            metavar="GROUP", help="The ID of the consumer group.", autocompletion=complete_group
+        ),
+    ],
     topics: _TOPICS = None,
     to_earliest: _TO_EARLIEST = False,
     to_latest: _TO_LATEST = False,
@@ -87,7 +105,14 @@ def reset(
     from_file: _FROM_FILE = None,
     execute: _EXECUTE = False,
 ) -> None:
-    """Move the committed offsets of a group that has no members."""
+    """Change the committed offsets of a group that has no members.
+
+    Pass exactly one target, such as `--to-earliest`. A target outside the log is replaced by the
+    start or the end of the log. Without `--execute`, the command only shows the new offsets. For
+    example:
+
+        millstream group reset billing -t orders --by-duration 2h --execute
+    """
     given: dict[str, Any] = {
         "to_earliest": to_earliest,
         "to_latest": to_latest,
@@ -110,17 +135,17 @@ def reset(
         plan = plan_resets(target, known)
         if not plan:
             raise CommandError(
-                f"{group} has nothing to reset: it has no committed offsets there; "
-                "name a topic with --topic"
+                f"{group} has nothing to reset: it has no committed offsets for these partitions; "
+                "specify a topic with --topic"
             )
         done = execute and not invocation.dry_run
         if done:
-            places = {(each.topic, each.partition): each.offset for each in plan}
-            gateway.reset_offsets(admin, group, places)
+            partition_ids = {(each.topic, each.partition): each.offset for each in plan}
+            gateway.reset_offsets(admin, group, partition_ids)
     rows = [_row(each) for each in plan]
     invocation.output.show(rows, Table(_COLUMNS, rows))
     if not done:
-        invocation.output.note("Nothing was changed: pass --execute to do it.")
+        invocation.output.note("Nothing was changed: pass --execute to apply these offsets.")
 
 
 def _row(planned: PlannedReset) -> dict[str, Any]:
@@ -134,7 +159,7 @@ def _row(planned: PlannedReset) -> dict[str, Any]:
 
 
 def choose_target(given: dict[str, Any], now: int, group: str = "") -> ResetTarget:
-    """The target from the options. Raises UsageError unless there is exactly one."""
+    """Return the target that the options select. Raises UsageError unless there is exactly one."""
     # Not a plain truth test, because an offset or a shift of 0 is a valid value.
     asked = [
         name
@@ -168,23 +193,23 @@ def choose_target(given: dict[str, Any], now: int, group: str = "") -> ResetTarg
 
 
 def _partitions(admin: Any, names: list[str]) -> dict[str, list[int]]:
-    """The partition numbers of topics. Raises UnknownTopicError."""
+    """Return the partition numbers of each topic. Raises UnknownTopicError."""
     return {
         topic["name"]: [partition["partition"] for partition in topic["partitions"]]
         for topic in gateway.describe_topics(admin, names)
     }
 
 
-def _check_exist(admin: Any, places: list[tuple[str, int]]) -> None:
-    """Raises an error that names every topic and partition that does not exist."""
+def _check_exist(admin: Any, partition_ids: list[tuple[str, int]]) -> None:
+    """Raise an error that names every topic and partition that does not exist."""
     from millstream import UnknownTopicError
 
     known: dict[str, list[int]] = {}
     problems: list[str] = []
-    names = sorted({name for name, _ in places})
+    names = sorted({name for name, _ in partition_ids})
     try:
         known = _partitions(admin, names)
-    except UnknownTopicError:  # it names only the first missing topic
+    except UnknownTopicError:  # the error names only the first missing topic
         for name in names:
             try:
                 known |= _partitions(admin, [name])
@@ -192,7 +217,7 @@ def _check_exist(admin: Any, places: list[tuple[str, int]]) -> None:
                 problems.append(error.message.rstrip("."))
     problems += [
         f"topic {name} has no partition {number}: its last one is {len(known[name]) - 1}"
-        for name, number in places
+        for name, number in partition_ids
         if name in known and number >= len(known[name])
     ]
     if problems:
@@ -207,36 +232,38 @@ def _bounds(
     target: ResetTarget,
 ) -> list[PartitionBounds]:
     committed = gateway.committed_offsets(admin, group)
-    places = sorted(target.offsets or committed)
+    partition_ids = sorted(target.offsets or committed)
     if choices and target.offsets:
-        places = [place for place in places if is_chosen(place, choices)]
-        if not places:
+        partition_ids = [
+            partition_id for partition_id in partition_ids if is_chosen(partition_id, choices)
+        ]
+        if not partition_ids:
             raise CommandError("the file has no offsets for the partitions of --topic")
     elif choices:
         known = _partitions(admin, [name for name, _ in choices])
-        places = [
+        partition_ids = [
             (name, number)
             for name, numbers in choices
             for number in (known[name] if numbers is None else numbers)
         ]
     if choices or target.offsets:
-        _check_exist(admin, places)
-    bounds = gateway.log_bounds(admin, places)
-    missing = [place for place in places if place not in bounds]
+        _check_exist(admin, partition_ids)
+    bounds = gateway.log_bounds(admin, partition_ids)
+    missing = [partition_id for partition_id in partition_ids if partition_id not in bounds]
     if missing:
         topic, number = missing[0]
         raise CommandError(f"cannot read the first and last offset of {topic}:{number}: try again")
     at_time: dict[tuple[str, int], int | None] = {}
     if target.kind == "time":
-        at_time = gateway.offsets_at(admin, places, target.number)
+        at_time = gateway.offsets_at(admin, partition_ids, target.number)
     return [
         PartitionBounds(
-            topic=place[0],
-            partition=place[1],
-            committed=committed[place]["offset"] if place in committed else None,
-            beginning=bounds[place][0],
-            end=bounds[place][1],
-            at_time=at_time.get(place),
+            topic=partition_id[0],
+            partition=partition_id[1],
+            committed=committed[partition_id]["offset"] if partition_id in committed else None,
+            beginning=bounds[partition_id][0],
+            end=bounds[partition_id][1],
+            at_time=at_time.get(partition_id),
         )
-        for place in places
+        for partition_id in partition_ids
     ]

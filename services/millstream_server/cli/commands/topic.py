@@ -15,7 +15,10 @@ from millstream_server.cli.invocation.properties import parse_assignments
 from millstream_server.cli.invocation.wall_clock import now_ms
 from millstream_server.cli.records.positions import parse_partitions, parse_start
 
-_TOPICS = Annotated[list[str], typer.Argument(metavar="TOPIC…", autocompletion=complete_topic)]
+_TOPICS = Annotated[
+    list[str],
+    typer.Argument(metavar="TOPIC", help="The names of the topics.", autocompletion=complete_topic),
+]
 _LIST_COLUMNS = (
     Column("name", "name"),
     Column("partitions", "partitionCount", right=True),
@@ -50,7 +53,7 @@ def list_topics(
         bool, typer.Option("--internal", "-i", help="Include internal topics.")
     ] = False,
 ) -> None:
-    """List topics."""
+    """List the topics."""
     with invocation.admin() as admin:
         topics = gateway.list_topics(admin, include_internal=internal)
     rows = [_summary(topic) for topic in topics]
@@ -69,28 +72,49 @@ def create(
     topics: _TOPICS,
     partitions: Annotated[
         int,
-        typer.Option("-p", "--partitions", help="Partitions; 0: the cluster's default.", min=0),
+        typer.Option(
+            "-p",
+            "--partitions",
+            metavar="N",
+            help="The number of partitions. The default is the cluster's `num.partitions`.",
+            min=0,
+        ),
     ] = 0,
     replicas: Annotated[
         int,
         typer.Option(
-            "-r", "--replicas", "--replication-factor",
-            help="Replicas of each partition; 0: the cluster's default.", min=0,
+            "-r",
+            "--replication-factor",
+            "--replicas",
+            metavar="N",
+            help="The number of replicas of each partition. The default is the cluster's "
+            "`default.replication.factor`.",
+            min=0,
         ),
     ] = 0,
     configs: Annotated[
         list[str] | None,
-        typer.Option("-c", "--topic-config", metavar="KEY=VALUE", help="Set a key of the topic."),
+        typer.Option(
+            "-c",
+            "--topic-config",
+            metavar="KEY=VALUE",
+            help="Set a topic setting, such as `retention.ms=3600000`.",
+        ),
     ] = None,
     if_not_exists: Annotated[
-        bool, typer.Option("--if-not-exists", help="Succeed if the topic exists.")
+        bool, typer.Option("--if-not-exists", help="Succeed if a topic already exists.")
     ] = False,
-) -> None:  # fmt: skip
-    """Create topics."""
+) -> None:
+    """Create topics.
+
+    This example creates a topic that accepts writes while two of its three replicas are in sync:
+
+        millstream topic create orders -p 6 -r 3 -c min.insync.replicas=2
+    """
     from millstream import MillstreamError
 
     wanted = parse_assignments(configs or (), "-c")
-    made = []
+    created = []
     with invocation.admin() as admin:
         for name in topics:
             try:
@@ -102,20 +126,20 @@ def create(
                     raise
                 invocation.output.note(f"{name} already exists")
                 continue
-            made.append(topic)
+            created.append(topic)
             done = "could be created" if invocation.dry_run else "created"
             count = len(topic["partitions"])
             invocation.output.note(f"{name} {done}: {count} partition{'s' * (count != 1)}")
             topic_config.note_ineffective(invocation, topic, wanted)
     if not invocation.output.for_people:
-        invocation.output.show(made)
+        invocation.output.show(created)
 
 
 def describe(invocation: Invocation, topics: _TOPICS) -> None:
-    """Describe topics with their partitions, leaders, replicas and offsets."""
+    """Show the leader, replicas, ISR and offsets of each partition."""
     with invocation.admin() as admin:
         found = gateway.describe_topics(admin, topics)
-        ends = gateway.log_bounds(admin, _places(found))
+        ends = gateway.log_bounds(admin, _partition_ids(found))
     for topic in found:
         for partition in topic["partitions"]:
             bounds = ends.get((topic["name"], partition["partition"]))
@@ -148,7 +172,7 @@ def _title(topic: dict[str, Any]) -> str:
     return f"{topic['name']} (id {topic['topicId']}{internal}{', ' if configs else ''}{configs})"
 
 
-def _places(topics: Sequence[dict[str, Any]]) -> list[tuple[str, int]]:
+def _partition_ids(topics: Sequence[dict[str, Any]]) -> list[tuple[str, int]]:
     return [
         (topic["name"], partition["partition"])
         for topic in topics
@@ -161,10 +185,10 @@ def delete(
     invocation: Invocation,
     topics: _TOPICS,
     if_exists: Annotated[
-        bool, typer.Option("--if-exists", help="Succeed if the topic does not exist.")
+        bool, typer.Option("--if-exists", help="Succeed if a topic does not exist.")
     ] = False,
 ) -> None:
-    """Delete topics with all their records."""
+    """Delete topics and all their records."""
     from millstream import MillstreamError
 
     with invocation.admin() as admin:
@@ -190,10 +214,17 @@ def add_partitions(
     invocation: Invocation,
     topics: _TOPICS,
     number: Annotated[
-        int, typer.Option("-n", "--num", help="Partitions to add.", min=1)
+        int,
+        typer.Option(
+            "-n", "--num", metavar="N", help="The number of partitions to add to each topic.", min=1
+        ),
     ],
-) -> None:  # fmt: skip
-    """Add partitions to topics. New records with a key may go to other partitions than before."""
+) -> None:
+    """Add partitions to topics.
+
+    Existing records do not move. New records may go to a different partition than earlier records
+    with the same key.
+    """
     with invocation.admin() as admin:
         for topic in gateway.describe_topics(admin, topics):
             total = len(topic["partitions"]) + number
@@ -204,16 +235,33 @@ def add_partitions(
 
 def trim(
     invocation: Invocation,
-    topic: Annotated[str, typer.Argument(metavar="TOPIC", autocompletion=complete_topic)],
+    topic: Annotated[
+        str,
+        typer.Argument(
+            metavar="TOPIC", help="The name of the topic.", autocompletion=complete_topic
+        ),
+    ],
     offset: Annotated[
         str,
-        typer.Option("-o", "--offset", help="The new first offset: end, an offset, -N, @time."),
+        typer.Option(
+            "-o",
+            "--offset",
+            metavar="POSITION",
+            help="The new log start offset: an offset, `end`, `-N` to keep the last N "
+            "offsets of each partition, or `@TIME`, such as `@-7d`.",
+        ),
     ],
     partitions: Annotated[
-        str, typer.Option("-p", "--partitions", help="Partitions such as 0,2-4; default: all.")
+        str,
+        typer.Option(
+            "-p",
+            "--partitions",
+            metavar="LIST",
+            help="Trim only these partitions, such as `0,2-4`.",
+        ),
     ] = "",
 ) -> None:
-    """Delete the records before an offset."""
+    """Delete the records before an offset or a time."""
     try:
         position = parse_start(offset, now_ms())
         chosen = parse_partitions(partitions) if partitions else None
@@ -221,16 +269,20 @@ def trim(
         raise UsageError(str(error)) from None
     with invocation.admin() as admin:
         (found,) = gateway.describe_topics(admin, [topic])
-        places = [place for place in _places([found]) if chosen is None or place[1] in chosen]
-        if not places:
+        partition_ids = [
+            partition_id
+            for partition_id in _partition_ids([found])
+            if chosen is None or partition_id[1] in chosen
+        ]
+        if not partition_ids:
             raise CommandError(f"{topic} has none of these partitions, or they have no leader")
-        targets = gateway.resolve_positions(admin, places, position)
+        targets = gateway.resolve_positions(admin, partition_ids, position)
         if invocation.dry_run:
             rows = [
                 {"topic": name, "partition": number, "logStartOffset": target}
                 for (name, number), target in targets.items()
             ]
         else:
-            invocation.confirm(f"Permanently delete the records of {topic} before the new start?")
+            invocation.confirm(f"Permanently delete the records of {topic} before {offset}?")
             rows = gateway.delete_records(admin, targets)
     invocation.output.show(rows, Table(_TRIM_COLUMNS, rows))

@@ -1,4 +1,4 @@
-"""``millstream topic describe-config`` and ``alter-config``: show and change topic keys."""
+"""``millstream topic describe-config`` and ``alter-config``: show and change topic settings."""
 
 from collections.abc import Mapping
 from typing import Annotated, Any
@@ -20,11 +20,14 @@ _COLUMNS = (
     Column("description", "documentation", wide=True),
 )
 _MIN_INSYNC_REPLICAS = "min.insync.replicas"
-_TOPIC = Annotated[str, typer.Argument(metavar="TOPIC", autocompletion=complete_topic)]
+_TOPIC = Annotated[
+    str,
+    typer.Argument(metavar="TOPIC", help="The name of the topic.", autocompletion=complete_topic),
+]
 
 
 def describe_config(invocation: Invocation, topic: _TOPIC) -> None:
-    """Show every configuration key of a topic, and where its value comes from."""
+    """Show each setting of a topic with its value and source."""
     with invocation.admin() as admin:
         rows = gateway.describe_configs(admin, topic)
     invocation.output.show(rows, Table(_COLUMNS, rows))
@@ -35,14 +38,17 @@ def alter_config(
     topic: _TOPIC,
     set_: Annotated[
         list[str] | None,
-        typer.Option("-s", "--set", metavar="KEY=VALUE", help="Set a key; repeat for more."),
+        typer.Option("-s", "--set", metavar="KEY=VALUE", help="Set a topic setting."),
     ] = None,
     delete: Annotated[
         list[str] | None,
-        typer.Option("-d", "--delete", metavar="KEY", help="Reset a key to its default."),
+        typer.Option("-d", "--delete", metavar="KEY", help="Reset a topic setting to its default."),
     ] = None,
 ) -> None:
-    """Change the configuration of a topic: all given keys, or none of them."""
+    """Change the settings of a topic.
+
+    The change is atomic: if one setting is invalid, no setting is changed.
+    """
     wanted = parse_assignments(set_ or (), "--set")
     if not wanted and not delete:
         raise UsageError("nothing to change: pass --set key=value or --delete key")

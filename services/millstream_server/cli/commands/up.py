@@ -1,8 +1,4 @@
-"""``millstream up``: starts a cluster on this machine with one command. Its data is kept.
-
-Without ``--brokers`` it is one process with all three roles. With ``--brokers`` it is a cluster as
-in a data centre, with separate processes on loopback ports.
-"""
+"""``millstream up``: runs a cluster on this machine."""
 
 import os
 from pathlib import Path
@@ -32,14 +28,24 @@ _ADMIN_KEY = "admin.listener"
 def up(
     invocation: Invocation,
     port: Annotated[
-        int, typer.Option("--port", help="Port of the (first) broker.", min=1, max=65535)
+        int,
+        typer.Option(
+            "--port",
+            metavar="PORT",
+            help="The gRPC port. With `--brokers`, the brokers use consecutive ports from "
+            "this one.",
+            min=1,
+            max=65535,
+        ),
     ] = DEFAULT_PORT,
     kafka_port: Annotated[
         int | None,
         typer.Option(
             "--kafka-port",
-            help="Port of the (first) broker for Kafka clients; 0: none. By default the one after "
-            "--port, or after those of all brokers, or any free one if that is in use.",
+            metavar="PORT",
+            help="The port for Kafka clients, or 0 to disable it. With `--brokers`, the "
+            "brokers use consecutive ports from this one. The default is the port after "
+            "the gRPC ports, or any free port if that one is in use.",
             min=0,
             max=65535,
         ),
@@ -49,32 +55,45 @@ def up(
         typer.Option(
             "--data",
             metavar="FOLDER",
-            help=f"Data folder. [env: {DATA_VARIABLE}; default: ./{DEFAULT_DATA}]",
+            help=f"The data folder. The default is `${DATA_VARIABLE}`, or else `./{DEFAULT_DATA}`.",
         ),
     ] = "",
     brokers: Annotated[
         int,
         typer.Option(
             "--brokers",
-            help="Start a cluster of separate processes with this many brokers; 0: one process.",
+            metavar="N",
+            help=f"Run N brokers, {_METADATA_NODES} metadata nodes and {_COORDINATORS} "
+            "coordinators as separate processes.",
             min=0,
             max=64,
         ),
     ] = 0,
     config: Annotated[
-        str, typer.Option("--config", metavar="FILE", help="A node's TOML file.")
+        str,
+        typer.Option(
+            "--config", metavar="FILE", help="Read node settings from a TOML or `.properties` file."
+        ),
     ] = "",
     settings: Annotated[
         list[str] | None,
-        typer.Option("-X", metavar="KEY=VALUE", help="Any key of a node's configuration."),
+        typer.Option(
+            "-X",
+            metavar="KEY=VALUE",
+            help="Set any node setting. `millstream config show --effective` lists them.",
+        ),
     ] = None,
 ) -> None:
-    """Start Millstream on this machine; Ctrl-C stops it."""
+    """Run Millstream on this machine.
+
+    By default, one process runs all three roles and listens on loopback. Topics are created
+    automatically. Ctrl-C stops the cluster, and its data is kept for the next start.
+    """
     require_server()
     folder = Path(data or os.environ.get(DATA_VARIABLE) or DEFAULT_DATA)
     given = parse_assignments(settings or (), "-X")
     if kafka_port is not None and _KAFKA_KEY in given:
-        raise CommandError(f"give either --kafka-port or -X {_KAFKA_KEY}, not both")
+        raise CommandError(f"pass either --kafka-port or -X {_KAFKA_KEY}, not both")
     if kafka_port == 0:
         given[_KAFKA_KEY] = ""
     if brokers:
@@ -127,7 +146,7 @@ def _up_embedded(
 
 
 def _with_fixed_port(listener: str) -> str:
-    """The address with a free port in place of port 0, because the address is printed."""
+    """Replace port 0 with a free port, because the address is printed."""
     from millstream_server.local_cluster.ports import ReservedPorts
     from millstream_server.runtime.network.addresses import join_address, split_address
 
@@ -142,8 +161,11 @@ def _with_fixed_port(listener: str) -> str:
 
 
 def _kafka_listener(invocation: Invocation, config: "NodeConfig", asked: int | None) -> str:
-    """Where the node of one process listens for Kafka clients: as asked for by the flag or the
-    configuration, else beside the gRPC port. Never port 0, because the address is printed."""
+    """Return the address of the embedded node's Kafka listener.
+
+    The port comes from --kafka-port or the configuration, and otherwise follows the gRPC port. It
+    is never 0, because the address is printed.
+    """
     from millstream_server.local_cluster.ports import ReservedPorts
     from millstream_server.runtime.network.addresses import join_address, split_address
 
@@ -164,13 +186,14 @@ def _kafka_listener(invocation: Invocation, config: "NodeConfig", asked: int | N
 
 
 def _check_kafka_port(invocation: Invocation, wanted: int, found: int, *, is_asked: bool) -> None:
-    """A start must not fail because of a port that nobody asked for. Raises CommandError."""
+    """Report that the Kafka port is in use. Raises CommandError only if the user chose the port."""
     if found == wanted:
         return
     if is_asked:
         raise CommandError(f"port {wanted} is not free: choose another port with --kafka-port")
     invocation.output.note(
-        f"port {wanted} is not free, so Kafka clients get port {found}; choose with --kafka-port"
+        f"port {wanted} is not free, so Kafka clients get port {found}; "
+        "set another port with --kafka-port"
     )
 
 
@@ -193,8 +216,7 @@ def _up_cluster(
             "another folder with --data"
         )
     flags = {"auto.create.topics.enable": "true", **given}
-    # Checked here too, because a mistake can be reported here in one sentence. Each node checks its
-    # own configuration again.
+    # Each node validates its configuration too, but would report a mistake only in its log.
     shared = load_node_config(config_path, os.environ, flags)
     values = shared.config.model_dump(by_alias=True)
     config = {key: _plain(values[key]) for key in shared.origins}
@@ -263,7 +285,7 @@ def _port_taken(error: OSError) -> CommandError:
 
 
 def _free_port(wanted: int) -> int:
-    """The port, or another free one if it is in use: a start should not fail because of metrics."""
+    """Return the port, or a free one if it is in use. The admin port must not prevent a start."""
     from millstream_server.local_cluster.ports import ReservedPorts
 
     with ReservedPorts() as ports:

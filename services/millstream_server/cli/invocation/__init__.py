@@ -1,1 +1,1 @@
-"""The parts that all commands share: flags, clients, output and errors."""
+"""The parts that all commands share: options, clients, output and errors."""

@@ -1,8 +1,8 @@
-"""Errors that end a command: each has one plain sentence and an exit code.
+"""Errors that stop a command. Each has a one-line message and an exit code.
 
 0    success
 1    failure
-2    wrong usage
+2    invalid arguments
 64+n an RPC failed with gRPC code n
 130  interrupted
 """
@@ -18,26 +18,27 @@ EXIT_USAGE = 2
 EXIT_RPC = 64
 EXIT_INTERRUPTED = 130
 
-# What to do about an error, if the server's message does not say it.
+# Advice for the errors whose message from the server does not say what to do.
 _ADVICE = {
-    "UNKNOWN_TOPIC": "`millstream topic list` shows them, `millstream topic create` creates one",
+    "UNKNOWN_TOPIC": "`millstream topic list` lists the topics, and `millstream topic create` "
+    "creates one",
     "UNKNOWN_PARTITION": "`millstream topic describe` shows the partitions",
     "TOPIC_ALREADY_EXISTS": "use it, choose another name, or pass --if-not-exists",
     "UNKNOWN_GROUP": "`millstream group list` shows the groups",
     "GROUP_NOT_EMPTY": "stop the group's members first; `millstream group describe` shows them",
-    "INVALID_CONFIG": "`millstream topic describe-config` shows the keys",
+    "INVALID_CONFIG": "`millstream topic describe-config` lists the settings",
     "LEADER_NOT_AVAILABLE": "try again in a moment; `millstream cluster health` shows what is down",
     "QUORUM_UNAVAILABLE": "`millstream metadata quorum describe` shows the metadata nodes",
-    "DISK_FULL": "make space on the broker's disk, or lower retention",
+    "DISK_FULL": "free disk space on the broker, or reduce the retention",
     "RECORD_TOO_LARGE": "send smaller records, or raise the topic's max.message.bytes (15 MiB at "
     "most) with `millstream topic alter-config`",
     "COORDINATOR_LOADING": "try again in a moment",
-    "OFFSET_OUT_OF_RANGE": "start at `-o start`, or at an offset that the log still has",
+    "OFFSET_OUT_OF_RANGE": "start at `-o start`, or at an offset that is still in the log",
 }
 
 
 class CommandError(Exception):
-    """The command failed. The message is one plain sentence that says what to do."""
+    """The command failed. The message is one line that says what to do."""
 
     def __init__(self, message: str, exit_code: int = EXIT_FAILED) -> None:
         super().__init__(message)
@@ -46,14 +47,14 @@ class CommandError(Exception):
 
 
 class UsageError(CommandError):
-    """The arguments of the command are wrong."""
+    """The arguments of the command are invalid."""
 
     def __init__(self, message: str) -> None:
         super().__init__(message, EXIT_USAGE)
 
 
 class Finished(Exception):
-    """Ends a command with an exit code and without a message."""
+    """Stops a command with an exit code and without a message."""
 
     def __init__(self, exit_code: int) -> None:
         super().__init__(exit_code)
@@ -61,7 +62,7 @@ class Finished(Exception):
 
 
 def exit_code_of(error: "MillstreamError") -> int:
-    """64 + the gRPC code for errors of servers, 1 for the client's own."""
+    """Return 64 plus the gRPC status code for a server error, or 1 for a client error."""
     # Imported here, because importing Protobuf is slow and most commands succeed.
     from millstream_protocol.errors import Reason
 
@@ -72,7 +73,7 @@ def exit_code_of(error: "MillstreamError") -> int:
 
 
 def sentence_of(error: "MillstreamError", bootstrap_servers: str) -> str:
-    """The error as one plain sentence that says what to do."""
+    """Return a one-line description of the error, with advice on what to do."""
     if "advertised_address" in error.details:
         return _flat(error.message)
     if error.code == "UNAVAILABLE":
@@ -84,7 +85,7 @@ def sentence_of(error: "MillstreamError", bootstrap_servers: str) -> str:
         )
     text = _flat(error.message or error.code.lower().replace("_", " ")).rstrip(".")
     if error.code == "TIMED_OUT":
-        return f"{text}; the cluster did not answer in time; try again, or raise --timeout"
+        return f"{text}; the cluster did not respond in time; try again, or raise --timeout"
     if error.code == "RECORD_TOO_LARGE" and "max.request.size" in text:  # the client's own limit
         return f"{text}; send smaller records, or raise that limit (15 MiB at most) with -X"
     advice = _ADVICE.get(error.code)

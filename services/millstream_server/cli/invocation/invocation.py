@@ -34,8 +34,9 @@ if TYPE_CHECKING:
 DEFAULT_BOOTSTRAP = "127.0.0.1:9092"
 DEFAULT_TIMEOUT_S = 15.0
 _TRACEBACK_VERBOSITY = 2
-_PANEL_OUTPUT = "Output"
-_PANEL_CLUSTER = "Cluster"
+# Titles of sections in the help.
+CONNECTION_SECTION = "Connection options"
+GENERAL_SECTION = "General options"
 
 
 class Access(Enum):
@@ -51,7 +52,7 @@ class Access(Enum):
 
 @dataclass(frozen=True)
 class Invocation:
-    """One run of a command, with the values of its common flags."""
+    """One run of a command, with the values of the common options."""
 
     output: Output
     # Client properties from --config and -X; always includes bootstrap.servers.
@@ -62,17 +63,17 @@ class Invocation:
 
     @property
     def bootstrap_servers(self) -> str:
-        """Addresses of the brokers."""
+        """The addresses of the bootstrap brokers."""
         return self.properties[BOOTSTRAP]
 
     def admin(self) -> "Admin":
-        """A new admin client; a context manager."""
+        """Create an admin client. Use it as a context manager."""
         from millstream import Admin
 
         return Admin.from_config({**self._request_limits(), **self.properties})
 
     def producer(self, extra: Mapping[str, Any]) -> "Producer":
-        """A new producer; a context manager. -X and --config override ``extra``."""
+        """Create a producer. The settings of -X and --config override ``extra``."""
         from millstream import Producer
 
         whole_ms = self._request_limits()["default.api.timeout.ms"]
@@ -80,32 +81,35 @@ class Invocation:
         return Producer.from_config({**limits, **extra, **self.properties})
 
     def consumer(self, extra: Mapping[str, Any]) -> "Consumer":
-        """A new consumer; a context manager. -X and --config override ``extra``."""
+        """Create a consumer. The settings of -X and --config override ``extra``."""
         from millstream import Consumer
 
         return Consumer.from_config({**self._request_limits(), **extra, **self.properties})
 
     def confirm(self, question: str) -> None:
-        """Ask the user before data is lost, unless --yes is set. Raises CommandError if the user
-        refuses or stdin is not a terminal."""
+        """Ask the user for confirmation, unless --yes is set. Raises CommandError if the user
+        declines or stdin is not a terminal."""
         if self.assume_yes:
             return
         if not sys.stdin.isatty():
-            raise CommandError(f"{question} Cannot ask without a terminal: pass --yes to do it")
+            raise CommandError(f"{question} Cannot ask without a terminal: pass --yes to confirm")
         if not typer.confirm(question, err=True):
             raise CommandError("nothing was changed")
 
     def _request_limits(self) -> dict[str, Any]:
-        # One request may take the whole time: the limit of the call includes retries anyway.
+        # A single request may use the whole timeout, because the API timeout also limits retries.
         whole_ms = max(1, round(self.timeout_s * 1000))
         return {"default.api.timeout.ms": whole_ms, "request.timeout.ms": whole_ms}
 
 
-_OUTPUT_FLAGS: dict[str, Any] = {
+_GENERAL_FLAGS: dict[str, Any] = {
     "format_": Annotated[
         str,
         typer.Option(
-            "--format", help="table, wide, json, yaml or jsonl.", rich_help_panel=_PANEL_OUTPUT
+            "--format",
+            metavar="FORMAT",
+            help="The output format: `table`, `wide` (more columns), `json`, `yaml` or `jsonl`.",
+            rich_help_panel=GENERAL_SECTION,
         ),
     ],
     "verbose": Annotated[
@@ -114,28 +118,30 @@ _OUTPUT_FLAGS: dict[str, Any] = {
             "-v",
             "--verbose",
             count=True,
-            help="Print more on stderr; twice: with tracebacks.",
-            rich_help_panel=_PANEL_OUTPUT,
+            help="Print more on stderr. `-vv` adds tracebacks.",
+            rich_help_panel=GENERAL_SECTION,
         ),
     ],
     "quiet": Annotated[
         bool,
-        typer.Option("-q", "--quiet", help="Print only results.", rich_help_panel=_PANEL_OUTPUT),
+        typer.Option(
+            "-q", "--quiet", help="Print only results and errors.", rich_help_panel=GENERAL_SECTION
+        ),
     ],
     "no_color": Annotated[
-        bool, typer.Option("--no-color", help="No colours.", rich_help_panel=_PANEL_OUTPUT)
+        bool, typer.Option("--no-color", help="Disable colors.", rich_help_panel=GENERAL_SECTION)
     ],
 }
-_CLUSTER_FLAGS: dict[str, Any] = {
+_CONNECTION_FLAGS: dict[str, Any] = {
     "bootstrap_servers": Annotated[
         list[str] | None,
         typer.Option(
             "-b",
             "--bootstrap-servers",
             metavar="HOST:PORT",
-            help=f"Brokers, repeated or with commas. [env: MILLSTREAM_BOOTSTRAP_SERVERS; "
-            f"default: {DEFAULT_BOOTSTRAP}]",
-            rich_help_panel=_PANEL_CLUSTER,
+            help="The brokers to connect to, separated by commas. The default is "
+            f"`$MILLSTREAM_BOOTSTRAP_SERVERS`, or else `{DEFAULT_BOOTSTRAP}`.",
+            rich_help_panel=CONNECTION_SECTION,
         ),
     ],
     "properties": Annotated[
@@ -143,8 +149,8 @@ _CLUSTER_FLAGS: dict[str, Any] = {
         typer.Option(
             "-X",
             metavar="KEY=VALUE",
-            help="Set a client property, with Kafka's dotted name.",
-            rich_help_panel=_PANEL_CLUSTER,
+            help="Set a client setting, such as `client.id=ops`.",
+            rich_help_panel=CONNECTION_SECTION,
         ),
     ],
     "config": Annotated[
@@ -152,8 +158,9 @@ _CLUSTER_FLAGS: dict[str, Any] = {
         typer.Option(
             "--config",
             metavar="FILE",
-            help="File with client properties, as .properties or TOML.",
-            rich_help_panel=_PANEL_CLUSTER,
+            help="Read client settings from a `.properties` or TOML file. The default is "
+            "`$MILLSTREAM_CONFIG`.",
+            rich_help_panel=CONNECTION_SECTION,
         ),
     ],
     "timeout": Annotated[
@@ -161,24 +168,11 @@ _CLUSTER_FLAGS: dict[str, Any] = {
         typer.Option(
             "--timeout",
             metavar="DURATION",
-            help="How long to wait for the cluster, such as 5s.",
-            rich_help_panel=_PANEL_CLUSTER,
+            help="How long to wait for the cluster.",
+            rich_help_panel=CONNECTION_SECTION,
         ),
     ],
-    "assume_yes": Annotated[
-        bool,
-        typer.Option(
-            "-y", "--yes", help="Do not ask before data is lost.",
-            rich_help_panel=_PANEL_CLUSTER,
-        ),
-    ],
-    "dry_run": Annotated[
-        bool,
-        typer.Option(
-            "--dry-run", help="Check everything, change nothing.", rich_help_panel=_PANEL_CLUSTER
-        ),
-    ],
-}  # fmt: skip
+}
 _DEFAULTS: dict[str, Any] = {
     "format_": "table",
     "verbose": 0,
@@ -196,12 +190,14 @@ _DEFAULTS: dict[str, Any] = {
 def with_common_options(function: Callable[..., None], access: Access) -> Callable[..., None]:
     """Wrap the function of a command for typer: add the common options to its signature, and pass
     their values to it as an ``Invocation``."""
-    flags = {**_OUTPUT_FLAGS, **({} if access is Access.LOCAL else _CLUSTER_FLAGS)}
+    flags = _GENERAL_FLAGS
+    if access is not Access.LOCAL:
+        flags = {**_change_flags(access), **_CONNECTION_FLAGS, **flags}
     signature = inspect.signature(function, eval_str=True)
     own = list(signature.parameters.values())[1:]
 
     def run(*arguments: Any, **values: Any) -> None:
-        # Take only the flags added here: commands that run nodes have their own --config.
+        # Remove only the options added here: commands that run nodes have their own --config.
         common = {**_DEFAULTS, **{name: values.pop(name) for name in flags if name in values}}
         _guarded(function, common, values)
 
@@ -219,10 +215,24 @@ def with_common_options(function: Callable[..., None], access: Access) -> Callab
     return run
 
 
+def _change_flags(access: Access) -> dict[str, Any]:
+    """Return --dry-run and --yes. Every command that connects to a cluster accepts both, so that a
+    script can pass them to any command. The help lists them only where they have an effect."""
+    dry_run = typer.Option(
+        "--dry-run",
+        help="Show what would happen, and change nothing.",
+        hidden=access is Access.READ,
+    )
+    assume_yes = typer.Option(
+        "-y", "--yes", help="Do not ask for confirmation.", hidden=access is not Access.CONFIRM
+    )
+    return {"dry_run": Annotated[bool, dry_run], "assume_yes": Annotated[bool, assume_yes]}
+
+
 def _guarded(
     function: Callable[..., None], common: Mapping[str, Any], values: Mapping[str, Any]
 ) -> None:
-    """Run the function, and convert every error to one sentence and an exit code."""
+    """Run the function, and convert every error to a one-line message and an exit code."""
     servers = DEFAULT_BOOTSTRAP
     try:
         invocation = build_invocation(common, os.environ)
@@ -251,9 +261,11 @@ def _guarded(
 
 
 def _set_up_sdk_log(output: Output) -> None:
-    """Hide the SDK's log without -v, because commands report errors anyway. Two kinds of warnings
-    are shown: why a node cannot be reached, because the command may retry for a while, and that
-    records are skipped or read again."""
+    """Hide the SDK's log unless -v is set, because commands report their own errors.
+
+    Two kinds of warnings stay visible: that a node is unreachable, because the command may retry
+    for a while, and that records are skipped or read again.
+    """
     verbosity = output.verbosity
     levels = (logging.ERROR, logging.INFO, logging.DEBUG)
     logger = logging.getLogger("millstream")
@@ -266,11 +278,10 @@ def _set_up_sdk_log(output: Output) -> None:
 
 
 def build_invocation(common: Mapping[str, Any], environment: Mapping[str, str]) -> Invocation:
-    """Merge the sources of properties. Flags override -X, which overrides --config, which overrides
-    the environment. Raises UsageError."""
+    """Validate the values of the common options and return an Invocation. Raises UsageError."""
     form = common["format_"]
     if form not in FORMS:
-        raise UsageError(f"--format {form} is unknown: there are {', '.join(FORMS)}")
+        raise UsageError(f"--format {form} is unknown: use one of {', '.join(FORMS)}")
     properties = properties_of(common, environment)
     try:
         timeout_ms = parse_duration_ms(_with_unit(common["timeout"]))
@@ -292,7 +303,8 @@ def build_invocation(common: Mapping[str, Any], environment: Mapping[str, str]) 
 
 
 def properties_of(common: Mapping[str, Any], environment: Mapping[str, str]) -> dict[str, str]:
-    """The client properties of the common flags. Raises UsageError."""
+    """Merge the client settings. -b overrides -X, which overrides the file of --config, which
+    overrides the environment. Raises UsageError."""
     properties: dict[str, str] = {
         BOOTSTRAP: environment.get("MILLSTREAM_BOOTSTRAP_SERVERS") or DEFAULT_BOOTSTRAP
     }

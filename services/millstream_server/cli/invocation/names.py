@@ -1,4 +1,4 @@
-"""Completes names of topics and groups in a shell, by asking the cluster."""
+"""Shell completion for the names of topics and groups, which it requests from the cluster."""
 
 import os
 from collections.abc import Callable
@@ -10,12 +10,12 @@ _TIMEOUT_MS = 1_500
 
 
 def complete_topic(ctx: typer.Context, incomplete: str) -> list[str]:
-    """Topics whose names begin like this."""
+    """Return the topic names that start with ``incomplete``."""
     return _names(ctx, incomplete, lambda admin: [topic.name for topic in admin.list_topics()])
 
 
 def complete_group(ctx: typer.Context, incomplete: str) -> list[str]:
-    """Groups whose names begin like this."""
+    """Return the group IDs that start with ``incomplete``."""
     return _names(ctx, incomplete, lambda admin: [group.group_id for group in admin.list_groups()])
 
 
@@ -25,10 +25,10 @@ def _names(ctx: typer.Context, incomplete: str, ask: Callable[[Any], list[str]])
     from millstream import Admin
     from millstream_server.cli.invocation.invocation import properties_of
 
-    logging.disable()  # a message would stand in the line that is being typed
+    logging.disable()  # a log message would garble the line that the user is typing
     try:
         limits = {"default.api.timeout.ms": _TIMEOUT_MS, "request.timeout.ms": _TIMEOUT_MS}
         with Admin.from_config({**properties_of(ctx.params, os.environ), **limits}) as admin:
             return sorted(name for name in ask(admin) if name.startswith(incomplete))
-    except Exception:  # noqa: BLE001 - without an answer there is nothing to complete
+    except Exception:  # noqa: BLE001 - completion must never print an error
         return []

@@ -29,7 +29,7 @@ class Column:
 
 @dataclass(frozen=True)
 class Table:
-    """A table for people, with its rows as mappings."""
+    """A table for human readers. Each row maps column keys to values."""
 
     columns: Sequence[Column]
     rows: Sequence[Mapping[str, Any]]
@@ -51,17 +51,17 @@ class Output:
 
     @property
     def for_people(self) -> bool:
-        """True if results are tables."""
+        """True if results are printed as tables."""
         return self.form in ("table", "wide")
 
     @property
     def bytes(self) -> BinaryIO:
-        """Stdout for raw bytes."""
+        """The binary stream of stdout."""
         return self.stdout.buffer
 
     def show(self, document: Any, *tables: Table) -> None:
-        """Write a result: the tables for people, or the document for programs. With ``jsonl``, each
-        item of a list gets its own line."""
+        """Write a result, either as the tables or as the document, depending on the format. With
+        ``jsonl``, each item of a list is written on its own line."""
         if self.for_people:
             for index, table in enumerate(tables):
                 if index and self.stdout.isatty():
@@ -92,7 +92,7 @@ class Output:
 
     @contextmanager
     def progress(self, label: str, total: int | None, unit: str = "") -> Iterator["Progress"]:
-        """A progress bar on stderr, if that is a terminal and ``-q`` is not set."""
+        """Show a progress bar on stderr, if stderr is a terminal and ``-q`` is not set."""
         if self.quiet or not self.stderr.isatty():
             yield Progress(None, None)
             return
@@ -150,25 +150,25 @@ class Output:
 
 
 class Progress:
-    """A progress bar; does nothing without one."""
+    """Updates a progress bar. If no bar is shown, its methods do nothing."""
 
     def __init__(self, bar: Any, task: Any) -> None:
         self._bar = bar
         self._task = task
 
     def advance(self, count: int = 1) -> None:
-        """Add to the progress."""
+        """Add ``count`` to the completed amount."""
         if self._bar is not None:
             self._bar.advance(self._task, count)
 
     def set(self, count: int) -> None:
-        """Set the total progress."""
+        """Set the completed amount."""
         if self._bar is not None:
             self._bar.update(self._task, completed=count)
 
 
 def plain_columns(columns: Sequence[Column], cells: Sequence[Sequence[str]]) -> list[str]:
-    """Aligned columns under upper-case titles, two spaces apart."""
+    """Return the lines of a plain table: aligned columns under upper-case titles."""
     lines = [[column.title.upper() for column in columns], *cells]
     widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
     out = []

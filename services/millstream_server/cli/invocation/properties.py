@@ -12,7 +12,7 @@ BOOTSTRAP = "bootstrap.servers"
 
 
 def parse_assignments(items: Iterable[str], flag: str) -> dict[str, str]:
-    """Parse ``key=value`` items. Raises UsageError with the name of the flag."""
+    """Parse ``key=value`` items. Raises a UsageError that names the option ``flag``."""
     out: dict[str, str] = {}
     for item in items:
         key, equals, value = item.partition("=")

@@ -1,5 +1,4 @@
-"""Imports the server for commands that need it. If it is not installed, the error is one
-sentence."""
+"""Imports the server for the commands that need it, or reports that it is not installed."""
 
 import importlib.util
 from typing import TYPE_CHECKING, Any
@@ -36,7 +35,7 @@ def require_server() -> None:
 def load_node_config(
     path: str, environment: "Mapping[str, str]", flags: "Mapping[str, Any]"
 ) -> "LoadedConfig":
-    """Load a node's configuration. Raises UsageError with the message of the loader."""
+    """Load a node's configuration. Raises UsageError if it is invalid."""
     require_server()
     from millstream_server.node.config_sources import ConfigError, load_config
 

@@ -1,8 +1,8 @@
-"""The current time, for commands with times as arguments."""
+"""The current time, for commands that accept relative times."""
 
 import time
 
 
 def now_ms() -> int:
-    """Milliseconds since 1970 UTC."""
+    """Return the Unix time in milliseconds."""
     return time.time_ns() // 1_000_000

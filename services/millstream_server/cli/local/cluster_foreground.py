@@ -1,4 +1,4 @@
-"""Runs a local cluster in the foreground: starts it, restarts nodes that ended, stops it."""
+"""Runs a local cluster in the foreground, and restarts any node that exits."""
 
 import signal
 import threading
@@ -12,13 +12,16 @@ from millstream_server.cli.local.embedded import Announcement
 from millstream_server.local_cluster import ClusterStartError, LocalCluster
 
 _WATCH_PERIOD_S = 0.5
-# So that a node that keeps failing does not use all CPU.
+# The pause keeps a node that crashes repeatedly from using all the CPU.
 _RESTART_PAUSE_S = 2.0
 
 
 def run_cluster(cluster: LocalCluster, output: Output) -> int:
-    """Run until SIGINT or SIGTERM. A second signal during the stop kills the nodes. Returns the
-    exit code. Raises CommandError if the cluster does not start."""
+    """Run the cluster until SIGINT or SIGTERM, and return the exit code.
+
+    A second signal during the shutdown kills the nodes. Raises CommandError if the cluster does not
+    start.
+    """
     from millstream_server.node.data_folder import DataFolderError
 
     stopping = threading.Event()
@@ -35,7 +38,7 @@ def run_cluster(cluster: LocalCluster, output: Output) -> int:
         with output.progress("starting", len(cluster.plan.nodes), "nodes") as progress:
             cluster.start(progress=_until(stopping, lambda ready, total: progress.set(ready)))
         folder = str(cluster.plan.folder)
-        Announcement(output, cluster.bootstrap_servers, folder, cluster.kafka_bootstrap).make()
+        Announcement(output, cluster.bootstrap_servers, folder, cluster.kafka_bootstrap).write()
         _watch(cluster, output, stopping)
     except _Stopped:
         pass
@@ -67,13 +70,13 @@ def _until(
 
 
 def _watch(cluster: LocalCluster, output: Output, stopping: threading.Event) -> None:
-    ended_at: dict[str, float] = {}
+    exited_at: dict[str, float] = {}
     while not stopping.wait(_WATCH_PERIOD_S):
         for name in cluster.ended():
             now = time.monotonic()
-            if name not in ended_at:
-                ended_at[name] = now
-                output.note(f"{name} ended; restarting it in {_RESTART_PAUSE_S:g} s")
-            elif now - ended_at[name] >= _RESTART_PAUSE_S:
-                del ended_at[name]
+            if name not in exited_at:
+                exited_at[name] = now
+                output.note(f"{name} exited; restarting it in {_RESTART_PAUSE_S:g} s")
+            elif now - exited_at[name] >= _RESTART_PAUSE_S:
+                del exited_at[name]
                 cluster.restart(name)

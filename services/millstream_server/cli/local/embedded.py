@@ -23,13 +23,13 @@ class Announcement:
     # Empty if there is no Kafka listener.
     kafka_address: str
 
-    def make(self) -> None:
+    def write(self) -> None:
         """Write the lines to stdout."""
         if not self.output.for_people:
             kafka = {"kafkaBootstrapServers": self.kafka_address} if self.kafka_address else {}
             self.output.show({"bootstrapServers": self.address, "dataDir": self.folder, **kafka})
             return
-        # One address is enough to find the others.
+        # A client discovers the other brokers from one address.
         first = self.address.split(",")[0]
         flag = "" if first == DEFAULT_ADDRESS else f" -b {shlex.quote(first)}"
         more = f"\nKafka clients connect to {self.kafka_address}." if self.kafka_address else ""
@@ -54,4 +54,4 @@ def run_embedded(loaded: LoadedConfig, announcement: Announcement) -> int:
         pass
     except DataFolderError as error:
         raise CommandError(str(error)) from None
-    return run_node(config, loaded.unread_variables, announcement.make)
+    return run_node(config, loaded.unread_variables, announcement.write)

@@ -1,12 +1,12 @@
-"""Detects when a consumer has read up to the ends that the logs had when it started. Pure."""
+"""Detects when a consumer has reached the end offsets that its partitions had at its start."""
 
 from collections.abc import Iterable, Mapping
 from typing import Protocol
 
-Place = tuple[str, int]
+from millstream_server.cli.records.positions import PartitionId
 
 
-class Placed(Protocol):
+class Positioned(Protocol):
     """The position of a record."""
 
     @property
@@ -18,39 +18,52 @@ class Placed(Protocol):
 
 
 class EndOfLog:
-    """Tracks which partitions have been read up to their ends."""
+    """Tracks which partitions have been read up to their end offsets."""
 
-    def __init__(self, ends: Mapping[Place, int] | None, starts: Mapping[Place, int]) -> None:
-        """``ends``: None to read without end. A partition that is not in ``starts`` starts at its
-        end."""
-        self._open: set[Place] | None = None
-        self._ends: Mapping[Place, int] = ends or {}
+    def __init__(
+        self, ends: Mapping[PartitionId, int] | None, starts: Mapping[PartitionId, int]
+    ) -> None:
+        """``ends`` is None to read forever. A partition that is not in ``starts`` starts at its end
+        offset."""
+        self._open: set[PartitionId] | None = None
+        self._ends: Mapping[PartitionId, int] = ends or {}
         if ends is not None:
-            self._open = {place for place, end in ends.items() if starts.get(place, end) < end}
+            self._open = {
+                partition_id
+                for partition_id, end in ends.items()
+                if starts.get(partition_id, end) < end
+            }
 
-    def passed(self, records: Iterable[Placed]) -> None:
-        """Note records that were read."""
+    def passed(self, records: Iterable[Positioned]) -> None:
+        """Update the progress with records that were read."""
         if not self._open:
             return
         for record in records:
-            place = (record.topic, record.partition)
-            if place in self._open and record.offset + 1 >= self._ends[place]:
-                self._open.discard(place)
+            partition_id = (record.topic, record.partition)
+            if partition_id in self._open and record.offset + 1 >= self._ends[partition_id]:
+                self._open.discard(partition_id)
 
     @property
-    def unfinished(self) -> frozenset[Place]:
+    def unfinished(self) -> frozenset[PartitionId]:
         """The partitions whose end has not been reached."""
         return frozenset(self._open or ())
 
-    def moved_to(self, positions: Mapping[Place, int]) -> None:
-        """Note the consumer's positions. They also pass offsets that have no record any more,
-        because compaction or retention has removed it."""
+    def moved_to(self, positions: Mapping[PartitionId, int]) -> None:
+        """Update the progress with the consumer's positions. Unlike records, positions also advance
+        over offsets that compaction or retention has removed."""
         if self._open:
-            self._open -= {place for place, at in positions.items() if at >= self._ends[place]}
+            self._open -= {
+                partition_id
+                for partition_id, at in positions.items()
+                if at >= self._ends[partition_id]
+            }
 
-    def is_reached(self, owned: Iterable[Place] | None = None) -> bool:
-        """True if the end of every partition is reached. With ``owned``, the partitions of this
-        member of a group, only those count; without any partition yet, the member keeps waiting."""
+    def is_reached(self, owned: Iterable[PartitionId] | None = None) -> bool:
+        """Return True if every partition has reached its end offset.
+
+        For a group member, ``owned`` is its assignment, and only those partitions count. A member
+        with an empty assignment keeps waiting.
+        """
         if self._open is None:
             return False
         if owned is None:

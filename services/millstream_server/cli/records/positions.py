@@ -1,10 +1,12 @@
-"""Parses the start position of ``consume``, as with ``-o`` of kcat and rpk. Pure."""
+"""Parses partition lists and start positions, as for ``-o`` of kcat and rpk."""
 
 from dataclasses import dataclass
 from typing import Literal
 
 from millstream_server.runtime.text.time_formats import parse_moment_ms
 
+# A topic name and a partition number.
+PartitionId = tuple[str, int]
 Kind = Literal["start", "end", "offset", "after_start", "before_end", "time", "stored"]
 
 _NAMES: dict[str, Kind] = {
@@ -26,9 +28,11 @@ class StartPosition:
     number: int = 0
 
     def resolve(self, beginning: int, end: int, at_time: int | None) -> int:
-        """The offset in a partition with this first and last offset. ``at_time`` is the first
-        offset at or after the requested time; None if there is no such record. Raises ValueError
-        for "stored", which only the group knows."""
+        """Return the offset in a partition with this log start offset and high watermark.
+
+        ``at_time`` is the first offset at or after the requested time, or None if there is no such
+        record. Raises ValueError for the kind "stored", which needs the group's committed offset.
+        """
         if self.kind == "start":
             return beginning
         if self.kind == "end":
@@ -41,7 +45,7 @@ class StartPosition:
             return max(end - self.number, beginning)
         if self.kind == "time":
             return end if at_time is None else at_time
-        raise ValueError("only the group knows the stored offset")
+        raise ValueError("the position 'stored' requires a consumer group")
 
 
 def parse_start(text: str, now_ms: int) -> StartPosition:
@@ -50,7 +54,7 @@ def parse_start(text: str, now_ms: int) -> StartPosition:
     stripped = text.strip()
     if stripped.lower() in _NAMES:
         return StartPosition(_NAMES[stripped.lower()])
-    if stripped.startswith(("@", "s@")):  # the latter is kcat's
+    if stripped.startswith(("@", "s@")):  # kcat writes "s@"
         return StartPosition("time", parse_moment_ms(stripped.partition("@")[2], now_ms))
     sign, digits = stripped[:1], stripped.lstrip("+-")
     if digits.isdigit() and len(stripped) - len(digits) <= 1:

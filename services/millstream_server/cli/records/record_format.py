@@ -5,7 +5,7 @@ r"""The output format of records, as with ``-f`` of kcat and rpk.
     %o offset     %s as %v   %S as %V                                %d timestamp, ISO 8601
     %e leader epoch          %% a percent sign                       \n \t \r \\ \xHH
 
-The bytes of keys and values are written unchanged. Pure.
+The bytes of keys and values are written unchanged.
 """
 
 import base64
@@ -46,12 +46,12 @@ class RecordFormat:
     """A compiled format."""
 
     def __init__(self, text: str, null: bytes = b"") -> None:
-        """``null`` is written instead of null keys and values. Raises ValueError for an unknown
-        verb."""
+        """``null`` is written for null keys and values. Raises ValueError for an unknown
+        placeholder."""
         self._pieces = _compile(text, null)
 
     def render(self, record: ReadRecord) -> bytes:
-        """The record in this format."""
+        """Format a record."""
         return b"".join([piece(record) for piece in self._pieces])
 
 
@@ -77,7 +77,7 @@ def _compile(text: str, null: bytes) -> list[Piece]:
                 pieces.append(verbs[verb])
             else:
                 known = " ".join(f"%{each}" for each in verbs)
-                raise ValueError(f"%{verb} in the format is unknown: there are {known} %%")
+                raise ValueError(f"%{verb} in the format is unknown: use one of {known} %%")
             at += 2
         elif character == "\\":
             escaped, at = _escape(text, at + 1)
@@ -112,7 +112,7 @@ def _escape(text: str, at: int) -> tuple[bytes, int]:
         except ValueError:
             raise ValueError(f"\\x{digits} is not a byte: write two hexadecimal digits") from None
     if letter not in _ESCAPES or not letter:
-        raise ValueError(f"\\{letter} is unknown: there are \\n \\t \\r \\0 \\e \\\\ and \\xHH")
+        raise ValueError(f"\\{letter} is unknown: use \\n \\t \\r \\0 \\e \\\\ or \\xHH")
     return _ESCAPES[letter], at + 1
 
 
@@ -148,8 +148,8 @@ def _verbs(null: bytes) -> dict[str, Piece]:
 
 
 def record_object(record: ReadRecord) -> dict[str, object]:
-    """The record as a JSON object. Bytes that are valid UTF-8 become text. Others are encoded as
-    base64, and their name gets the suffix "Base64", so that nothing is lost."""
+    """Convert a record to a JSON object. Valid UTF-8 becomes text. Other bytes are encoded as
+    base64, in a field whose name ends in "Base64"."""
     out: dict[str, object] = {
         "topic": record.topic,
         "partition": record.partition,

@@ -1,5 +1,5 @@
 """Converts input lines to records. A line is a key, a delimiter and a value, or a JSON object in
-the format of ``consume --format jsonl``. Pure."""
+the format of ``consume --format jsonl``."""
 
 import base64
 import binascii
@@ -11,31 +11,31 @@ from typing import Any
 Headers = tuple[tuple[str, bytes | None], ...]
 
 _KCAT_FIELDS = {"payload": "value", "ts": "timestampMs"}
-# The fields that a record keeps, and those that only say where it was read from.
+# The fields that a record keeps, and the fields that describe where it was read from.
 _FIELDS = frozenset(
     {"key", "keyBase64", "value", "valueBase64", "headers", "partition", "timestampMs"}
     | {"topic", "offset", "leaderEpoch", "tstype", "broker"}
 )
 _UNKNOWN_FIELDS_NAMED = 10
-# The limit of brokers. A larger number is in microseconds or nanoseconds.
+# Brokers reject larger timestamps, which are probably in microseconds or nanoseconds.
 _TIMESTAMP_MS_MAX = 100_000_000_000_000
 _COMPRESSED = {"gzip": b"\x1f\x8b", "zstd": b"\x28\xb5\x2f\xfd"}
 
 
 @dataclass(frozen=True)
 class LineReader:
-    """Splits lines into keys and values, as set by the flags of ``produce``."""
+    """Splits lines into keys and values, as set by the options of ``produce``."""
 
-    # Key of every record; None for no key.
+    # The key of every record, or None for no key.
     key: bytes | None = None
-    # Separates the key from the value; None: the whole line is the value.
+    # Separates the key from the value. If it is None, the whole line is the value.
     key_delimiter: bytes | None = None
     # Empty keys and values become null.
     empty_is_null: bool = False
 
     def read(self, line: bytes) -> tuple[bytes | None, bytes | None]:
-        """Key and value of a line, which may end with a line feed. If it does not contain the
-        delimiter, the whole line is the value."""
+        """Return the key and the value of a line, which may end with a line feed. If the line does
+        not contain the delimiter, the whole line is the value."""
         text = line.removesuffix(b"\n")
         key, value = self.key, text
         if self.key_delimiter is not None:
@@ -55,15 +55,16 @@ class JsonReader:
         self._unknown: dict[str, None] = {}
 
     def read(self, line: bytes) -> dict[str, Any] | None:
-        """The arguments of ``Producer.send``; None for a blank line. Raises ValueError."""
+        """Return the arguments of ``Producer.send``, or None for a blank line. Raises
+        ValueError."""
         if not line.strip():
             return None
         found = _json_object(line)
         if "value" not in found and "valueBase64" not in found:
             if "payload" not in found:
                 raise ValueError(
-                    'it has no field "value" (write "value": null for a tombstone, or leave out -J '
-                    "to send each line as it is)"
+                    'it has no field "value" (write "value": null for a tombstone, or omit -J '
+                    "to send each line unchanged)"
                 )
             found = _from_kcat(found)
         headers = found.get("headers") or []
@@ -90,12 +91,12 @@ class JsonReader:
         return record
 
     def notes(self) -> Iterator[str]:
-        """Sentences about the parts of the input that the records do not keep."""
+        """Yield a note for each kind of input that the records did not keep."""
         if self._untimed:
             yield f"records with a negative timestamp got the current time: {self._untimed}"
         if self._unknown:
             names = ", ".join(list(self._unknown)[:_UNKNOWN_FIELDS_NAMED])
-            yield f"ignored unknown fields: {names}; without -J, each line is sent as it is"
+            yield f"ignored unknown fields: {names}; without -J, each line is sent unchanged"
 
 
 def _json_object(line: bytes) -> dict[str, Any]:

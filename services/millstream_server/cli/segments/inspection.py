@@ -1,7 +1,7 @@
-"""Checks a segment file offline, batch by batch. Pure.
+"""Verifies a segment file batch by batch, without I/O.
 
-Checks the format of each batch, both checksums, the order of the offsets and, optionally, that the
-payload can be decompressed and has as many records as the header says.
+It checks the format of each batch, both checksums and the order of the offsets. Optionally it also
+checks that the payload can be decompressed and has as many records as the header states.
 """
 
 from collections.abc import Iterator
@@ -25,12 +25,12 @@ from millstream_server.storage.batches.payloads import columns_of, uncompressed
 class InspectedBatch:
     """A batch of a segment file, or the unreadable rest of the file."""
 
-    # Start and end of its frame in the file, bytes.
+    # The byte positions of the start and the end of the batch's frame.
     position: int
     end: int
-    # None: nothing after ``position`` can be read.
+    # None if the file is unreadable from ``position`` on.
     header: BatchHeader | None
-    # What is wrong; empty if nothing is.
+    # A description of the corruption; empty if the batch is valid.
     problem: str = ""
     # None unless the payload was decoded.
     records: Columns | None = None
@@ -39,9 +39,11 @@ class InspectedBatch:
 def inspect_segment(
     data: memoryview, *, decode: bool, gaps_allowed: bool = False, first_offset: int | None = None
 ) -> Iterator[InspectedBatch]:
-    """Yield every batch. ``decode``: decode the payloads too. ``gaps_allowed``: offsets may be
-    missing after compaction. ``first_offset``: the offset in the file's name. Stops at the first
-    unreadable position, because the start of the next batch is unknown then."""
+    """Yield the batches of a segment, up to the first unreadable frame.
+
+    ``decode`` also decodes the payloads. ``gaps_allowed`` accepts missing offsets, as in a
+    compacted log. ``first_offset`` is the base offset in the file's name.
+    """
     position = 0
     expected = first_offset
     while position < len(data):

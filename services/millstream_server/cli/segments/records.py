@@ -1,4 +1,4 @@
-"""Decodes the records of a batch from a segment file. Pure."""
+"""Decodes the records of a batch from a segment file."""
 
 from collections.abc import Iterator
 from typing import NamedTuple
@@ -20,7 +20,7 @@ class StoredRecord(NamedTuple):
 
 
 def batch_records(batch: InspectedBatch) -> Iterator[StoredRecord]:
-    """The records of a decoded batch, none if it could not be decoded."""
+    """Yield the records of a batch, or nothing if its payload was not decoded."""
     header, columns = batch.header, batch.records
     if header is None or columns is None:
         return

@@ -25,7 +25,7 @@ def test_exit_codes_are_64_and_the_grpc_code(error: millstream.MillstreamError, 
 def test_every_sentence_is_one_line_that_says_what_to_do():
     error = millstream.UnknownTopicError("topic 'x' does not exist\n")
     assert sentence_of(error, "a:1") == (
-        "topic 'x' does not exist; `millstream topic list` shows them, "
+        "topic 'x' does not exist; `millstream topic list` lists the topics, and "
         "`millstream topic create` creates one"
     )
     assert "start one with `millstream up`" in sentence_of(millstream.UnavailableError(""), "a:1")

@@ -26,8 +26,8 @@ def test_no_command_shows_the_help_and_is_a_usage_error(capsys: pytest.CaptureFi
         (["topic", "create"], "missing argument"),
         (["consume", "t", "-o", "middle"], "is not a position"),
         (["consume", "t", "-f", "%q"], "%q in the format is unknown"),
-        (["consume", "t", "-p", "0", "-g", "g"], "-p and -g exclude each other"),
-        (["produce", "t", "-z", "brotli"], "there are none, gzip, snappy, lz4, zstd"),
+        (["consume", "t", "-p", "0", "-g", "g"], "-p cannot be combined with -g"),
+        (["produce", "t", "-z", "brotli"], "use one of none, gzip, snappy, lz4, zstd"),
         (["produce", "t", "--acks", "2"], "use all, 1 or 0"),
         (["produce", "t", "-H", "=x"], "name=value"),
         (["group", "reset", "g"], "exactly one of --to-earliest"),
@@ -35,7 +35,7 @@ def test_no_command_shows_the_help_and_is_a_usage_error(capsys: pytest.CaptureFi
         (["topic", "alter-config", "t"], "nothing to change"),
         (["topic", "list", "-X", "novalue"], "-X key=value"),
         (["serve", "-X", "node.idd=3"], "did you mean 'node.id'"),
-        (["completion", "tcsh"], "there are bash, zsh, fish"),
+        (["completion", "tcsh"], "use one of bash, zsh, fish"),
     ],
 )
 def test_wrong_use_is_one_sentence_and_exit_code_2(

@@ -79,15 +79,15 @@ def test_partitions_are_reassigned_and_reassignments_are_listed(
 @pytest.mark.parametrize(
     ("arguments", "words"),
     [
-        (["elect"], "name partitions"),
-        (["elect", "a", "--all"], "name partitions"),
+        (["elect"], "either partitions or --all"),
+        (["elect", "a", "--all"], "either partitions or --all"),
         (["elect", "a:0", "--replica", "1"], "--unclean"),
         (["elect", "a:x"], "topic:number"),
-        (["reassign", "a"], "name partitions"),
-        (["reassign", "a", "--to", "1", "--cancel"], "name partitions"),
-        (["reassign", "--cancel"], "name partitions"),
-        (["reassign", "a", "--to", "1,b"], "broker ids"),
-        (["reassign", "a", "--to", "1", "--balance"], "--balance chooses"),
+        (["reassign", "a"], "specify partitions"),
+        (["reassign", "a", "--to", "1", "--cancel"], "specify partitions"),
+        (["reassign", "--cancel"], "specify partitions"),
+        (["reassign", "a", "--to", "1,b"], "broker IDs"),
+        (["reassign", "a", "--to", "1", "--balance"], "--balance cannot be combined"),
     ],
 )
 def test_wrong_usage_is_reported(run: Run, arguments: list[str], words: str) -> None:
