@@ -37,6 +37,7 @@ WITH_ONE_NODE = (
     "README.md",
     "docs/browsers.md",
     "docs/clients.md",
+    "docs/command-line.md",
     "docs/configuration.md",
     "docs/grpc-cli.md",
     "docs/kafka.md",

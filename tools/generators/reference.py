@@ -1,9 +1,11 @@
-"""Writes the reference pages of docs/ from the descriptions in the code: configuration, metrics and
-the errors of the SDK. ``make reference``; ``check_reference`` finds what is stale."""
+"""Generates the reference pages of docs/ from the descriptions in the code: settings, metrics,
+commands and the SDK's errors. Run it with ``make reference``. ``check_reference`` finds stale
+pages."""
 
 import re
 import ssl
 import tempfile
+import textwrap
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, fields
 from pathlib import Path
@@ -11,12 +13,16 @@ from typing import Any
 
 import annotated_types
 import grpc
+import typer
 from prometheus_client.parser import text_string_to_metric_families
 
 import millstream
 from millstream import Admin, Consumer, MillstreamError, NewTopic, Producer
 from millstream._client.config import CLIENTS, SYNONYMS, ClientConfig, dotted
 from millstream_metadata.topic_config import TOPIC_CONFIG_KEYS
+from millstream_server.cli import help as command_help
+from millstream_server.cli.invocation.invocation import CONNECTION_SECTION, GENERAL_SECTION
+from millstream_server.cli.main import PROGRAM, app
 from millstream_server.local_cluster import LocalCluster
 from millstream_server.node.config import NodeConfig
 from tests.cluster.replicated import wait_until
@@ -48,7 +54,7 @@ def table(titles: Iterable[str], rows: Iterable[Iterable[str]]) -> str:
 
 
 def number(key: str, value: float) -> str:
-    """A value of a key; what is long has its size or time in words beside it."""
+    """Format the value of a setting. A large size or duration is followed by a readable form."""
     steps = BYTES if SIZES.search(key) else TIMES if key.endswith(".ms") else ()
     for size, unit in steps:
         if value >= size and value % size == 0:
@@ -125,7 +131,7 @@ Settings have Kafka's names where the meaning is the same. An unknown setting ca
 
 A node reads its settings from these sources, in order of precedence:
 
-1. the command line: `-X KEY=VALUE`, or an option that `millstream serve --help` lists
+1. the command line: `-X KEY=VALUE`, or an option of [`millstream serve`](command-line-reference.md#millstream-serve)
 2. the environment: `node.id` is `MILLSTREAM_NODE__ID` or `MILLSTREAM_NODE_ID`
 3. the file named by `--config`: TOML, or a Java properties file if its name ends in `.properties`
 4. the default
@@ -172,7 +178,7 @@ In Python, pass a setting as a keyword argument (`linger_ms=5`), or under its do
 # -- metrics ---------------------------------------------------------------------------------------
 @dataclass
 class Family:
-    """What the processes of a cluster tell about one metric."""
+    """A metric, as the nodes of a cluster report it."""
 
     kind: str
     text: str
@@ -181,7 +187,8 @@ class Family:
 
 
 def serve_everything(folder: Path) -> Iterator[tuple[str, str]]:
-    """(role, metrics) of each process of a small cluster that met everything that is counted."""
+    """Yield the role and the metrics of each node of a small cluster, after a workload that makes
+    every metric appear."""
     authority = Authority(folder / "authority")
     ids = "reference"
     tls = {node_id: authority.node(ids, node_id) for node_id in (1, 2, 3)}
@@ -222,7 +229,7 @@ def serve_everything(folder: Path) -> Iterator[tuple[str, str]]:
 
 
 def call_as_a_node(address: str, client: dict[str, str]) -> None:
-    """Call what only nodes may call, to be refused and counted."""
+    """Call an internal RPC with a client certificate, so that a rejected request is counted."""
     read = [
         Path(client[f"ssl.{name}.location"]).read_bytes() for name in ("ca", "key", "certificate")
     ]
@@ -236,7 +243,7 @@ def call_as_a_node(address: str, client: dict[str, str]) -> None:
 
 
 def call_as_a_kafka_client(address: str, client: dict[str, str]) -> None:
-    """Send a request to the Kafka port, to have it counted."""
+    """Send a request to the Kafka port, so that a Kafka request is counted."""
     tls = ssl.create_default_context(cafile=client["ssl.ca.location"])
     tls.load_cert_chain(client["ssl.certificate.location"], client["ssl.key.location"])
     with KafkaAdmin(address, tls=tls) as admin:
@@ -300,6 +307,68 @@ consumer group.
 {chr(10).join(sections)}"""
 
 
+# -- command line ----------------------------------------------------------------------------------
+def leaf_commands(group: Any, path: str) -> Iterator[tuple[str, Any]]:
+    """Yield each command that has no subcommands, with its full name."""
+    for name, command in command_help.subcommands(group).items():
+        if command_help.subcommands(command):
+            yield from leaf_commands(command, f"{path} {name}")
+        else:
+            yield f"{path} {name}", command
+
+
+def parameter_table(entries: Iterable[command_help.Entry], title: str = "option") -> str:
+    return table((title, "meaning"), ((f"`{term}`", text) for term, text in entries))
+
+
+def command_section(path: str, command: Any) -> str:
+    blocks = [f"## {path}\n", f"```text\n{command_help.usage(command, path)}\n```\n"]
+    blocks += (
+        f"```text\n{textwrap.dedent(text)}\n```\n" if text.startswith(" ") else f"{text}\n"
+        for text in command_help.paragraphs(command)
+    )
+    sections = command_help.sections(command)
+    if entries := [*sections.get("Arguments", ()), *sections.get("Options", ())]:
+        title = "argument or option" if "Arguments" in sections else "option"
+        blocks.append(parameter_table(entries, title))
+    return "\n".join(blocks)
+
+
+def command_line() -> str:
+    commands = dict(leaf_commands(typer.main.get_command(app), PROGRAM))
+    index = (
+        (
+            f"[`{path.removeprefix(f'{PROGRAM} ')}`](#{path.replace(' ', '-')})",
+            command_help.paragraphs(command)[0],
+        )
+        for path, command in commands.items()
+    )
+    *local, last_local = (
+        f"`{path.removeprefix(f'{PROGRAM} ')}`"
+        for path, command in commands.items()
+        if CONNECTION_SECTION not in command_help.sections(command)
+    )
+    common = command_help.sections(commands[f"{PROGRAM} health"])
+    return f"""\
+# Command-line reference
+
+{NOTE}
+
+This page lists every command with the text of its `--help`. For an introduction and the exit codes, see
+[The command line](command-line.md).
+
+{table(("command", "purpose"), index)}
+## Common options
+
+Every command accepts these options:
+
+{parameter_table(common[GENERAL_SECTION])}
+Every command except {", ".join(local)} and {last_local} connects to a cluster, and also accepts these options:
+
+{parameter_table(common[CONNECTION_SECTION])}
+{chr(10).join(command_section(path, command) for path, command in commands.items())}"""
+
+
 # -- errors of the SDK -----------------------------------------------------------------------------
 def errors() -> str:
     rows = []
@@ -333,7 +402,7 @@ def option_type(one: Any) -> str:
 
 
 def options() -> str:
-    """The keyword arguments of the clients, for editors and type checkers."""
+    """Return the module that declares the clients' keyword arguments for type checkers."""
     classes = []
     for name, table in (("", ClientConfig), *((k.title(), t) for k, t in CLIENTS.items())):
         common = {one.name for one in fields(ClientConfig)} if name else set()
@@ -360,17 +429,18 @@ MARKS = ("<!-- errors: written by `make reference` -->\n", "<!-- end of errors -
 
 
 def with_errors(page: str) -> str:
-    """The page of clients with the table as the code has it."""
+    """Return the Python page with an up-to-date table of errors."""
     before, rest = page.split(MARKS[0])
     return f"{before}{MARKS[0]}\n{errors()}\n{MARKS[1]}{rest.split(MARKS[1])[1]}"
 
 
 def pages() -> dict[Path, str]:
-    """What should stand in each page that is written from the code."""
+    """Return the expected content of each generated file."""
     clients = DOCS / "clients.md"
     return {
         DOCS / "configuration.md": configuration(),
         DOCS / "metrics.md": metrics(),
+        DOCS / "command-line-reference.md": command_line(),
         clients: with_errors(clients.read_text(encoding="utf-8")),
         OPTIONS: options(),
     }
