@@ -1,6 +1,6 @@
 """Admin flows for the cluster and its nodes."""
 
-from millstream._admin.flow import Ask, Flow, RequestSession
+from millstream._admin.operation import Operation
 from millstream._admin.topics import LINEARIZABLE
 from millstream._admin.types import (
     BrokerInfo,
@@ -13,29 +13,29 @@ from millstream._client.cluster import node_from_proto
 from millstream.v1 import metadata_service_pb2 as pb
 
 
-def describe_cluster() -> Flow[ClusterDescription]:
+async def describe_cluster(operation: Operation) -> ClusterDescription:
     """The nodes and the controller."""
-    answer = yield Ask(methods.DESCRIBE_CLUSTER, pb.DescribeClusterRequest())
+    response = await operation.call(methods.DESCRIBE_CLUSTER, pb.DescribeClusterRequest())
     return ClusterDescription(
-        answer.cluster_id,
-        answer.controller_id if answer.HasField("controller_id") else None,
-        answer.controller_epoch,
-        tuple(map(node_from_proto, answer.nodes)),
-        answer.version,
+        response.cluster_id,
+        response.controller_id if response.HasField("controller_id") else None,
+        response.controller_epoch,
+        tuple(map(node_from_proto, response.nodes)),
+        response.version,
     )
 
 
-def unregister_node(session: RequestSession, node_id: int) -> Flow[None]:
+async def unregister_node(operation: Operation, node_id: int) -> None:
     """Remove the registration of a node."""
-    yield from session.write(
+    await operation.write(
         methods.UNREGISTER_NODE,
         lambda request_id: pb.UnregisterNodeRequest(request_id=request_id, node_id=node_id),
     )
 
 
-def describe_quorum() -> Flow[QuorumDescription]:
+async def describe_quorum(operation: Operation) -> QuorumDescription:
     """The metadata quorum."""
-    answer = yield Ask(methods.DESCRIBE_QUORUM, pb.DescribeQuorumRequest())
+    response = await operation.call(methods.DESCRIBE_QUORUM, pb.DescribeQuorumRequest())
     nodes = tuple(
         QuorumNodeInfo(
             node.node_id,
@@ -45,19 +45,19 @@ def describe_quorum() -> Flow[QuorumDescription]:
             node.connected,
             node.version,
         )
-        for node in answer.nodes
+        for node in response.nodes
     )
-    leader_id = answer.leader_id if answer.HasField("leader_id") else None
-    return QuorumDescription(leader_id, answer.term, answer.commit_index, nodes)
+    leader_id = response.leader_id if response.HasField("leader_id") else None
+    return QuorumDescription(leader_id, response.term, response.commit_index, nodes)
 
 
-def describe_brokers() -> Flow[list[BrokerInfo]]:
+async def describe_brokers(operation: Operation) -> list[BrokerInfo]:
     """The brokers with the number of partitions they hold, sorted by id."""
-    answer = yield Ask(
+    response = await operation.call(
         methods.DESCRIBE_CLUSTER,
         pb.DescribeClusterRequest(consistency=LINEARIZABLE, include_loads=True),
     )
-    loads = {load.node_id: load for load in answer.loads}
+    loads = {load.node_id: load for load in response.loads}
     return [
         BrokerInfo(
             node,
@@ -65,25 +65,25 @@ def describe_brokers() -> Flow[list[BrokerInfo]]:
             loads[node.node_id].replica_count,
             loads[node.node_id].out_of_sync_count,
         )
-        for node in map(node_from_proto, answer.nodes)
+        for node in map(node_from_proto, response.nodes)
         if node.is_broker and node.node_id in loads
     ]
 
 
-def decommission_broker(session: RequestSession, node_id: int, cancel: bool) -> Flow[int]:
+async def decommission_broker(operation: Operation, node_id: int, cancel: bool) -> int:
     """Start or cancel the decommissioning of a broker; returns how many replicas it has."""
-    answer = yield from session.write(
+    response = await operation.write(
         methods.DECOMMISSION_BROKER,
         lambda request_id: pb.DecommissionBrokerRequest(
             request_id=request_id, node_id=node_id, cancel=cancel
         ),
     )
-    return int(answer.replica_count)
+    return response.replica_count
 
 
-def drain_broker(session: RequestSession, node_id: int) -> Flow[None]:
+async def drain_broker(operation: Operation, node_id: int) -> None:
     """Move leaderships and coordinator shards away from a node."""
-    yield from session.write(
+    await operation.write(
         methods.DRAIN_BROKER,
         lambda request_id: pb.DrainBrokerRequest(request_id=request_id, node_id=node_id),
     )

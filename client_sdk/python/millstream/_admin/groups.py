@@ -2,8 +2,8 @@
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from millstream._admin.flow import Ask, Flow, for_each, raise_failures
-from millstream._admin.logs import list_offsets
+from millstream._admin.offsets import list_offsets
+from millstream._admin.operation import Operation, for_each, raise_failures
 from millstream._admin.types import (
     GroupChange,
     GroupDescription,
@@ -37,58 +37,56 @@ _REASONS = {
 _STATES = {name: number for number, name in _STATE_NAMES.items()}
 
 
-def list_groups(states: Iterable[str]) -> Flow[list[GroupListing]]:
+async def list_groups(operation: Operation, states: Iterable[str]) -> list[GroupListing]:
     """The groups of all coordinators, sorted by id."""
     wanted = [_STATES[state.lower()] for state in states]
-    cluster = yield Ask(methods.DESCRIBE_CLUSTER, metadata.DescribeClusterRequest())
+    cluster = await operation.call(methods.DESCRIBE_CLUSTER, metadata.DescribeClusterRequest())
     coordinators = [
         node
         for node in map(node_from_proto, cluster.nodes)
         if "coordinator" in node.roles and not node.fenced
     ]
 
-    def ask(node: NodeInfo) -> Flow[list[GroupListing]]:
-        answer = yield Ask(
+    async def query(node: NodeInfo) -> list[GroupListing]:
+        response = await operation.call(
             methods.LIST_GROUPS, pb.ListGroupsRequest(states=wanted), address=node.address
         )
         return [
             GroupListing(
                 group.group_id, _STATE_NAMES.get(group.state, ""), group.member_count, node.node_id
             )
-            for group in answer.groups
+            for group in response.groups
         ]
 
-    found = yield from for_each(coordinators, ask)
+    found = await for_each(coordinators, query)
     return sorted(
         {group.group_id: group for of_node in found for group in of_node}.values(),
         key=lambda group: group.group_id,
     )
 
 
-def describe_groups(group_ids: Iterable[str]) -> Flow[list[GroupDescription]]:
+async def describe_groups(operation: Operation, group_ids: Iterable[str]) -> list[GroupDescription]:
     """The groups with their members, in the order of ``group_ids``."""
 
-    def describe(group_id: str) -> Flow[GroupDescription]:
-        found = yield Ask(
+    async def describe(group_id: str) -> GroupDescription:
+        found = await operation.call(
             methods.FIND_COORDINATOR, metadata.FindCoordinatorRequest(group_id=group_id)
         )
-        answer = yield Ask(
-            methods.DESCRIBE_GROUP,
-            pb.DescribeGroupRequest(group_id=group_id),
-            group_id=group_id,
+        response = await operation.call_group(
+            group_id, methods.DESCRIBE_GROUP, pb.DescribeGroupRequest(group_id=group_id)
         )
         return GroupDescription(
-            answer.group_id,
-            _STATE_NAMES.get(answer.state, ""),
-            answer.group_epoch,
-            answer.assignor,
-            tuple(map(_member, answer.members)),
-            answer.shard,
+            response.group_id,
+            _STATE_NAMES.get(response.state, ""),
+            response.group_epoch,
+            response.assignor,
+            tuple(map(_member, response.members)),
+            response.shard,
             node_from_proto(found.node),
-            tuple(map(_change, answer.history)),
+            tuple(map(_change, response.history)),
         )
 
-    return (yield from for_each(group_ids, describe))
+    return await for_each(group_ids, describe)
 
 
 def _member(member: pb.GroupMember) -> MemberDescription:
@@ -121,13 +119,15 @@ def _flat(owned: Iterable[pb.TopicPartitions]) -> tuple[TopicPartition, ...]:
     )
 
 
-def delete_groups(group_ids: Iterable[str]) -> Flow[None]:
+async def delete_groups(operation: Operation, group_ids: Iterable[str]) -> None:
     """Delete groups with their offsets."""
 
-    def delete(group_id: str) -> Flow[None]:
-        yield Ask(methods.DELETE_GROUP, pb.DeleteGroupRequest(group_id=group_id), group_id=group_id)
+    async def delete(group_id: str) -> None:
+        await operation.call_group(
+            group_id, methods.DELETE_GROUP, pb.DeleteGroupRequest(group_id=group_id)
+        )
 
-    yield from for_each(group_ids, delete)
+    await for_each(group_ids, delete)
 
 
 def _by_topic(partitions: Iterable[TopicPartition]) -> list[pb.TopicPartitions]:
@@ -137,17 +137,17 @@ def _by_topic(partitions: Iterable[TopicPartition]) -> list[pb.TopicPartitions]:
     return [pb.TopicPartitions(topic=topic, partitions=of) for topic, of in numbers.items()]
 
 
-def list_group_offsets(
-    group_id: str, partitions: Iterable[TopicPartition] | None
-) -> Flow[dict[TopicPartition, GroupOffset]]:
+async def list_group_offsets(
+    operation: Operation, group_id: str, partitions: Iterable[TopicPartition] | None
+) -> dict[TopicPartition, GroupOffset]:
     """The committed offsets, without partitions that have none."""
     wanted = _by_topic(partitions or ())
     if partitions is not None and not wanted:
         return {}
-    answer = yield Ask(
+    response = await operation.call_group(
+        group_id,
         methods.FETCH_OFFSETS,
         pb.FetchOffsetsRequest(group_id=group_id, partitions=wanted),
-        group_id=group_id,
     )
     return {
         TopicPartition(entry.topic, entry.partition): GroupOffset(
@@ -159,34 +159,32 @@ def list_group_offsets(
             entry.commit_timestamp_ms,
             entry.generation,
         )
-        for entry in answer.offsets
+        for entry in response.offsets
     }
 
 
-def alter_group_offsets(
-    group_id: str, offsets: Mapping[TopicPartition, int | OffsetAndMetadata]
-) -> Flow[None]:
+async def alter_group_offsets(
+    operation: Operation, group_id: str, offsets: Mapping[TopicPartition, int | OffsetAndMetadata]
+) -> None:
     """Set committed offsets, forward or backward."""
     commits = []
     for (topic, number), wanted in offsets.items():
-        place = OffsetAndMetadata(wanted) if isinstance(wanted, int) else wanted
+        commit = OffsetAndMetadata(wanted) if isinstance(wanted, int) else wanted
         commits.append(
             pb.OffsetCommit(
                 topic=topic,
                 partition=number,
-                offset=place.offset,
-                leader_epoch=place.leader_epoch,
-                metadata=place.metadata,
+                offset=commit.offset,
+                leader_epoch=commit.leader_epoch,
+                metadata=commit.metadata,
             )
         )
     if not commits:
         return
-    answer = yield Ask(
-        methods.RESET_OFFSETS,
-        pb.ResetOffsetsRequest(group_id=group_id, offsets=commits),
-        group_id=group_id,
+    response = await operation.call_group(
+        group_id, methods.RESET_OFFSETS, pb.ResetOffsetsRequest(group_id=group_id, offsets=commits)
     )
-    _raise_failed(answer.results)
+    _raise_failed(response.results)
 
 
 def _raise_failed(results: Sequence[pb.OffsetCommitResult]) -> None:
@@ -200,29 +198,31 @@ def _raise_failed(results: Sequence[pb.OffsetCommitResult]) -> None:
     raise_failures(failures)
 
 
-def reset_group_offsets(
-    group_id: str, wanted: Mapping[TopicPartition, OffsetSpec | int]
-) -> Flow[dict[TopicPartition, int]]:
+async def reset_group_offsets(
+    operation: Operation, group_id: str, wanted: Mapping[TopicPartition, OffsetSpec | int]
+) -> dict[TopicPartition, int]:
     """Set committed offsets, after looking up those that are an ``OffsetSpec``; returns them."""
-    looked_up = {place: spec for place, spec in wanted.items() if isinstance(spec, OffsetSpec)}
-    found = yield from list_offsets(looked_up)
-    offsets = {place: spec for place, spec in wanted.items() if isinstance(spec, int)}
-    beyond = {place: OffsetSpec.latest() for place, info in found.items() if info.offset is None}
-    ends = yield from list_offsets(beyond)
-    for place, info in {**found, **ends}.items():
+    looked_up = {tp: spec for tp, spec in wanted.items() if isinstance(spec, OffsetSpec)}
+    found = await list_offsets(operation, looked_up)
+    offsets = {tp: spec for tp, spec in wanted.items() if isinstance(spec, int)}
+    beyond = {tp: OffsetSpec.latest() for tp, info in found.items() if info.offset is None}
+    ends = await list_offsets(operation, beyond)
+    for tp, info in {**found, **ends}.items():
         if info.offset is None:
-            raise OffsetNotAvailableError(f"the end of {place.topic}-{place.partition} is unknown")
-        offsets[place] = info.offset
-    yield from alter_group_offsets(group_id, dict(offsets))
+            raise OffsetNotAvailableError(f"the end of {tp.topic}-{tp.partition} is unknown")
+        offsets[tp] = info.offset
+    await alter_group_offsets(operation, group_id, dict(offsets))
     return offsets
 
 
-def delete_group_offsets(group_id: str, partitions: Iterable[TopicPartition]) -> Flow[None]:
+async def delete_group_offsets(
+    operation: Operation, group_id: str, partitions: Iterable[TopicPartition]
+) -> None:
     """Delete committed offsets."""
     wanted = _by_topic(partitions)
     if wanted:
-        yield Ask(
+        await operation.call_group(
+            group_id,
             methods.DELETE_OFFSETS,
             pb.DeleteOffsetsRequest(group_id=group_id, partitions=wanted),
-            group_id=group_id,
         )

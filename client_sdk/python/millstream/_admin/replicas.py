@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-from millstream._admin.flow import Ask, Flow, RequestSession, raise_failures
+from millstream._admin.operation import Operation, raise_failures
 from millstream._admin.topics import LINEARIZABLE, list_topics, resolve
 from millstream._admin.types import PartitionReassignments, ReassignmentInfo
 from millstream._client import methods
@@ -21,123 +21,127 @@ _PAGE_SIZE = 1_000
 Targets = Mapping[TopicPartition, "Sequence[int] | int | None"]
 
 
-def elect_leaders(
-    session: RequestSession,
+async def elect_leaders(
+    operation: Operation,
     kind: str,
     partitions: Mapping[TopicPartition, int | None] | Iterable[TopicPartition] | None,
-) -> Flow[dict[TopicPartition, int]]:
+) -> dict[TopicPartition, int]:
     """Elect leaders for these partitions (None: for all that need it); returns the leaders."""
     if kind not in _KINDS:
         raise InvalidRequestError(f"kind {kind!r} is neither preferred nor unclean")
     if partitions is None:
-        return (yield from _elect_all(session, kind))
+        return await _elect_all(operation, kind)
     chosen = partitions if isinstance(partitions, Mapping) else dict.fromkeys(partitions)
-    ids = yield from _topic_ids(chosen)
+    ids = await _topic_ids(operation, chosen)
     elected: dict[TopicPartition, int] = {}
     failures: dict[TopicPartition, MillstreamError] = {}
     for batch in _batches(list(chosen.items())):
         targets = [
-            pb.ElectionTarget(topic_id=ids[place.topic], partition=place.partition, replica_id=one)
-            for place, one in batch
+            pb.ElectionTarget(topic_id=ids[tp.topic], partition=tp.partition, replica_id=one)
+            for tp, one in batch
         ]
-        answer = yield from _elect(session, kind, targets)
-        for (place, _), result in zip(batch, answer.results, strict=True):
+        response = await _elect(operation, kind, targets)
+        for (tp, _), result in zip(batch, response.results, strict=True):
             # The preferred replica is the leader already: that is a success.
             done = (
                 kind == "preferred" and result.error == errors_pb2.ERROR_REASON_ELECTION_NOT_NEEDED
             )
             if result.error and not done:
-                failures[place] = from_reason(result.error, result.message, result.retry)
+                failures[tp] = from_reason(result.error, result.message, result.retry)
             else:
-                elected[place] = result.leader_id
+                elected[tp] = result.leader_id
     raise_failures(failures)
     return elected
 
 
-def _elect_all(session: RequestSession, kind: str) -> Flow[dict[TopicPartition, int]]:
+async def _elect_all(operation: Operation, kind: str) -> dict[TopicPartition, int]:
     elected: dict[TopicPartition, int] = {}
     names: dict[bytes, str] = {}
     while True:
-        answer = yield from _elect(session, kind, [])
-        if not {result.topic_id for result in answer.results} <= names.keys():
-            topics = yield from list_topics(include_internal=True)
+        response = await _elect(operation, kind, [])
+        if not {result.topic_id for result in response.results} <= names.keys():
+            topics = await list_topics(operation, include_internal=True)
             names = {topic.topic_id: topic.name for topic in topics}
-        for result in answer.results:
+        for result in response.results:
             if result.topic_id in names:  # otherwise it has been deleted
-                place = TopicPartition(names[result.topic_id], result.partition)
-                elected[place] = result.leader_id
+                tp = TopicPartition(names[result.topic_id], result.partition)
+                elected[tp] = result.leader_id
         # If nothing changed, another call will not change anything either.
-        if not answer.remaining or not answer.results:
+        if not response.remaining or not response.results:
             return elected
 
 
-def _elect(session: RequestSession, kind: str, targets: list[pb.ElectionTarget]) -> Flow[Any]:
-    return (
-        yield from session.write(
-            methods.ELECT_LEADERS,
-            lambda request_id: pb.ElectLeadersRequest(
-                request_id=request_id, kind=_KINDS[kind], partitions=targets
-            ),
-        )
+async def _elect(
+    operation: Operation, kind: str, targets: list[pb.ElectionTarget]
+) -> pb.ElectLeadersResponse:
+    return await operation.write(
+        methods.ELECT_LEADERS,
+        lambda request_id: pb.ElectLeadersRequest(
+            request_id=request_id, kind=_KINDS[kind], partitions=targets
+        ),
     )
 
 
-def alter_partition_reassignments(
-    session: RequestSession,
+async def alter_partition_reassignments(
+    operation: Operation,
     targets: Targets,
     throttle_bytes_per_s: int | None,
     validate_only: bool,
-) -> Flow[dict[TopicPartition, tuple[int, ...]]]:
+) -> dict[TopicPartition, tuple[int, ...]]:
     """Move partitions, or cancel moves; returns the final replicas."""
-    ids = yield from _topic_ids(targets)
+    ids = await _topic_ids(operation, targets)
     replicas: dict[TopicPartition, tuple[int, ...]] = {}
     failures: dict[TopicPartition, MillstreamError] = {}
     # Without targets, still send a request for the throttle.
     for batch in _batches(list(targets.items())) or [[]]:
         request = pb.AlterPartitionReassignmentsRequest(
-            partitions=[_reassignment(ids[place.topic], place, target) for place, target in batch],
+            partitions=[_reassignment(ids[tp.topic], tp, target) for tp, target in batch],
             throttle_bytes_per_s=throttle_bytes_per_s,
             validate_only=validate_only,
         )
-        answer = yield from _reassign(session, request)
-        for (place, _), result in zip(batch, answer.results, strict=True):
+        response = await _reassign(operation, request)
+        for (tp, _), result in zip(batch, response.results, strict=True):
             if result.error:
-                failures[place] = from_reason(result.error, result.message, result.retry)
+                failures[tp] = from_reason(result.error, result.message, result.retry)
             else:
-                replicas[place] = tuple(result.replica_ids)
+                replicas[tp] = tuple(result.replica_ids)
     raise_failures(failures)
     return replicas
 
 
-def _reassign(session: RequestSession, request: pb.AlterPartitionReassignmentsRequest) -> Flow[Any]:
+async def _reassign(
+    operation: Operation, request: pb.AlterPartitionReassignmentsRequest
+) -> pb.AlterPartitionReassignmentsResponse:
     def numbered(request_id: pb.RequestId) -> pb.AlterPartitionReassignmentsRequest:
         request.request_id.CopyFrom(request_id)
         return request
 
-    return (yield from session.write(methods.ALTER_PARTITION_REASSIGNMENTS, numbered))
+    return await operation.write(methods.ALTER_PARTITION_REASSIGNMENTS, numbered)
 
 
 def _reassignment(
-    topic_id: bytes, place: TopicPartition, target: Sequence[int] | int | None
+    topic_id: bytes, tp: TopicPartition, target: Sequence[int] | int | None
 ) -> pb.PartitionReassignment:
-    message = pb.PartitionReassignment(topic_id=topic_id, partition=place.partition)
+    message = pb.PartitionReassignment(topic_id=topic_id, partition=tp.partition)
     if isinstance(target, int):
         message.replication_factor = target
     elif target is not None:
         message.replica_ids.extend(target)
     if target is not None and not message.replication_factor and not message.replica_ids:
-        raise InvalidRequestError(f"{place.topic}-{place.partition} cannot have no replicas")
+        raise InvalidRequestError(f"{tp.topic}-{tp.partition} cannot have no replicas")
     return message
 
 
-def list_partition_reassignments(topics: Iterable[str]) -> Flow[PartitionReassignments]:
+async def list_partition_reassignments(
+    operation: Operation, topics: Iterable[str]
+) -> PartitionReassignments:
     """The partitions that are being moved, of these topics (by default of all)."""
     wanted = list(topics)
-    ids = yield from _topic_ids([TopicPartition(name, 0) for name in wanted])
+    ids = await _topic_ids(operation, [TopicPartition(name, 0) for name in wanted])
     found: list[ReassignmentInfo] = []
     token = ""
     while True:
-        answer = yield Ask(
+        response = await operation.call(
             methods.LIST_PARTITION_REASSIGNMENTS,
             pb.ListPartitionReassignmentsRequest(
                 topic_ids=[ids[name] for name in wanted],
@@ -155,18 +159,20 @@ def list_partition_reassignments(topics: Iterable[str]) -> Flow[PartitionReassig
                 tuple(one.removing_replica_ids),
                 tuple(one.in_sync_replica_ids),
             )
-            for one in answer.reassignments
+            for one in response.reassignments
         ]
-        token = answer.next_page_token
+        token = response.next_page_token
         if not token:
-            return PartitionReassignments(tuple(found), answer.throttle_bytes_per_s)
+            return PartitionReassignments(tuple(found), response.throttle_bytes_per_s)
 
 
-def _topic_ids(places: Iterable[TopicPartition]) -> Flow[dict[str, bytes]]:
+async def _topic_ids(
+    operation: Operation, partitions: Iterable[TopicPartition]
+) -> dict[str, bytes]:
     """The ids of the topics, looked up before any write."""
     ids: dict[str, bytes] = {}
-    for name in sorted({place.topic for place in places}):
-        ids[name] = (yield from resolve(name)).topic_id
+    for name in sorted({tp.topic for tp in partitions}):
+        ids[name] = (await resolve(operation, name)).topic_id
     return ids
 
 

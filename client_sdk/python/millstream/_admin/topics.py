@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Mapping
 
-from millstream._admin.flow import Ask, Flow, Pause, RequestSession, for_each
+from millstream._admin.operation import Operation, for_each
 from millstream._admin.types import (
     ConfigValue,
     NewTopic,
@@ -22,13 +22,13 @@ _SOURCES = {
 }
 
 
-def create_topics(
-    session: RequestSession, topics: Iterable[NewTopic | str], validate_only: bool
-) -> Flow[list[TopicInfo]]:
+async def create_topics(
+    operation: Operation, topics: Iterable[NewTopic | str], validate_only: bool
+) -> list[TopicInfo]:
     """Create topics."""
 
-    def create(topic: NewTopic) -> Flow[TopicInfo]:
-        answer = yield from session.write(
+    async def create(topic: NewTopic) -> TopicInfo:
+        response = await operation.write(
             methods.CREATE_TOPIC,
             lambda request_id: pb.CreateTopicRequest(
                 request_id=request_id,
@@ -39,45 +39,45 @@ def create_topics(
                 validate_only=validate_only,
             ),
         )
-        return topic_from_proto(answer.topic)
+        return topic_from_proto(response.topic)
 
     given = [NewTopic(topic) if isinstance(topic, str) else topic for topic in topics]
-    return (yield from for_each(given, create))
+    return await for_each(given, create)
 
 
-def resolve(name: str) -> Flow[TopicInfo]:
+async def resolve(operation: Operation, name: str) -> TopicInfo:
     """A topic, by a linearizable read.
 
     Names are resolved once, before a write, so that a retry cannot hit a newer topic of that name.
     """
-    answer = yield Ask(
+    response = await operation.call(
         methods.DESCRIBE_TOPICS,
         pb.DescribeTopicsRequest(names=[name], consistency=LINEARIZABLE),
     )
-    return topic_from_proto(answer.topics[0])
+    return topic_from_proto(response.topics[0])
 
 
-def delete_topics(session: RequestSession, names: Iterable[str]) -> Flow[None]:
+async def delete_topics(operation: Operation, names: Iterable[str]) -> None:
     """Delete topics."""
 
-    def delete(name: str) -> Flow[None]:
-        topic = yield from resolve(name)
-        yield from session.write(
+    async def delete(name: str) -> None:
+        topic = await resolve(operation, name)
+        await operation.write(
             methods.DELETE_TOPIC,
             lambda request_id: pb.DeleteTopicRequest(
                 request_id=request_id, topic_id=topic.topic_id
             ),
         )
 
-    yield from for_each(names, delete)
+    await for_each(names, delete)
 
 
-def list_topics(include_internal: bool) -> Flow[list[TopicInfo]]:
+async def list_topics(operation: Operation, include_internal: bool) -> list[TopicInfo]:
     """All topics, sorted by name."""
     found: list[TopicInfo] = []
     token = ""
     while True:
-        answer = yield Ask(
+        response = await operation.call(
             methods.LIST_TOPICS,
             pb.ListTopicsRequest(
                 page_size=_PAGE_SIZE,
@@ -86,25 +86,25 @@ def list_topics(include_internal: bool) -> Flow[list[TopicInfo]]:
                 consistency=LINEARIZABLE,
             ),
         )
-        found += map(topic_from_proto, answer.topics)
-        token = answer.next_page_token
+        found += map(topic_from_proto, response.topics)
+        token = response.next_page_token
         if not token:
             return found
 
 
-def describe_topics(names: Iterable[str]) -> Flow[list[TopicInfo]]:
+async def describe_topics(operation: Operation, names: Iterable[str]) -> list[TopicInfo]:
     """These topics, in the same order."""
-    return (yield from for_each(names, resolve))
+    return await for_each(names, lambda name: resolve(operation, name))
 
 
-def create_partitions(
-    session: RequestSession, totals: Mapping[str, int], validate_only: bool
-) -> Flow[list[TopicInfo]]:
+async def create_partitions(
+    operation: Operation, totals: Mapping[str, int], validate_only: bool
+) -> list[TopicInfo]:
     """Add partitions to topics, up to these totals."""
 
-    def grow(name: str) -> Flow[TopicInfo]:
-        topic = yield from resolve(name)
-        answer = yield from session.write(
+    async def grow(name: str) -> TopicInfo:
+        topic = await resolve(operation, name)
+        response = await operation.write(
             methods.CREATE_PARTITIONS,
             lambda request_id: pb.CreatePartitionsRequest(
                 request_id=request_id,
@@ -113,16 +113,18 @@ def create_partitions(
                 validate_only=validate_only,
             ),
         )
-        return topic_from_proto(answer.topic)
+        return topic_from_proto(response.topic)
 
-    return (yield from for_each(totals, grow))
+    return await for_each(totals, grow)
 
 
-def describe_configs(names: Iterable[str]) -> Flow[dict[str, dict[str, ConfigValue]]]:
+async def describe_configs(
+    operation: Operation, names: Iterable[str]
+) -> dict[str, dict[str, ConfigValue]]:
     """The configuration of the topics, by topic and key."""
 
-    def describe(name: str) -> Flow[tuple[str, dict[str, ConfigValue]]]:
-        answer = yield Ask(
+    async def describe(name: str) -> tuple[str, dict[str, ConfigValue]]:
+        response = await operation.call(
             methods.DESCRIBE_CONFIGS,
             pb.DescribeConfigsRequest(topic=name, consistency=LINEARIZABLE),
         )
@@ -130,22 +132,22 @@ def describe_configs(names: Iterable[str]) -> Flow[dict[str, dict[str, ConfigVal
             entry.key: ConfigValue(
                 entry.key, entry.value, _SOURCES.get(entry.source, ""), entry.documentation
             )
-            for entry in answer.entries
+            for entry in response.entries
         }
 
-    return dict((yield from for_each(names, describe)))
+    return dict(await for_each(names, describe))
 
 
-def alter_configs(
-    session: RequestSession,
+async def alter_configs(
+    operation: Operation,
     changes: Mapping[str, Mapping[str, object | None]],
     validate_only: bool,
-) -> Flow[None]:
+) -> None:
     """Set keys, or remove the setting if the value is None; for each topic all or none."""
 
-    def alter(name: str) -> Flow[None]:
+    async def alter(name: str) -> None:
         wanted = changes[name]
-        yield from session.write(
+        await operation.write(
             methods.ALTER_CONFIGS,
             lambda request_id: pb.AlterConfigsRequest(
                 request_id=request_id,
@@ -158,23 +160,25 @@ def alter_configs(
             ),
         )
 
-    yield from for_each(changes, alter)
+    await for_each(changes, alter)
 
 
 def _config_text(value: object) -> str:
     return str(value).lower() if isinstance(value, bool) else str(value)
 
 
-def wait_for_topics(names: Iterable[str]) -> Flow[list[TopicInfo]]:
+async def wait_for_topics(operation: Operation, names: Iterable[str]) -> list[TopicInfo]:
     """Wait until the topics exist and all their partitions have leaders."""
     wanted = list(names)
     while True:
         try:
-            answer = yield Ask(methods.DESCRIBE_TOPICS, pb.DescribeTopicsRequest(names=wanted))
+            response = await operation.call(
+                methods.DESCRIBE_TOPICS, pb.DescribeTopicsRequest(names=wanted)
+            )
         except UnknownTopicError:
-            yield Pause(_POLL_MS)
+            await operation.sleep(_POLL_MS)
             continue
-        found = [topic_from_proto(topic) for topic in answer.topics]
+        found = [topic_from_proto(topic) for topic in response.topics]
         if all(p.leader_id is not None for topic in found for p in topic.partitions):
             return found
-        yield Pause(_POLL_MS)
+        await operation.sleep(_POLL_MS)

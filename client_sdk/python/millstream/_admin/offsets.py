@@ -1,0 +1,92 @@
+"""Admin flows for logs: offsets, deleting records, log directories."""
+
+from collections.abc import Mapping
+
+from millstream._admin.operation import Operation, raise_failures
+from millstream._admin.types import OffsetInfo, OffsetSpec
+from millstream._client import methods
+from millstream._client.offsets import TopicPartition
+from millstream._errors import MillstreamError
+from millstream._errors.status import from_reason
+from millstream.v1 import broker_service_pb2 as pb
+
+# How often, and at which interval, to retry while a partition briefly has no leader.
+_ATTEMPTS = 20
+_RETRY_MS = 100
+
+
+def _position(spec: OffsetSpec) -> pb.Position:
+    if spec.kind == "earliest":
+        return pb.Position(earliest=True)
+    if spec.kind == "latest":
+        return pb.Position(latest=True)
+    return pb.Position(timestamp_ms=spec.timestamp_ms)
+
+
+async def list_offsets(
+    operation: Operation,
+    wanted: Mapping[TopicPartition, OffsetSpec],
+) -> dict[TopicPartition, OffsetInfo]:
+    """Look up offsets; temporary failures are retried."""
+    found: dict[TopicPartition, OffsetInfo] = {}
+    missing = dict(wanted)
+    for attempt in range(_ATTEMPTS):
+        if not missing:
+            break
+        if attempt:
+            await operation.sleep(_RETRY_MS)
+        response = await operation.call(
+            methods.LIST_OFFSETS,
+            pb.ListOffsetsRequest(
+                queries=[
+                    pb.OffsetQuery(topic=topic, partition=number, position=_position(spec))
+                    for (topic, number), spec in missing.items()
+                ]
+            ),
+        )
+        failures: dict[TopicPartition, MillstreamError] = {}
+        for tp, entry in zip(list(missing), response.answers, strict=True):
+            if entry.error:
+                failures[tp] = from_reason(entry.error, entry.message, entry.retry)
+            else:
+                del missing[tp]
+                found[tp] = OffsetInfo(
+                    entry.offset if entry.HasField("offset") else None,
+                    entry.timestamp_ms if entry.HasField("timestamp_ms") else None,
+                    entry.leader_epoch,
+                )
+        if attempt == _ATTEMPTS - 1 or not all(map(_is_temporary, failures.values())):
+            raise_failures(failures)
+    return {tp: found[tp] for tp in wanted}
+
+
+def _is_temporary(error: MillstreamError) -> bool:
+    """True if a failure may be temporary; an unknown topic is not."""
+    return error.retriable and not error.code.startswith("UNKNOWN_")
+
+
+async def delete_records(
+    operation: Operation,
+    before: Mapping[TopicPartition, int | None],
+) -> dict[TopicPartition, int]:
+    """Delete records before these offsets; returns the new log start offsets."""
+    if not before:
+        return {}
+    response = await operation.call(
+        methods.DELETE_RECORDS,
+        pb.DeleteRecordsRequest(
+            deletions=[
+                pb.RecordDeletion(topic=topic, partition=number, before_offset=offset)
+                for (topic, number), offset in before.items()
+            ]
+        ),
+    )
+    failures: dict[TopicPartition, MillstreamError] = {}
+    starts: dict[TopicPartition, int] = {}
+    for tp, result in zip(before, response.results, strict=True):
+        if result.error:
+            failures[tp] = from_reason(result.error, result.message, result.retry)
+        else:
+            starts[tp] = result.log_start_offset
+    raise_failures(failures)
+    return starts

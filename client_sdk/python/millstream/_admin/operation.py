@@ -1,0 +1,105 @@
+"""The state of one admin operation, and error handling for operations on several items."""
+
+import asyncio
+import itertools
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Any, TypeVar
+
+from millstream._client import methods
+from millstream._client.async_client import AsyncClient
+from millstream._client.cluster import ClusterChange
+from millstream._client.methods import Method, Q, R
+from millstream._errors import MillstreamError, TimedOutError, UnknownSessionError
+from millstream.v1 import metadata_service_pb2 as metadata
+
+Item = TypeVar("Item")
+T = TypeVar("T")
+
+
+@dataclass(slots=True)
+class RequestSession:
+    """Numbers metadata writes, so that each takes effect only once, even if it is retried."""
+
+    session_id: int = 0
+    sequences: Iterator[int] = field(default_factory=lambda: itertools.count(1))
+
+    def on_cluster_change(self, change: ClusterChange) -> None:
+        """Drop the session after a restore, which may issue its id to another client.
+
+        The cluster would otherwise return that client's stored responses to this client's writes.
+        """
+        if change.restored:
+            self.session_id = 0
+
+
+class Operation:
+    """One call of an admin method. All of its RPCs and retries share one deadline."""
+
+    def __init__(self, client: AsyncClient, session: RequestSession, timeout_ms: int) -> None:
+        self._client = client
+        self._session = session
+        self._deadline_ms = client.now_ms() + timeout_ms
+
+    async def call(self, method: Method[Q, R], request: Q, *, address: str | None = None) -> R:
+        """Send a request to ``address``, or to any broker."""
+        return await self._client.call(
+            method, request, address=address, timeout_ms=self._remaining_ms()
+        )
+
+    async def call_group(self, group_id: str, method: Method[Q, R], request: Q) -> R:
+        """Send a request to the coordinator of a group."""
+        return await self._client.call_group(
+            group_id, method, request, timeout_ms=self._remaining_ms()
+        )
+
+    async def write(self, method: Method[Q, R], build: Callable[[metadata.RequestId], Q]) -> R:
+        """Send a metadata write with a new request id. Open a request session if there is none."""
+        session = self._session
+        for _ in range(2):
+            if not session.session_id:
+                opened = await self.call(
+                    methods.OPEN_REQUEST_SESSION, metadata.OpenRequestSessionRequest()
+                )
+                session.session_id = opened.session_id
+                session.sequences = itertools.count(1)
+            request_id = metadata.RequestId(
+                session_id=session.session_id, sequence=next(session.sequences)
+            )
+            try:
+                return await self.call(method, build(request_id))
+            except UnknownSessionError:
+                # The session has expired or was lost in a restore. The request was not executed.
+                session.session_id = 0
+        raise UnknownSessionError("the request session expired twice in a row")
+
+    async def sleep(self, delay_ms: int) -> None:
+        """Wait for ``delay_ms``, or until the deadline if that comes first."""
+        await asyncio.sleep(min(delay_ms, self._remaining_ms()) / 1000)
+
+    def _remaining_ms(self) -> int:
+        """Return the time until the deadline. Raises TimedOutError if it has passed."""
+        remaining_ms = self._deadline_ms - self._client.now_ms()
+        if remaining_ms <= 0:
+            raise TimedOutError("the call timed out", indeterminate=False)
+        return remaining_ms
+
+
+async def for_each(items: Iterable[Item], action: Callable[[Item], Awaitable[T]]) -> list[T]:
+    """Apply ``action`` to each item in order, even if some fail, and then report the failures."""
+    results: list[T] = []
+    failures: dict[Any, MillstreamError] = {}
+    for item in items:
+        try:
+            results.append(await action(item))
+        except MillstreamError as error:
+            failures[getattr(item, "name", item)] = error
+    raise_failures(failures)
+    return results
+
+
+def raise_failures(failures: Mapping[Any, MillstreamError]) -> None:
+    """Raise the first error, if there is one, with all errors in its ``failures`` attribute."""
+    for error in failures.values():
+        error.failures = dict(failures)
+        raise error
