@@ -1,14 +1,15 @@
-"""What programs and scripts can rely on: names, parameters, fields, options, keys and protos.
+"""The public surface: Python names and parameters, command-line options, settings and protos.
 
-``describe`` lists it for this tree, ``missing`` says what somebody who relies on an older list
-would miss. Things may be added; nothing may go, move or become required.
+``describe`` lists the surface of this tree, and ``missing`` compares it with that of a release.
+A new version may add to the surface, but must not remove or reorder anything, or make it required.
 """
 
+import builtins
 import dataclasses
+import enum
 import importlib
 import inspect
 from collections.abc import Callable, Iterator
-from enum import EnumMeta
 from typing import Any
 
 import typer
@@ -26,13 +27,13 @@ PUBLIC_PROTOS = (
     "record",
 )
 
-# A description is what JSON can hold: names lead to more names, or to a list of facts. A callable
-# is a list of [name, kind, has a default].
+# A surface is a JSON object that maps each name to a nested object or to a list. A callable is
+# described by its parameters, each as [name, kind, has a default].
 Surface = dict[str, Any]
 
 
 def describe() -> Surface:
-    """The surface of this tree."""
+    """Return the surface of this tree."""
     return {
         "python": {name: _describe_name(getattr(millstream, name)) for name in millstream.__all__},
         "client_keys": {
@@ -53,17 +54,26 @@ def describe() -> Surface:
 def _describe_name(public: Any) -> Any:
     if not inspect.isclass(public):
         return "value"
-    members: Surface = {"bases": [base.__name__ for base in public.__mro__]}
+    members: Surface = {"bases": _public_bases(public)}
     if dataclasses.is_dataclass(public):
         members["fields"] = [field.name for field in dataclasses.fields(public)]
     if hasattr(public, "_fields"):  # a named tuple
         members["fields"] = list(public._fields)
-    if isinstance(public, EnumMeta):
+    if isinstance(public, enum.EnumMeta):
         members["members"] = list(public.__members__)
     for name, member in inspect.getmembers(public):
         if name == "__init__" or not name.startswith("_"):
             members[name] = _parameters(member) if callable(member) else "value"
     return members
+
+
+def _public_bases(public: type) -> list[str]:
+    """Return the base classes that ``millstream`` exports or that other packages define."""
+    return [
+        base.__name__
+        for base in public.__mro__
+        if base.__name__ in millstream.__all__ or not base.__module__.startswith("millstream")
+    ]
 
 
 def _parameters(member: Callable[..., Any]) -> list[list[Any]]:
@@ -91,8 +101,8 @@ def _protos() -> Surface:
         file = importlib.import_module(f"millstream.v1.{name}_pb2").DESCRIPTOR
         for message in file.message_types_by_name.values():
             _describe_message(message, out)
-        for enum in file.enum_types_by_name.values():
-            out[enum.full_name] = {str(value.number): value.name for value in enum.values}
+        for kind in file.enum_types_by_name.values():
+            out[kind.full_name] = {str(value.number): value.name for value in kind.values}
         for service in file.services_by_name.values():
             for method in service.methods:
                 out[f"{service.full_name}/{method.name}"] = [
@@ -110,13 +120,25 @@ def _describe_message(message: Any, out: Surface) -> None:
     }
     for inner in message.nested_types:
         _describe_message(inner, out)
-    for enum in message.enum_types:
-        out[enum.full_name] = {str(value.number): value.name for value in enum.values}
+    for kind in message.enum_types:
+        out[kind.full_name] = {str(value.number): value.name for value in kind.values}
 
 
 def missing(old: Surface, new: Surface) -> list[str]:
-    """What somebody who relies on ``old`` would miss in ``new``, a line each."""
-    return list(_missing(old, new, ""))
+    """Return one line for each incompatible change from ``old`` to ``new``."""
+    return list(_missing(_without_private_bases(old), new, ""))
+
+
+def _without_private_bases(surface: Surface) -> Surface:
+    """Remove the private base classes, which older snapshots list but no program can rely on."""
+    public = {*surface["python"], *dir(builtins), *enum.__all__}
+    python = {
+        name: {**members, "bases": [base for base in members["bases"] if base in public]}
+        if isinstance(members, dict) and "bases" in members
+        else members
+        for name, members in surface["python"].items()
+    }
+    return {**surface, "python": python}
 
 
 def _missing(old: Any, new: Any, path: str) -> Iterator[str]:
@@ -136,7 +158,7 @@ def _missing(old: Any, new: Any, path: str) -> Iterator[str]:
 
 
 def _changed_call(old: list[Any], new: list[Any], path: str) -> Iterator[str]:
-    """Calls that were right before and fail, or mean something else, now."""
+    """Yield the signature changes that break an existing call or change its meaning."""
     names = [name for name, _, _ in new]
     takes_any_name = any(kind == "VAR_KEYWORD" for _, kind, _ in new)
     for place, (name, kind, _) in enumerate(old):

@@ -72,6 +72,16 @@ def test_what_goes_moves_or_becomes_required_is_named() -> None:
     ]
 
 
+def test_only_public_base_classes_are_compared() -> None:
+    bases = ["TimedOutError", "PrivateMixin", "MillstreamError", "TimeoutError"]
+    old = {"python": {"MillstreamError": {}, "TimedOutError": {"bases": bases}}}
+    new = {"python": {"MillstreamError": {}, "TimedOutError": {"bases": ["TimedOutError"]}}}
+    assert missing(old, new) == [
+        "python.TimedOutError.bases lacks MillstreamError",
+        "python.TimedOutError.bases lacks TimeoutError",
+    ]
+
+
 def test_pickles_of_records_and_offsets_are_read_and_written_as_before() -> None:
     values = (
         TopicPartition("logs", 1),

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, fields
 from typing import Any, Self
 
-from millstream._client.config_values import callable_key, convert, foreign_key, key
+from millstream._client.config_values import callable_key, convert, key, unsupported_reason
 from millstream._errors import InvalidConfigError
 from millstream._loggers import get_logger
 
@@ -320,9 +320,9 @@ def _known_name(table: type[ClientConfig], name: str, *, from_mapping: bool = Fa
         return None
     if clients:
         raise InvalidConfigError(f"{dotted(normal)} is a key of the {' or '.join(clients)} only")
-    foreign = foreign_key(dotted(normal))
-    if foreign is not None:
-        raise InvalidConfigError(foreign)
+    reason = unsupported_reason(dotted(normal))
+    if reason is not None:
+        raise InvalidConfigError(reason)
     nearest = difflib.get_close_matches(normal, [*own, *SYNONYMS], n=1, cutoff=0.5)
     hint = f"; did you mean {dotted(nearest[0])}?" if nearest else ""
     raise InvalidConfigError(f"unknown configuration key {name!r}{hint}")

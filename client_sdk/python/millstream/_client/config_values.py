@@ -48,7 +48,7 @@ def callable_key(documentation: str) -> dict[str, Any]:
 _SASL = "{} has no meaning here: there is no SASL; use security.protocol=SSL with ssl.* keys"
 _TRANSACTIONS = "{} is not supported: Millstream has no transactions yet"
 _JKS = "{} has no meaning here: give PEM files with ssl.ca.location, ssl.certificate.location"
-_FOREIGN: tuple[tuple[str, str], ...] = (
+_UNSUPPORTED: tuple[tuple[str, str], ...] = (
     ("api.version.request", "{} has no meaning here: the protocol needs no version probing"),
     ("api.version.", "{} has no meaning here: the protocol needs no version probing"),
     ("api.version", "{} has no meaning here: the protocol needs no version probing"),
@@ -84,9 +84,9 @@ _FOREIGN: tuple[tuple[str, str], ...] = (
 )
 
 
-def foreign_key(dotted_name: str) -> str | None:
+def unsupported_reason(dotted_name: str) -> str | None:
     """Why a Kafka key is not supported here; None if Kafka does not have the key either."""
-    for prefix, reason in _FOREIGN:
+    for prefix, reason in _UNSUPPORTED:
         if dotted_name == prefix or (
             dotted_name.startswith(prefix) and (prefix.endswith(".") or prefix == "transaction")
         ):

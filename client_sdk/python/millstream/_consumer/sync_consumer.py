@@ -19,8 +19,9 @@ from millstream._client.loop_thread import (
 from millstream._client.offsets import TopicPartition
 from millstream._client.options import ConsumerOptions
 from millstream._client.retry import Random
+from millstream._client.unsupported_names import UnsupportedConsumerNames
+from millstream._consumer.arguments import milliseconds
 from millstream._consumer.async_consumer import YIELD_INTERVAL_S, AsyncConsumer
-from millstream._consumer.base import ConsumerBase, milliseconds
 from millstream._consumer.delivery import Records
 from millstream._fetch.partition import Chunk
 from millstream._fetch.records import ConsumerRecord
@@ -73,32 +74,7 @@ class _Reader(AsyncConsumer):
         await call_in_waiting_thread(partial(method, names))
 
 
-class OffsetCalls(ConsumerBase):
-    """The part of ``Consumer`` about offsets: positions, queries, commits.
-
-    It is a separate class because released versions list it among the bases of ``Consumer``.
-    """
-
-    position = blocking(AsyncConsumer.position)
-    highwater = on_loop(AsyncConsumer.highwater)
-    lag = on_loop(AsyncConsumer.lag)
-
-    seek = on_loop(AsyncConsumer.seek)
-    seek_to_beginning = on_loop(AsyncConsumer.seek_to_beginning)
-    seek_to_end = on_loop(AsyncConsumer.seek_to_end)
-    seek_to_committed = on_loop(AsyncConsumer.seek_to_committed)
-    seek_to_time = on_loop(AsyncConsumer.seek_to_time)
-
-    beginning_offsets = blocking(AsyncConsumer.beginning_offsets)
-    end_offsets = blocking(AsyncConsumer.end_offsets)
-    offsets_for_times = blocking(AsyncConsumer.offsets_for_times)
-
-    commit = blocking(AsyncConsumer.commit)
-    committed = blocking(AsyncConsumer.committed)
-    committed_offsets = blocking(AsyncConsumer.committed_offsets)
-
-
-class Consumer(OffsetCalls):
+class Consumer(UnsupportedConsumerNames):
     """Reads records of topics, alone or as a member of a group.
 
     ::
@@ -128,6 +104,13 @@ class Consumer(OffsetCalls):
         # Until then, records at hand are given out without asking the loop.
         self._check_at = 0.0
         watch_forks(self)
+
+    @classmethod
+    def from_config(
+        cls, config: Mapping[str, Any], *topics: str, **options: Unpack[ConsumerOptions]
+    ) -> Self:
+        """Create a consumer from a mapping with Kafka's keys (``{"bootstrap.servers": "…"}``)."""
+        return cls(*topics, config=config, **options)
 
     # --- lifecycle ------------------------------------------------------------------------------
 
@@ -176,6 +159,26 @@ class Consumer(OffsetCalls):
     pause = on_loop(AsyncConsumer.pause)
     resume = on_loop(AsyncConsumer.resume)
     paused = on_loop(AsyncConsumer.paused)
+
+    # --- positions, queries and commits -------------------------------------------------------------
+
+    position = blocking(AsyncConsumer.position)
+    highwater = on_loop(AsyncConsumer.highwater)
+    lag = on_loop(AsyncConsumer.lag)
+
+    seek = on_loop(AsyncConsumer.seek)
+    seek_to_beginning = on_loop(AsyncConsumer.seek_to_beginning)
+    seek_to_end = on_loop(AsyncConsumer.seek_to_end)
+    seek_to_committed = on_loop(AsyncConsumer.seek_to_committed)
+    seek_to_time = on_loop(AsyncConsumer.seek_to_time)
+
+    beginning_offsets = blocking(AsyncConsumer.beginning_offsets)
+    end_offsets = blocking(AsyncConsumer.end_offsets)
+    offsets_for_times = blocking(AsyncConsumer.offsets_for_times)
+
+    commit = blocking(AsyncConsumer.commit)
+    committed = blocking(AsyncConsumer.committed)
+    committed_offsets = blocking(AsyncConsumer.committed_offsets)
 
     # --- reading --------------------------------------------------------------------------------
 

@@ -7,7 +7,7 @@ running Python code for each, and so that its attributes are the fast C getters 
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from millstream._client.foreign_names import ForeignRecordNames
+from millstream._client.unsupported_names import UnsupportedRecordNames
 
 Headers = tuple[tuple[str, bytes | None], ...]
 
@@ -60,7 +60,7 @@ else:
         headers = _Fields.headers
         leader_epoch = _Fields.leader_epoch
         timestamp = _Fields.timestamp_ms
-        error = ForeignRecordNames.__dict__["error"]
+        error = UnsupportedRecordNames.__dict__["error"]
 
         def __repr__(self) -> str:
             pairs = zip(_Fields._fields, self, strict=True)

@@ -10,10 +10,10 @@ from millstream._client.async_client import AsyncClient, OpenChannel
 from millstream._client.clock import Clock
 from millstream._client.config import ProducerConfig
 from millstream._client.exit_timeout import exit_timeout
-from millstream._client.foreign_names import ForeignProducerNames
 from millstream._client.malloc import tune_malloc
 from millstream._client.options import ProducerOptions
 from millstream._client.retry import Random
+from millstream._client.unsupported_names import UnsupportedProducerNames
 from millstream._producer.at_exit import give_up_the_last, watch_exit
 from millstream._producer.batch import Batch, DeliveryCallback, RecordMetadata
 from millstream._producer.callbacks import DueCallbacks
@@ -24,7 +24,7 @@ from millstream._producer.receipt import AsyncReceipt, AsyncReceipts, Flushed
 from millstream._producer.record_input import check_many
 
 
-class AsyncProducer(ForeignProducerNames):
+class AsyncProducer(UnsupportedProducerNames):
     """Sends records in batches; delivers every record once and in order.
 
     Use it as ``async with AsyncProducer(bootstrap_servers="…") as producer``, or call ``start``

@@ -16,7 +16,7 @@ from threading import get_ident
 from typing import Any, Generic, NamedTuple, TypeVar
 
 from millstream._client.clock import Real
-from millstream._client.foreign_names import Foreign
+from millstream._client.unsupported_names import UnsupportedName
 from millstream._errors import MillstreamError, TimedOutError
 from millstream._loggers import get_logger
 from millstream._producer.batch import Batch, RecordMetadata
@@ -119,7 +119,7 @@ class Receipt(_Place):
         self.add_done_callback(settle)
         return made
 
-    _condition = Foreign("receipt.future() is one for concurrent.futures")
+    _condition = UnsupportedName("receipt.future() is one for concurrent.futures")
 
 
 class AsyncReceipt(_Place):

@@ -13,12 +13,12 @@ from millstream._client.async_client import AsyncClient
 from millstream._client.clock import Clock, Real
 from millstream._client.config import ProducerConfig
 from millstream._client.exit_timeout import exit_timeout
-from millstream._client.foreign_names import ForeignProducerNames
 from millstream._client.fork import watch_forks
 from millstream._client.loop_thread import LoopThread
 from millstream._client.malloc import tune_malloc
 from millstream._client.options import ProducerOptions
 from millstream._client.retry import Random
+from millstream._client.unsupported_names import UnsupportedProducerNames
 from millstream._errors import MillstreamError, TimedOutError
 from millstream._producer.at_exit import send_the_last, watch_exit
 from millstream._producer.batch import Batch, DeliveryCallback, RecordMetadata
@@ -31,7 +31,7 @@ from millstream._producer.receipt import Flushed, Receipt, Receipts
 from millstream._producer.record_input import check_many
 
 
-class Producer(ForeignProducerNames):
+class Producer(UnsupportedProducerNames):
     """Sends records in batches; delivers every record once and in order.
 
     The constructor connects; use the producer in a ``with`` statement, or ``close`` it.

@@ -1,33 +1,11 @@
 """What the blocking and the asyncio consumer have in common."""
 
-from abc import ABC, abstractmethod
 from collections.abc import Mapping
-from typing import Any, Self, Unpack
+from typing import Any
 
-from millstream._client.foreign_names import ForeignConsumerNames
-from millstream._client.options import ConsumerOptions
 from millstream._loggers import get_logger
 
 _log = get_logger("millstream")
-
-
-class ConsumerBase(ForeignConsumerNames, ABC):
-    """A consumer. Released versions list this class among the bases of both."""
-
-    @abstractmethod
-    def __init__(
-        self,
-        *topics: str | Mapping[str, Any],
-        config: Mapping[str, Any] | None = None,
-        **options: Unpack[ConsumerOptions],
-    ) -> None: ...
-
-    @classmethod
-    def from_config(
-        cls, config: Mapping[str, Any], *topics: str, **options: Unpack[ConsumerOptions]
-    ) -> Self:
-        """Create a consumer from a mapping with Kafka's keys (``{"bootstrap.servers": "…"}``)."""
-        return cls(*topics, config=config, **options)
 
 
 def topics_and_config(
