@@ -53,7 +53,7 @@ func (p *producer) disconnect(r *route, err *Error) {
 	}
 	r.stream.close()
 	if !r.stream.connected && err.transient() {
-		p.cluster.warnings.log("cannot send records, trying again", err)
+		p.cluster.warnings.log("cannot send records, retrying", err)
 	}
 	r.stream = nil
 	r.retry.failed(err)
@@ -93,7 +93,7 @@ func (p *producer) attemptFailed(b *pendingBatch, err *Error) {
 	case err.transient():
 		// A single refusal is normal while a topic or a leader is new.
 		if q.retry.last != nil {
-			p.cluster.warnings.log("cannot send records, trying again", err, "partition", q.TopicPartition)
+			p.cluster.warnings.log("cannot send records, retrying", err, "partition", q.TopicPartition)
 		}
 		q.retry.failed(err)
 	default:

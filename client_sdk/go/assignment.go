@@ -17,7 +17,7 @@ const (
 	gone
 )
 
-// Assignment returns the partitions that the client has now, sorted.
+// Assignment returns the partitions that are currently assigned to the client, sorted.
 func (c *Client) Assignment() []TopicPartition {
 	c.consumer.mu.Lock()
 	defer c.consumer.mu.Unlock()

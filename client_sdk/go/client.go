@@ -1,11 +1,12 @@
-// Package millstream sends records to a Millstream cluster and reads them.
+// Package millstream produces records to a Millstream cluster and consumes them.
 //
-// One [Client] does both. It always can [Client.Send]; with [WithTopics] it also can [Client.Poll],
-// and with [WithGroup] it shares those topics with other clients and remembers how far it got.
+// One [Client] does both. [Client.Send] is always available, and [WithTopics] enables
+// [Client.Poll]. With [WithGroup], the client shares the partitions of those topics with other
+// members of a consumer group, and commits its offsets.
 //
-// Failures are of type [*Error], except that a call whose context ends may return the context's
-// error as it is. For everything else that a cluster offers, such as creating topics, use the
-// generated clients in [millstream.dev/sdk/go/millstream/v1].
+// Errors are of type [*Error], except that a call may return the context's error when its context
+// is done. For all other operations, such as creating topics, use the generated clients in
+// [millstream.dev/sdk/go/millstream/v1].
 package millstream
 
 import (
@@ -14,7 +15,7 @@ import (
 	"sync"
 )
 
-// Client is connected to one cluster. Several goroutines may use it at once.
+// Client is a connection to one cluster. It is safe for concurrent use.
 type Client struct {
 	cluster  *cluster
 	producer *producer
@@ -22,8 +23,9 @@ type Client struct {
 	closing  sync.Once
 }
 
-// New connects to a cluster by the addresses (host:port) of some of its brokers. It tries until
-// one answers, ctx ends or the request time-out passes. The client outlives ctx: call [Client.Close].
+// New connects to a cluster, given the addresses (host:port) of one or more brokers. It retries
+// until a broker responds, ctx is done or the request timeout expires. The client outlives ctx, so
+// call [Client.Close] to release it.
 func New(ctx context.Context, addrs []string, options ...Option) (*Client, error) {
 	settings := defaults()
 	for _, option := range options {
@@ -48,12 +50,12 @@ func New(ctx context.Context, addrs []string, options ...Option) (*Client, error
 	return c, nil
 }
 
-// Close delivers the records that wait, leaves the group and ends all connections. If ctx ends
-// first, the remaining records fail. It reports failed records as [Client.Flush] does, and a failed
-// automatic commit. Further calls do nothing.
+// Close delivers the buffered records, leaves the group and closes all connections. If ctx is done
+// first, the remaining records fail. Close reports failed records as [Client.Flush] does, and also
+// reports a failed automatic commit. Further calls do nothing.
 //
 // The records of the last Poll are not committed, because a deferred Close also runs when
-// processing them failed. Call [Client.Commit] before if they are done.
+// processing them has failed. Call [Client.Commit] first if they were processed.
 func (c *Client) Close(ctx context.Context) (err error) {
 	c.closing.Do(func() {
 		// Hooks may still send, and what was sent should be stored before its cause is committed.

@@ -15,15 +15,15 @@ import (
 	pb "millstream.dev/sdk/go/millstream/v1"
 )
 
-// cluster keeps the metadata up to date, and makes the calls that any broker answers.
+// cluster keeps the metadata up to date, and makes the calls that any broker can serve.
 type cluster struct {
 	*connections
 	bootstrap  []string
 	view       atomic.Pointer[view]
 	watchError atomic.Pointer[Error]
-	// The addresses that have a lookout.
-	posted sync.Map
-	// From when a broker is given up until all others fail too.
+	// The addresses that have an open watch for fenced brokers.
+	fenceWatches sync.Map
+	// True from when a broker is fenced until all other brokers have failed too.
 	bootstrapAside atomic.Bool
 
 	mu           sync.Mutex
@@ -41,8 +41,8 @@ func newCluster(addrs []string, s *settings) *cluster {
 	}
 	c.view.Store(&view{outdated: make(chan struct{})})
 	c.goroutines.Go(c.keepWatching)
-	for range lookouts {
-		c.goroutines.Go(c.keepLookingOut)
+	for range fenceWatchCount {
+		c.goroutines.Go(c.keepFenceWatchOpen)
 	}
 	return c
 }
@@ -118,7 +118,7 @@ func (c *cluster) findTopic(ctx context.Context, name string) *Error {
 		if !attempts.sleep(ctx) {
 			return timeoutError(fmt.Sprintf("the topic %q was not found in time", name), err, ctx.Err())
 		}
-		c.warnings.log("cannot look up a topic, trying again", err, "topic", name)
+		c.warnings.log("cannot look up a topic, retrying", err, "topic", name)
 	}
 }
 
@@ -129,7 +129,7 @@ func (c *cluster) await(ctx context.Context, satisfied func(*view) bool) *Error 
 		case <-c.life.Done():
 			return closedError()
 		case <-ctx.Done():
-			return timeoutError("no broker answered in time", c.watchError.Load(), ctx.Err())
+			return timeoutError("no broker responded in time", c.watchError.Load(), ctx.Err())
 		}
 	}
 	return nil

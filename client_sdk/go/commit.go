@@ -9,13 +9,13 @@ import (
 	pb "millstream.dev/sdk/go/millstream/v1"
 )
 
-// Commit tells the group that all records that Poll has returned are done, and waits until that is
-// stored. It fails if the partitions were lost since the last Poll; their records come again, here
-// or at another member. If ctx ends first, the offsets may still be stored.
+// Commit commits the offsets of all records that Poll has returned, and waits for the result. It
+// fails if the partitions were lost since the last Poll. Their records are then redelivered to this
+// or another member. If ctx is done first, the commit may still succeed.
 func (c *Client) Commit(ctx context.Context) error {
 	m := c.consumer.member
 	if m == nil {
-		return newError("INVALID_CONFIG", "Commit needs a client that was made with WithGroup")
+		return newError("INVALID_CONFIG", "Commit needs a client that was created with WithGroup")
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -106,7 +106,7 @@ func (m *member) stepCommits(clock *alarm) {
 			if c.correlationID != 0 {
 				m.disconnect() // a stream has one commit under way at a time
 			}
-			m.finishCommit(timeoutError("the commit was not answered in time", cmp.Or(c.retry.last, m.retry.last), nil))
+			m.finishCommit(timeoutError("the coordinator did not respond to the commit in time", cmp.Or(c.retry.last, m.retry.last), nil))
 		default:
 			// While the view is stale, the offsets may belong to logs that a restore has replaced.
 			if m.joined && !m.seen.stale && c.correlationID == 0 && clock.due(c.retry.at) {
@@ -137,7 +137,7 @@ func (m *member) commitAnswered(correlationID uint64, results []*pb.OffsetCommit
 	}
 	c := m.commits[0]
 	if len(results) != len(c.offsets) {
-		m.finishCommit(newError("INTERNAL", "the coordinator did not answer for every partition"))
+		m.finishCommit(newError("INTERNAL", "the coordinator's response omits a partition"))
 		return
 	}
 	var again []offsetToCommit
@@ -150,7 +150,7 @@ func (m *member) commitAnswered(correlationID uint64, results []*pb.OffsetCommit
 			c.retry.failed(err)
 			// A stale epoch is normal while the group changes.
 			if err.Reason != "STALE_MEMBER_EPOCH" {
-				m.cluster.warnings.log("cannot commit, trying again", err, "group", m.cluster.group)
+				m.cluster.warnings.log("cannot commit, retrying", err, "group", m.cluster.group)
 			}
 		default:
 			c.err = cmp.Or(c.err, err)

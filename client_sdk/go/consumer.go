@@ -105,13 +105,13 @@ func (c *consumer) start(ctx context.Context) *Error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.cluster.topics) == 0 {
-		c.failure = newError("INVALID_CONFIG", "Poll needs a client that was made with WithTopics")
+		c.failure = newError("INVALID_CONFIG", "Poll needs a client that was created with WithTopics")
 		return nil
 	}
 	c.step(c.cluster.view.Load(), &alarm{now: time.Now()})
 	for c.lookingUp {
 		if err := c.news.wait(ctx, &c.mu); err != nil {
-			return timeoutError("no broker told in time where to start reading", nil, err)
+			return timeoutError("no broker returned the starting offsets in time", nil, err)
 		}
 	}
 	c.cluster.drive(&c.mu, c.wake, c.step)
@@ -141,7 +141,7 @@ func (c *consumer) stop(p *cursor, err *Error) {
 	if p.position.known {
 		place += fmt.Sprint(" at offset ", p.position.offset)
 	}
-	own.Message, own.Partition = fmt.Sprintf("%s: %s; seek to go on", place, err.Message), &name
+	own.Message, own.Partition = fmt.Sprintf("%s: %s; seek to continue", place, err.Message), &name
 	p.failure = &own
 	c.news.broadcast()
 }

@@ -15,18 +15,19 @@ import (
 	pb "millstream.dev/sdk/go/millstream/v1"
 )
 
-// Error is a failure that the cluster reported or the client found. Get it with [errors.As].
+// Error is a failure reported by the cluster or detected by the client. Use [errors.As] to get it.
 type Error struct {
 	// Reason is a name from errors.proto without its prefix, such as "UNKNOWN_TOPIC", or
-	// "CLIENT_CLOSED". Later servers may have more; one that comes as a number reads "REASON_99".
+	// "CLIENT_CLOSED". Newer servers may add reasons. An unknown numeric reason has the form
+	// "REASON_99".
 	Reason string
-	// Message says what happened, for people.
+	// Message is a human-readable description.
 	Message string
-	// Retriable says that the same call may succeed later.
+	// Retriable reports whether the same call may succeed later.
 	Retriable bool
-	// Indeterminate says that the change may have happened all the same.
+	// Indeterminate reports whether the change may have taken effect despite the error.
 	Indeterminate bool
-	// Partition is set if Poll cannot go on in a partition until it is moved by Seek.
+	// Partition is set if Poll cannot continue in a partition until Seek changes its position.
 	Partition *TopicPartition
 
 	retryAfter time.Duration
@@ -36,7 +37,7 @@ type Error struct {
 // Error returns the message and the reason.
 func (e *Error) Error() string { return fmt.Sprintf("millstream: %s (%s)", e.Message, e.Reason) }
 
-// Unwrap returns the error of the context, if its end was the cause.
+// Unwrap returns the context's error if that caused the failure.
 func (e *Error) Unwrap() error { return e.cause }
 
 // transient reports whether to try again. All requests of this client are safe to repeat.

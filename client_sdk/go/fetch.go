@@ -27,7 +27,7 @@ func (c *consumer) fetch(v *view, clock *alarm) {
 		to := v.leader(p.partitionID)
 		if to.address == "" {
 			if v.has(p.partitionID) {
-				c.cluster.warnings.log("reading waits for a leader", newError("LEADER_NOT_AVAILABLE", "%v has no leader", p.TopicPartition))
+				c.cluster.warnings.log("waiting for a leader to fetch from", newError("LEADER_NOT_AVAILABLE", "%v has no leader", p.TopicPartition))
 			}
 			continue
 		}
@@ -127,7 +127,7 @@ func (c *consumer) finishPush(p *cursor) {
 		c.startAt(p, start)
 	default:
 		if end := done.head.TruncatedOffset; end != nil {
-			err.Message += fmt.Sprintf(" (the log differs from offset %d on)", *end)
+			err.Message += fmt.Sprintf(" (the log diverges at offset %d)", *end)
 		}
 		c.readFailed(p, err)
 	}
@@ -140,7 +140,7 @@ func (c *consumer) readFailed(p *cursor, err *Error) {
 	}
 	// A single refusal is normal while a topic or a leader is new.
 	if p.retry.last != nil {
-		c.cluster.warnings.log("cannot read, trying again", err, "partition", p.TopicPartition)
+		c.cluster.warnings.log("cannot read, retrying", err, "partition", p.TopicPartition)
 	}
 	p.retry.failed(err)
 	c.detach(p)

@@ -75,7 +75,7 @@ func (p *producer) identify(clock *alarm) bool {
 			*i = identity{id: response.ProducerId, epoch: response.ProducerEpoch}
 		case err.transient():
 			i.retry.failed(err)
-			p.cluster.warnings.log("cannot get a producer id, trying again", err)
+			p.cluster.warnings.log("cannot get a producer id, retrying", err)
 		default:
 			p.failAll(err)
 		}

@@ -54,7 +54,7 @@ func (c *consumer) askLogs(cursors []*cursor) {
 	}
 	c.ask(cursors, pb.BrokerService_ListOffsets_FullMethodName, &request, &response, func(i int, p *cursor) {
 		if i >= len(response.Answers) {
-			c.stop(p, newError("INTERNAL", "the broker left the offset out of its answer"))
+			c.stop(p, newError("INTERNAL", "the broker's response omits the offset"))
 		} else if err := resultError(response.Answers[i]); err != nil {
 			c.readFailed(p, err)
 		} else if offset := response.Answers[i].Offset; offset != nil {

@@ -71,7 +71,7 @@ func (m *member) step(clock *alarm) {
 	}
 	for _, at := range m.sent {
 		if clock.due(at.Add(patience)) {
-			m.broken(newError("TIMED_OUT", "the coordinator did not answer through %s", m.stream.address))
+			m.broken(newError("TIMED_OUT", "the coordinator did not respond through %s", m.stream.address))
 			break
 		}
 	}
@@ -90,7 +90,7 @@ func (m *member) notePoll() {
 func (m *member) checkSession() {
 	if !m.sessionEnd.IsZero() && !time.Now().Before(m.sessionEnd) {
 		m.disconnect()
-		m.lose(newError("UNKNOWN_MEMBER", "the session with the group timed out"))
+		m.lose(newError("UNKNOWN_MEMBER", "the group session timed out"))
 	}
 }
 
@@ -202,7 +202,7 @@ func (m *member) broken(err *Error) {
 		m.away, m.failure = true, cmp.Or(m.failure, err)
 		m.lose(err)
 	case m.retry.last != nil:
-		m.cluster.warnings.log("cannot reach the group, trying again", err, "group", m.cluster.group)
+		m.cluster.warnings.log("cannot reach the group coordinator, retrying", err, "group", m.cluster.group)
 	}
 	m.retry.failed(err)
 }

@@ -67,5 +67,5 @@ func (t *topicQueues) choose(partition int, key []byte) (*queue, error) {
 	case pb.KeyPartitioner_KEY_PARTITIONER_UNSPECIFIED, pb.KeyPartitioner_KEY_PARTITIONER_CRC32:
 		return t.queues[crc32.ChecksumIEEE(key)%uint32(count)], nil
 	}
-	return nil, newError("UNSUPPORTED", "this client does not know how the topic %q maps keys to partitions: update it, or use SendTo", t.topic.Name)
+	return nil, newError("UNSUPPORTED", "this client does not know how the topic %q maps keys to partitions: upgrade it, or use SendTo", t.topic.Name)
 }

@@ -10,15 +10,15 @@ import (
 	"millstream.dev/sdk/go/internal/batch"
 )
 
-// Poll waits until there are records and returns some, in order within each partition. It returns
-// either records or an error; when ctx ends, that is the context's error and nothing is lost.
+// Poll waits for records and returns them, in order within each partition. It returns either
+// records or an error. When ctx is done, it returns the context's error, and no records are lost.
 //
-// Calling Poll says that the records of earlier calls are done, and lets the group move partitions,
-// so call it from one goroutine. The records may be kept, but they share memory with their
-// neighbors: copy what is kept for long.
+// Calling Poll marks the records of earlier calls as processed and lets rebalances proceed, so call
+// it from one goroutine only. Records remain valid, but share memory with the other records of
+// their batch. Copy any data that you keep for a long time.
 //
-// Passing trouble is retried and logged. If a partition cannot be read on, Poll fails with
-// [Error.Partition] set until [Client.Seek] moves it.
+// Temporary errors are retried and logged. If a partition cannot be read any further, Poll fails
+// with [Error.Partition] set until [Client.Seek] changes the position.
 func (c *Client) Poll(ctx context.Context) ([]Record, error) { return c.consumer.poll(ctx) }
 
 func (c *consumer) poll(ctx context.Context) ([]Record, error) {

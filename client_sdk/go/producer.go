@@ -12,11 +12,12 @@ import (
 
 const anyPartition = -1
 
-// Send copies a record into a batch and returns without waiting for the brokers. It waits only for
-// the metadata of a new topic, and while the buffer is full. If it fails, the record is not sent.
+// Send copies a record into a batch and returns without waiting for delivery. It blocks only for
+// the metadata of a new topic, and while the buffer is full. If it returns an error, the record is
+// not sent.
 //
-// The client repeats a batch until it is acknowledged or its delivery time-out passes. Each record
-// is stored once, in the order of sending within its partition.
+// The client retries a batch until it is acknowledged or the delivery timeout expires. Retries
+// neither duplicate records nor reorder them within a partition.
 func (c *Client) Send(ctx context.Context, record Record) (Receipt, error) {
 	return c.producer.send(ctx, anyPartition, &record)
 }
@@ -24,13 +25,13 @@ func (c *Client) Send(ctx context.Context, record Record) (Receipt, error) {
 // SendTo is like [Client.Send], but the caller chooses the partition.
 func (c *Client) SendTo(ctx context.Context, partition int, record Record) (Receipt, error) {
 	if partition < 0 {
-		return Receipt{}, newError("INVALID_REQUEST", "partitions are numbered from 0, so there is no %d", partition)
+		return Receipt{}, newError("INVALID_REQUEST", "the partition must not be negative, but is %d", partition)
 	}
 	return c.producer.send(ctx, partition, &record)
 }
 
-// Flush waits until all records sent before are acknowledged or have failed. It returns an error if
-// any failed since the last Flush, so a program need not look at receipts.
+// Flush waits until all records sent so far are acknowledged or have failed. It returns an error if
+// any record failed since the last Flush, so a program does not have to check receipts.
 func (c *Client) Flush(ctx context.Context) error { return c.producer.flush(ctx) }
 
 type producer struct {

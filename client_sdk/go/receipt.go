@@ -2,21 +2,22 @@ package millstream
 
 import "context"
 
-// Receipt tells what became of a record that was sent. It may be copied, kept or dropped.
+// Receipt reports the result of sending a record. It may be copied, kept or discarded.
 type Receipt struct {
 	outcome *outcome
 	index   int
 }
 
-// Delivery says where a record is stored.
+// Delivery identifies where a record is stored.
 type Delivery struct {
 	Partition int
-	// Offset is -1 in the rare case that the broker knows a repeated record, but no longer its offset.
+	// Offset is -1 in the rare case that the broker recognizes a retry as a duplicate, but no
+	// longer knows the record's offset.
 	Offset int64
 }
 
-// Wait returns once every in-sync replica has the record, or it has failed. If ctx ends first the
-// record stays on its way, and Wait may be called again.
+// Wait returns when all in-sync replicas have the record, or when it has failed. If ctx is done
+// first, delivery continues, and Wait may be called again.
 func (r Receipt) Wait(ctx context.Context) (Delivery, error) {
 	o := r.outcome
 	if o == nil {

@@ -6,16 +6,17 @@ import (
 	pb "millstream.dev/sdk/go/millstream/v1"
 )
 
-// Offsets with a meaning for [Client.Seek]. They are looked up in the background.
+// Special offsets for [Client.Seek]. They are resolved in the background.
 const (
 	OffsetLatest   = -1
 	OffsetEarliest = -2
 )
 
-// Seek makes Poll go on at an offset, in a partition of [Client.Assignment].
+// Seek sets the position of a partition in [Client.Assignment].
 //
-// A commit never moves a group back. After a seek to before the committed offset, commits of that
-// partition fail with INVALID_COMMIT_OFFSET until Poll is there again.
+// A commit never moves a group's offset backward. After a seek to before the committed offset,
+// commits for that partition fail with INVALID_COMMIT_OFFSET until Poll has reached that offset
+// again.
 func (c *Client) Seek(partition TopicPartition, offset int64) error {
 	switch {
 	case offset == OffsetLatest:
@@ -23,12 +24,13 @@ func (c *Client) Seek(partition TopicPartition, offset int64) error {
 	case offset == OffsetEarliest:
 		return c.consumer.seek(partition, position{}, queryFor(Earliest))
 	case offset < 0:
-		return newError("INVALID_REQUEST", "Seek needs an offset from 0, OffsetEarliest or OffsetLatest, not %d", offset)
+		return newError("INVALID_REQUEST", "Seek needs a non-negative offset, OffsetEarliest or OffsetLatest, not %d", offset)
 	}
 	return c.consumer.seek(partition, position{true, offset, -1}, nil)
 }
 
-// SeekTime makes Poll go on at the first record that is not older than t, or at the end if there is none.
+// SeekTime sets the position to the first record at or after t, or to the latest offset if there is
+// no such record.
 func (c *Client) SeekTime(partition TopicPartition, t time.Time) error {
 	return c.consumer.seek(partition, position{}, &pb.Position{Kind: &pb.Position_TimestampMs{TimestampMs: t.UnixMilli()}})
 }

@@ -75,7 +75,7 @@ func (p *producer) expire(q *queue, v *view, clock *alarm) {
 		if !clock.due(oldest.sent.Add(patience)) && !overdue(q.batches[0]) {
 			return
 		}
-		p.disconnect(p.routes[q.leader.address], newError("TIMED_OUT", "%s did not answer", q.leader.address))
+		p.disconnect(p.routes[q.leader.address], newError("TIMED_OUT", "%s did not respond", q.leader.address))
 		p.wake.ring() // other queues were on that stream too
 	}
 	if !v.has(q.partitionID) && p.displaced[q.Topic] == nil {
@@ -90,7 +90,7 @@ func (p *producer) expire(q *queue, v *view, clock *alarm) {
 func (p *producer) dispatch(q *queue, to leader, clock *alarm) {
 	if to.address == "" {
 		q.retry.last = newError("LEADER_NOT_AVAILABLE", "%v has no leader", q.TopicPartition)
-		p.cluster.warnings.log("records wait for a leader", q.retry.last)
+		p.cluster.warnings.log("waiting for a leader to produce to", q.retry.last)
 		return
 	}
 	if q.unanswered > 0 && (q.rewinding || to != q.leader) {

@@ -6,18 +6,19 @@ import (
 	"os"
 )
 
-// LoadTLS makes a configuration for [WithTLS] from PEM files. An empty caFile means the authorities
-// of the system; with certFile and keyFile empty the client shows no certificate.
+// LoadTLS builds a configuration for [WithTLS] from PEM files. An empty caFile selects the system's
+// certificate authorities (CAs). If certFile and keyFile are empty, the client presents no
+// certificate.
 func LoadTLS(caFile, certFile, keyFile string) (*tls.Config, error) {
 	config := new(tls.Config)
 	if caFile != "" {
 		pem, err := os.ReadFile(caFile)
 		if err != nil {
-			return nil, newError("INVALID_CONFIG", "the trusted authorities cannot be read: %v", err)
+			return nil, newError("INVALID_CONFIG", "the CA certificates cannot be read: %v", err)
 		}
 		config.RootCAs = x509.NewCertPool()
 		if !config.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, newError("INVALID_CONFIG", "%s holds no certificate in PEM format", caFile)
+			return nil, newError("INVALID_CONFIG", "%s contains no certificate in PEM format", caFile)
 		}
 	}
 	if certFile != "" || keyFile != "" {

@@ -39,7 +39,7 @@ func (c *cluster) keepWatching() {
 			c.avoid(address)
 			if failures++; failures >= len(c.brokers()) {
 				c.bootstrapAside.Store(false)
-				c.warnings.log("no broker answers, trying again", err)
+				c.warnings.log("no broker is reachable, retrying", err)
 			}
 			attempts.failed(err)
 			attempts.sleep(ctx)
@@ -62,7 +62,7 @@ func (c *cluster) watch(ctx context.Context, address string, request *pb.WatchCl
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	// Half of the time, so that New gets to ask another broker.
-	silence := time.AfterFunc(c.requestTimeout/2, func() { cancel(errors.New("the broker is silent")) })
+	silence := time.AfterFunc(c.requestTimeout/2, func() { cancel(errors.New("the broker did not respond")) })
 	defer silence.Stop()
 	conn, err := c.connect(address)
 	if err != nil {

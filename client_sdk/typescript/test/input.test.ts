@@ -11,7 +11,7 @@ test("refuses bad options", async (t) => {
     [{ topics: undefined }, /must have "topics"/],
     [{ topics: topic }, /topics must be an array/],
     [{ bootstrapServers: [] }, /one or more addresses/],
-    [{ maxPollRecords: "5" }, /whole number from 1/],
+    [{ maxPollRecords: "5" }, /an integer from 1/],
     [{ tls: { ca: "ca.pem" } }, /not its name/],
     [{ tls: { key: "-----BEGIN " } }, /both cert and key/],
   ];

@@ -10,7 +10,7 @@ import (
 )
 
 // ErrTooNew says that a batch is whole, but needs a later version of this package.
-var ErrTooNew = errors.New("the batch has attributes that this client is too old for")
+var ErrTooNew = errors.New("the batch has unknown attributes; upgrade the client")
 
 // Reader gives the records of a stored batch. They point into the bytes that were opened, or into
 // the decompressed payload.
@@ -27,7 +27,7 @@ type Reader struct {
 // records. With appendTime all records have the time of the append.
 func Open(data []byte, appendTime bool) (*Reader, error) {
 	if len(data) <= headerBytes {
-		return nil, errors.New("the batch is cut off")
+		return nil, errors.New("the batch is truncated")
 	}
 	if le.Uint32(data[atHeaderCRC:]) != headerCRC(data) ||
 		le.Uint32(data[atCRC:]) != crc32.Checksum(data[atAttributes-1:], castagnoli) {
@@ -53,7 +53,7 @@ func Open(data []byte, appendTime bool) (*Reader, error) {
 	}
 	r.count, r.baseTime, r.PayloadBytes = int(count), int64(le.Uint64(data[atBaseTime:])), len(payload)
 	if !r.parse(payload) {
-		return nil, errors.New("the columns of the batch do not fit its records")
+		return nil, errors.New("the columns of the batch do not match its record count")
 	}
 	if appendTime {
 		r.baseTime, r.timeDeltas = int64(le.Uint64(data[atAppendTime:])), nil

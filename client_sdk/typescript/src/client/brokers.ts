@@ -5,8 +5,8 @@ import { ConnectError } from "@connectrpc/connect";
 import { type Node, NodeRole } from "../gen/millstream/v1/metadata_service_pb.js";
 import { Connection } from "./connection.js";
 import { asError } from "./error.js";
+import { FencedBrokerWatcher } from "./fenced_broker_watcher.js";
 import { uploadMs } from "./keepalive.js";
-import { Lookouts } from "./lookouts.js";
 import { addressesOf, type ClientSettings } from "./options.js";
 import { isTransient } from "./retry.js";
 import { callError } from "./status.js";
@@ -26,7 +26,7 @@ export class Brokers {
   readonly #secureContext: SecureContext | undefined;
   readonly #connections = new Set<Connection>();
   readonly #bootstrap: string[];
-  readonly #lookouts = new Lookouts(
+  readonly #fencedBrokerWatcher = new FencedBrokerWatcher(
     (address) => new Connection(address, this.settings, this.#secureContext, { background: true }),
     (live) => this.#setLive(live),
   );
@@ -63,7 +63,7 @@ export class Brokers {
     recordBytes = 0,
   ): Promise<T> {
     return this.stream(nodeId, signal, (connection, outer) => {
-      const late = `${connection.address} did not answer within requestTimeoutMs`;
+      const late = `${connection.address} did not respond within requestTimeoutMs`;
       // The call shares the link with all records in flight.
       connection.recordBytes += recordBytes;
       const timeoutMs = this.settings.requestTimeoutMs + uploadMs(connection.recordBytes);
@@ -108,7 +108,7 @@ export class Brokers {
   }
 
   close(): void {
-    this.#lookouts.close();
+    this.#fencedBrokerWatcher.close();
     for (const connection of this.#connections) this.#drop(connection);
   }
 
@@ -125,7 +125,7 @@ export class Brokers {
       // Its calls need not wait for a ping to fail.
       if (lostOne && !live.includes(one.address)) this.#drop(one);
     }
-    this.#lookouts.learn(byId);
+    this.#fencedBrokerWatcher.learn(byId);
   }
 
   #avoid(address: string): void {

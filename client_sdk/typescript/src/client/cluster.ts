@@ -70,7 +70,7 @@ export class Cluster {
       const consistency = { demand: { case: "linearizable", value: true } } as const;
       const request = { names: [name], consistency, ...this.policy };
       const [topic] = (await metadata.describeTopics(request, options)).topics;
-      if (!topic) throw new MillstreamError("INTERNAL", `the answer lacks topic ${name}`);
+      if (!topic) throw new MillstreamError("INTERNAL", `the response omits topic ${name}`);
       this.#topics.set(name, topic);
       return topic;
     });

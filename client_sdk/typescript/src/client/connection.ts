@@ -38,7 +38,7 @@ export class Connection {
   }
 
   close(): void {
-    this.#closedBy = new ConnectError("the connection was given up", Code.Unavailable);
+    this.#closedBy = new ConnectError("the client closed the connection", Code.Unavailable);
     for (const call of this.calls) call.abort(this.#closedBy);
     for (const session of this.#sessions) session.destroy(this.#closedBy);
   }

@@ -1,8 +1,8 @@
-/** The one error class. */
+/** The SDK's error class. */
 
 import type { ErrorReason } from "../gen/millstream/v1/errors_pb.js";
 
-/** A name from `errors.proto`, one of this SDK, or one that a later server has added. */
+/** A reason from `errors.proto`, one of this SDK's own, or one that a newer server has added. */
 export type Reason =
   keyof typeof ErrorReason | "ABORTED" | "BUFFER_FULL" | "CLOSED" | "HOOK_FAILED" | (string & {});
 
@@ -13,16 +13,16 @@ interface Traits {
   cause?: unknown;
 }
 
-/** What every failure of a producer or consumer is thrown as. */
+/** The error that producers and consumers throw for every failure. */
 export class MillstreamError extends Error {
   override readonly name = "MillstreamError";
-  /** Why it failed, such as `UNKNOWN_TOPIC`. */
+  /** The reason for the failure, such as `UNKNOWN_TOPIC`. */
   readonly reason: Reason;
   /** True if the same call may succeed later. */
   readonly retriable: boolean;
-  /** True if a write may have happened all the same: a record sent again may be stored twice. */
+  /** True if a write may have taken effect, so that sending it again may create a duplicate. */
   readonly indeterminate: boolean;
-  /** The pause that the server asks for before a retry; 0 if it asks for none. */
+  /** The delay that the server requests before a retry, or 0 if it requests none. */
   readonly retryAfterMs: number;
 
   constructor(reason: Reason, message: string, traits: Traits = {}) {
@@ -33,21 +33,21 @@ export class MillstreamError extends Error {
     this.retryAfterMs = traits.retryAfterMs ?? 0;
   }
 
-  /** With the message, which `JSON.stringify` leaves out of other errors. */
+  /** Includes the message, which `JSON.stringify` omits for other errors. */
   toJSON() {
     const { reason, message, retriable, indeterminate } = this;
     return { reason, message, retriable, indeterminate };
   }
 }
 
-/** Anything that was caught, as our error. */
+/** Converts any caught value to a `MillstreamError`. */
 export function asError(cause: unknown): MillstreamError {
   return cause instanceof MillstreamError
     ? cause
     : new MillstreamError("INTERNAL", String(cause), { cause });
 }
 
-/** The same failure, told by a caller that knows what earlier attempts may have done. */
+/** Returns the same failure, with `indeterminate` set by a caller that saw earlier attempts. */
 export function withFate(caught: unknown, indeterminate: boolean): MillstreamError {
   const error = asError(caught);
   if (error.indeterminate === indeterminate) return error;

@@ -2,14 +2,14 @@
 
 import { checked, integer, isPlainObject, type Rules, SIGNAL } from "./validation.js";
 
-/** Where warnings go. `console` and most logging libraries fit. */
+/** The destination for warnings. `console` and most logging libraries satisfy this interface. */
 export interface Logger {
   warn(message: string): void;
 }
 
-/** Certificates and keys in PEM: the contents, not the names of files. */
+/** Certificates and keys in PEM format. Pass the contents of the files, not their names. */
 export interface TlsOptions {
-  /** The authorities to trust. Default: those of Node. */
+  /** The certificate authorities (CAs) to trust. Default: Node's built-in CAs. */
   ca?: string | Buffer;
   /** This client's certificate chain, for mutual TLS. */
   cert?: string | Buffer;
@@ -17,17 +17,17 @@ export interface TlsOptions {
   key?: string | Buffer;
 }
 
-/** How to reach the cluster. */
+/** The options for connecting to the cluster. */
 export interface ClientOptions {
-  /** `host:port` of some brokers, as an array or with commas. Default: `127.0.0.1:9092`. */
+  /** Broker addresses (`host:port`), as an array or comma-separated. Default: `127.0.0.1:9092`. */
   bootstrapServers?: string | readonly string[];
-  /** Switches TLS on. Default: plaintext. */
+  /** Enables TLS. Default: plaintext. */
   tls?: TlsOptions;
-  /** The time limit of one request, plus 1 s for each 8 kB of records in flight. Default: 30 s. */
+  /** The timeout of one request, plus 1 s for each 8 kB of records in flight. Default: 30 s. */
   requestTimeoutMs?: number;
-  /** A connection that is silent for this long is pinged. Default: 10 s. */
+  /** The idle time after which a connection is pinged. Default: 10 s. */
   keepaliveTimeMs?: number;
-  /** A broker counts as dead if a ping, or connecting, takes this long. Default: 10 s. */
+  /** The timeout for a ping or a connection attempt. Default: 10 s. */
   keepaliveTimeoutMs?: number;
   /** Default: `console`. */
   logger?: Logger;
@@ -35,7 +35,7 @@ export interface ClientOptions {
 
 /** The options of every call that waits. */
 export interface WaitOptions {
-  /** Ends the wait with the reason `ABORTED`. */
+  /** Cancels the wait with the reason `ABORTED`. */
   signal?: AbortSignal;
 }
 

@@ -45,7 +45,7 @@ export function callError(status: ConnectError, address: string): MillstreamErro
   // A broker that wants TLS, or a certificate, hangs up without a word.
   const what =
     status.code === Code.Canceled
-      ? "the connection was closed; if it always is, check the option tls"
+      ? "the connection was closed; if this persists, check the tls option"
       : status.rawMessage.trim() || "the connection failed";
   const message = `${address}: ${what}`;
   const refusal = REFUSALS.get(status.code);

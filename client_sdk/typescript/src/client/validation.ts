@@ -9,13 +9,13 @@ export type Rules<T> = { readonly [Name in keyof Required<T>]: Rule };
 /** The default maximum is that of Node's timers. */
 export function integer(min: number, max = 2 ** 31 - 1): Rule {
   return [
-    `a whole number from ${min} to ${max}`,
+    `an integer from ${min} to ${max}`,
     (value) => typeof value === "number" && Number.isInteger(value) && value >= min && value <= max,
   ];
 }
 
 export const TEXT: Rule = [
-  "a string that is not empty",
+  "a non-empty string",
   (value) => typeof value === "string" && value !== "",
 ];
 export const TOPIC: Rule = [

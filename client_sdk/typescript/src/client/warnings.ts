@@ -23,6 +23,6 @@ export class Warnings {
     const key = `${activity} ${error.reason}`;
     if (performance.now() - (this.#toldAtMs.get(key) ?? -Infinity) < REPEAT_MS) return;
     this.#toldAtMs.set(key, performance.now());
-    this.tell(`cannot ${activity}, trying again: ${error.message} (${error.reason})`);
+    this.tell(`cannot ${activity}, retrying: ${error.message} (${error.reason})`);
   }
 }

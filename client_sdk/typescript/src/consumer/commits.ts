@@ -33,7 +33,7 @@ export class Commits {
     const commit: Commit = { positions: new Map(), unsure: false };
     for (const reader of readers) if (reader[mark]) commit.positions.set(reader, reader[mark]);
     const earlier = this.settled;
-    const late = "the commit was not answered within defaultApiTimeoutMs";
+    const late = "the commit did not complete within defaultApiTimeoutMs";
     const done = within(settings.defaultApiTimeoutMs, late, cluster.closed, async (signal) => {
       await earlier;
       await retry(
@@ -70,7 +70,7 @@ export class Commits {
     let again: MillstreamError | undefined;
     for (const [index, [reader, { offset }]] of sent.entries()) {
       const result = results[index];
-      if (!result) throw new MillstreamError("INTERNAL", "the answer to a commit lacks a result");
+      if (!result) throw new MillstreamError("INTERNAL", "the commit response omits a result");
       const error = result.error ? resultError(result) : undefined;
       // A topic id that is gone never comes back.
       if (error?.retriable && error.reason !== "UNKNOWN_TOPIC") {

@@ -1,4 +1,4 @@
-/** The consumer as the application sees it. */
+/** The consumer's public API. */
 
 import { setImmediate } from "node:timers/promises";
 import { Cluster } from "../client/cluster.js";
@@ -18,10 +18,11 @@ import { TopicWatch } from "./topic_watch.js";
 const TURN_MS = 10;
 
 /**
- * Reads topics, alone or in a group, from now until `close`.
+ * Reads records from topics, alone or in a consumer group, until it is closed.
  *
- * A record counts as processed once the application asks for more. Automatic commits store only
- * those, so the group reads the last record again if a loop ends by `break` or an exception.
+ * A record counts as processed when the application requests more records. Automatic commits
+ * include only processed records, so the last record is redelivered if a loop exits with `break` or
+ * an exception.
  */
 export class Consumer implements AsyncIterable<ConsumerRecord> {
   readonly #closing = new AbortController();
@@ -43,14 +44,14 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
     this.#handover = new Handover(this.#assignment, this.#group);
   }
 
-  /** The next records, in order within each partition. None at the time-out or at `close`. */
+  /** Returns the next records, in order within each partition. Empty after a timeout or `close`. */
   async poll(options: PollOptions = {}): Promise<ConsumerRecord[]> {
     const { signal, timeoutMs } = checked("INVALID_REQUEST", "the options", options, POLL_RULES);
     throwIfAborted(this.#closing.signal);
     return this.#poll(this.#assignment.settings.maxPollRecords, signal, timeoutMs);
   }
 
-  /** The records one by one, until `close`. A later loop goes on after the last one yielded. */
+  /** Yields records until `close`. A later loop continues after the last record yielded. */
   async *records(options?: WaitOptions): AsyncGenerator<ConsumerRecord, void> {
     const signal = signalOf(options);
     while (!this.#closing.signal.aborted) {
@@ -59,12 +60,12 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
     }
   }
 
-  /** As `records()`. */
+  /** Same as `records()`. */
   [Symbol.asyncIterator](): AsyncGenerator<ConsumerRecord, void> {
     return this.records();
   }
 
-  /** Commits all records handed out so far. After an abort the commit may still be stored. */
+  /** Commits all records returned so far. An aborted commit may still succeed. */
   async commit(options?: WaitOptions): Promise<void> {
     const signal = signalOf(options);
     throwIfAborted(signal);
@@ -81,8 +82,9 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
   }
 
   /**
-   * Moves an assigned partition, and returns its next offset. Records of the old position are
-   * dropped. In a group, `onAssign` is the first chance; a committed offset never moves back.
+   * Sets the position of an assigned partition, and returns its next offset. Records that were
+   * prefetched from the old position are dropped. In a group, `onAssign` is the earliest time to
+   * seek. A committed offset never moves backward.
    */
   async seek(partition: TopicPartition, to: SeekTarget, options?: WaitOptions): Promise<bigint> {
     const signal = signalOf(options);
@@ -110,15 +112,15 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
     }, signal);
   }
 
-  /** The partitions that this consumer owns now. */
+  /** Returns the partitions that are currently assigned to this consumer. */
   assignment(): TopicPartition[] {
     this.#group?.tick();
     return partitionsOf(this.#assignment.readers);
   }
 
   /**
-   * Ends loops and polls, calls `onRevoke`, makes the last automatic commit and leaves the group.
-   * Disconnects even if it throws. An abort skips what is left of these steps.
+   * Stops loops and polls, calls `onRevoke`, makes a final automatic commit and leaves the group.
+   * It disconnects even if it throws. An abort skips the remaining steps.
    */
   async close(options?: WaitOptions): Promise<void> {
     const signal = signalOf(options);

@@ -50,7 +50,7 @@ export class Member {
     const nowMs = performance.now();
     if (this.#stream.ended) return;
     if (nowMs - (this.#unansweredMs[0] ?? nowMs) > this.#sessionTimeoutMs / 2) {
-      this.#stream.end("the coordinator did not answer in time");
+      this.#stream.end("the coordinator did not respond in time");
     } else if (
       this.#joined &&
       (nowMs >= this.#heartbeatAtMs || this.#reportedVersion !== this.assignment.version)
@@ -81,7 +81,7 @@ export class Member {
     const { cluster, changed } = this.assignment;
     this.#leaving ??= within(
       LEAVE_MS,
-      "the leave was not answered",
+      "the coordinator did not respond to the leave request",
       cluster.closed,
       async (signal) => {
         // A join that is under way makes a member too.
@@ -113,7 +113,7 @@ export class Member {
         this.#lose(error.message);
         if (!fenced) return this.assignment.fail(error);
       } else if (!this.left) {
-        cluster.warnings.retrying("reach the group", error);
+        cluster.warnings.retrying("reach the group coordinator", error);
       }
       await pause(backoffMs(this.#failures++, error), this.#gone.signal);
     }
@@ -201,7 +201,7 @@ export class Member {
 
   #checkLease(): void {
     if (performance.now() < this.#leaseEndMs) return;
-    this.expire("no heartbeat was answered within sessionTimeoutMs");
+    this.expire("no heartbeat response arrived within sessionTimeoutMs");
   }
 
   #lose(why: string): void {

@@ -28,7 +28,7 @@ export async function listOffset(
   const [answer] = answers;
   if (answer?.error) throw resultError(answer);
   if (answer?.offset === undefined)
-    throw new MillstreamError("INTERNAL", `the answer lacks the offset of ${nameOf(id)}`);
+    throw new MillstreamError("INTERNAL", `the response omits the offset of ${nameOf(id)}`);
   return answer.offset;
 }
 

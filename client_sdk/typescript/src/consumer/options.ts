@@ -18,46 +18,50 @@ import {
 import type { TopicPartition } from "./record.js";
 
 /**
- * Starts in a poll or in `close`, and is awaited before more records are handed out. It may commit
- * and seek, but not poll or close. What it throws comes out of a poll or `close` as `HOOK_FAILED`.
+ * A rebalance callback. It starts during a poll or `close`, and is awaited before more records are
+ * returned. It may commit and seek, but must not poll or close. If it throws, a poll or `close`
+ * fails with `HOOK_FAILED`.
  */
 export type PartitionsHook = (partitions: TopicPartition[]) => unknown;
 
-/** Kafka's keys, in camel case. */
+/** The consumer's settings, which use Kafka's names in camel case. */
 export interface ConsumerOptions extends ClientOptions {
-  /** The topics to read. One that does not exist is waited for. */
+  /** The topics to read. A topic that does not exist yet is read as soon as it is created. */
   topics: readonly string[];
-  /** The group that shares partitions and stores offsets. Default: none, all partitions are read. */
+  /** The consumer group. Default: no group, so the consumer reads all partitions. */
   groupId?: string;
-  /** The name of this member in descriptions of its group. Default: `millstream-typescript`. */
+  /** The client id, which appears in group descriptions. Default: `millstream-typescript`. */
   clientId?: string;
-  /** Where to read without a valid offset; with `none` a poll throws. Default: `latest`. */
+  /** Where to start without a valid offset. With `none`, a poll throws. Default: `latest`. */
   autoOffsetReset?: "earliest" | "latest" | "none";
   /** Commit processed records regularly, and before partitions are released. Default: true. */
   enableAutoCommit?: boolean;
-  /** Default: 5 s. */
+  /** The interval between automatic commits. Default: 5 s. */
   autoCommitIntervalMs?: number;
-  /** A member that is silent for this long loses its partitions. Default: 10 s. */
+  /** A member that sends no heartbeat for this long loses its partitions. Default: 10 s. */
   sessionTimeoutMs?: number;
-  /** A member that does not poll for this long leaves until it does. Default: 5 minutes. */
+  /**
+   * A member that does not poll for this long leaves its group until it polls again. Default: 5
+   * minutes.
+   */
   maxPollIntervalMs?: number;
-  /** The most records that a poll returns. Default: 500. */
+  /** The maximum number of records that a poll returns. Default: 500. */
   maxPollRecords?: number;
-  /** Bytes that are read ahead, plus at most one message per partition. Default: 16 MiB. */
+  /** The bytes to prefetch, plus at most one message per partition. Default: 16 MiB. */
   fetchMaxBytes?: number;
-  /** The time limit of a commit with all its retries. Default: 1 minute. */
+  /** The timeout of a commit, including all retries. Default: 1 minute. */
   defaultApiTimeoutMs?: number;
-  /** Called before the first record of these partitions: the place to seek. */
+  /** Called before the first record of newly assigned partitions. Use it to seek. */
   onAssign?: PartitionsHook;
-  /** Called while these partitions are still owned: the place to finish work and commit. */
+  /** Called before partitions are revoked. Use it to finish processing and commit. */
   onRevoke?: PartitionsHook;
-  /** Called in place of `onRevoke` when others may own these partitions already. */
+  /** Called instead of `onRevoke` when other members may already own the partitions. */
   onLost?: PartitionsHook;
 }
 
 /** The options of one poll. */
 export interface PollOptions extends WaitOptions {
-  /** Return no records after this time. Default: wait until there are some. */
+  /** Return an empty result after this time. Default: wait until records are available. */
   timeoutMs?: number;
 }
 

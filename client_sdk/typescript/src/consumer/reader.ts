@@ -259,7 +259,7 @@ export class Reader {
         // Flow control of HTTP/2 holds the broker back meanwhile.
         await this.#taken.until(hasRoom, signal);
       }
-      throw new MillstreamError("UNAVAILABLE", "the broker ended the stream", { retriable: true });
+      throw new MillstreamError("UNAVAILABLE", "the broker closed the stream", { retriable: true });
     });
   }
 }

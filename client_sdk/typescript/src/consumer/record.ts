@@ -1,17 +1,17 @@
-/** Records as the application gets them, and their places. */
+/** The record and partition types that the consumer returns. */
 
 import type { SubscribedRecord } from "../gen/millstream/v1/broker_service_pb.js";
 
-/** A partition of a topic. Every record and result is one too. */
+/** A partition of a topic. Records and send results also satisfy this interface. */
 export interface TopicPartition {
   readonly topic: string;
   readonly partition: number;
 }
 
-/** An offset, the start of the log or its end. */
+/** An offset, the log start offset (`earliest`) or the high watermark (`latest`). */
 export type SeekTarget = bigint | "earliest" | "latest";
 
-/** A partition that cannot be mistaken for one of another topic with the same name. */
+/** A partition identified by topic id, which distinguishes it from that of a recreated topic. */
 export interface PartitionId extends TopicPartition {
   readonly topicId: Uint8Array;
 }
@@ -37,7 +37,7 @@ function base64(data: Buffer | null): string | null {
 export class ConsumerRecord implements TopicPartition {
   readonly partition: number;
   readonly offset: bigint;
-  /** Milliseconds since 1970 UTC. */
+  /** Milliseconds since the Unix epoch. */
   readonly timestampMs: number;
   readonly key: Buffer | null;
   readonly value: Buffer | null;
@@ -56,7 +56,7 @@ export class ConsumerRecord implements TopicPartition {
     this.headers = message.headers.map(({ name, value }) => [name, copy(value)]);
   }
 
-  /** As protobuf writes JSON: the offset as a decimal string, bytes in Base64. */
+  /** Follows Protobuf's JSON mapping: the offset is a decimal string, and bytes are Base64. */
   toJSON() {
     return {
       topic: this.topic,

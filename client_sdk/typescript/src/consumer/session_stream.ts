@@ -35,7 +35,7 @@ export class SessionStream {
           this.#unanswered.get(correlationId)?.(kind);
           this.#unanswered.delete(correlationId);
         }
-        throw new MillstreamError("UNAVAILABLE", "the coordinator ended the stream", {
+        throw new MillstreamError("UNAVAILABLE", "the coordinator closed the stream", {
           retriable: true,
         });
       });
@@ -67,7 +67,7 @@ export class SessionStream {
         return answer;
       }, signal);
     } catch (caught) {
-      this.end("the coordinator did not answer in time");
+      this.end("the coordinator did not respond in time");
       throw caught;
     }
   }

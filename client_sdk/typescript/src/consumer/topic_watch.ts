@@ -52,7 +52,7 @@ export class TopicWatch {
     const before = this.#last.get(name);
     if (before && !(topic && sameTopic(before, topic))) {
       assignment.cluster.warnings.tell(
-        `topic ${name} was deleted; a new one of that name is read from its start`,
+        `topic ${name} was deleted; if it is recreated, it is read from the start`,
       );
     }
     if (!this.#first.has(name)) this.#first.set(name, topic);

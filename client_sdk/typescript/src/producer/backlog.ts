@@ -23,7 +23,7 @@ export class Backlog {
   add(record: PreparedRecord, signal: AbortSignal | undefined): Delivery {
     // A send that waited here would hold its record, and nothing would bound the number of those.
     if (this.#bytes >= this.bytesMax) {
-      const message = "bufferMemory is used up: await producer.ready() before each send";
+      const message = "bufferMemory is exhausted: await producer.ready() before each send";
       throw new MillstreamError("BUFFER_FULL", message, { retriable: true });
     }
     const delivery = new Delivery(record, signal, this.#remove);

@@ -1,4 +1,4 @@
-/** One record on its way, and the promise that the application holds for it. */
+/** A record in flight, and the promise that the application holds for it. */
 
 import { withFate } from "../client/error.js";
 import { onAbort } from "../client/waiting.js";
@@ -10,13 +10,13 @@ export class SendResult {
   constructor(
     readonly topic: string,
     readonly partition: number,
-    /** Null if an earlier attempt stored the record and the broker no longer knows where. */
+    /** Null if the send was a duplicate whose offset the broker no longer knows. */
     readonly offset: bigint | null,
-    /** Milliseconds since 1970 UTC. */
+    /** Milliseconds since the Unix epoch. */
     readonly timestampMs: number,
   ) {}
 
-  /** With the offset as a decimal string. */
+  /** Represents the offset as a decimal string. */
   toJSON() {
     const { topic, partition, offset, timestampMs } = this;
     return { topic, partition, offset: offset?.toString() ?? null, timestampMs };
@@ -26,7 +26,7 @@ export class SendResult {
 export class Delivery {
   readonly createdMs = performance.now();
   readonly result: Promise<SendResult>;
-  /** True once its batch has a sequence: then it cannot be taken back. */
+  /** True once its batch has a sequence number, after which the send cannot be cancelled. */
   numbered = false;
   aborted = false;
   #resolve!: (result: SendResult) => void;
@@ -61,7 +61,7 @@ export class Delivery {
     this.end();
   }
 
-  /** Gives its memory back. */
+  /** Releases the record's buffer memory. */
   end(): void {
     this.#unlink();
     this.onEnd(this);

@@ -6,15 +6,15 @@ import { checked, integer, type Rules } from "../client/validation.js";
 
 const MIB = 1024 * 1024;
 
-/** Kafka's keys, in camel case. */
+/** The producer's settings, which use Kafka's names in camel case. */
 export interface ProducerOptions extends ClientOptions {
-  /** How long a batch waits for more records. Default: 0, one turn of the event loop. */
+  /** How long a batch waits for more records. Default: 0, which is one event loop iteration. */
   lingerMs?: number;
   /** A batch is sent when it has this many bytes. Default: 256 KiB. */
   batchSize?: number;
-  /** Bytes of the largest record: key, value and headers. Default: 1 MiB. */
+  /** The maximum size of a record in bytes, including its key and headers. Default: 1 MiB. */
   maxRequestSize?: number;
-  /** Bytes of records that may wait for acknowledgement. Default: 32 MiB. */
+  /** The maximum total size of unacknowledged records in bytes. Default: 32 MiB. */
   bufferMemory?: number;
   /** A batch fails if it is not acknowledged this long after its first send. Default: 2 minutes. */
   deliveryTimeoutMs?: number;

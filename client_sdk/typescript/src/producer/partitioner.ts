@@ -21,7 +21,7 @@ export function checkPartition({ name, partitions }: Topic, partition: number): 
   if (partition < partitions.length) return;
   throw new MillstreamError(
     "UNKNOWN_PARTITION",
-    `topic ${name} has no partition ${partition}: its last is ${partitions.length - 1}`,
+    `topic ${name} has no partition ${partition}: the highest is ${partitions.length - 1}`,
     { retriable: true },
   );
 }
@@ -41,7 +41,7 @@ export class Partitioner {
       if (![KeyPartitioner.UNSPECIFIED, KeyPartitioner.CRC32].includes(topic.keyPartitioner)) {
         throw new MillstreamError(
           "UNSUPPORTED",
-          `this SDK does not know how topic ${topic.name} spreads keys: name the partition`,
+          `this SDK does not know the key partitioner of topic ${topic.name}: set the partition`,
         );
       }
       return crc32(key) % topic.partitions.length;

@@ -1,4 +1,4 @@
-/** The producer as the application sees it. */
+/** The producer's public API. */
 
 import { Cluster } from "../client/cluster.js";
 import { MillstreamError } from "../client/error.js";
@@ -11,7 +11,10 @@ import { type ProducerOptions, type ProducerSettings, producerSettings } from ".
 import { type ProducerRecord, prepare } from "./record.js";
 import { TopicRouter } from "./topic_router.js";
 
-/** Stores each record once, in the order of `send` within a partition. Connects when needed. */
+/**
+ * Sends records to topics, and connects on first use. Retries neither duplicate records nor reorder
+ * them within a partition.
+ */
 export class Producer {
   readonly #settings: ProducerSettings;
   readonly #cluster: Cluster;
@@ -28,8 +31,8 @@ export class Producer {
   }
 
   /**
-   * Resolves when every in-sync replica has the record. Sends that overlap share batches.
-   * An abort takes the record back; if it is too late for that, the error is `indeterminate`.
+   * Resolves when all in-sync replicas have the record. Concurrent sends share batches. An abort
+   * cancels the send. If it is too late to cancel, the error is `indeterminate`.
    */
   send(record: ProducerRecord, options?: WaitOptions): Promise<SendResult> {
     // Not async: handlers of this very promise run before a flush that waits for it returns.
@@ -54,18 +57,18 @@ export class Producer {
     }
   }
 
-  /** Waits until half of `bufferMemory` is free. For loops that do not await their sends. */
+  /** Waits until half of `bufferMemory` is free. Use it in loops that do not await their sends. */
   async ready(options?: WaitOptions): Promise<void> {
     await this.#backlog.room(signalOf(options));
   }
 
-  /** Sends what lingers and waits for all earlier sends. Each tells of its own failure. */
+  /** Sends all buffered records and waits for them. Each send reports its own failure. */
   async flush(options?: WaitOptions): Promise<void> {
     this.#hurry();
     await this.#backlog.drained(signalOf(options));
   }
 
-  /** Flushes and disconnects. An abort disconnects at once: open sends fail as `CLOSED`. */
+  /** Flushes and disconnects. An abort disconnects at once, and pending sends fail as `CLOSED`. */
   async close(options?: WaitOptions): Promise<void> {
     const signal = signalOf(options);
     this.#closing = true;

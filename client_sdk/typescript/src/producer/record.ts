@@ -1,4 +1,4 @@
-/** Records as the application gives them, and as they are sent. */
+/** The records that the application passes in, and the form in which they are sent. */
 
 import { isUint8Array } from "node:util/types";
 import {
@@ -19,13 +19,13 @@ export interface ProducerRecord {
   topic: string;
   /** Records with the same key go to the same partition. Default: null. */
   key?: Bytes;
-  /** Null deletes the key from a compacted topic, so it is not a default. */
+  /** Required, because a null value deletes the key from a compacted topic. */
   value: Bytes;
-  /** By name, or as pairs if names repeat. */
+  /** An object of values by name, or an array of pairs if names repeat. */
   headers?: Readonly<Record<string, Bytes>> | readonly (readonly [string, Bytes])[];
   /** Default: chosen by the key. */
   partition?: number;
-  /** Milliseconds since 1970 UTC. Default: now. */
+  /** Milliseconds since the Unix epoch. Default: now. */
   timestampMs?: number;
 }
 
@@ -34,7 +34,7 @@ export interface PreparedRecord {
   partition: number | undefined;
   key: Uint8Array | undefined;
   timestampMs: number;
-  /** Of key, value and headers. */
+  /** The combined size of the key, value and headers. */
   bytes: number;
   message: PublishRecord;
 }
@@ -65,7 +65,7 @@ function copy(data: Bytes | undefined): Uint8Array | undefined {
   return data === null || data === undefined ? undefined : Buffer.from(data);
 }
 
-/** Checks and copies a record, so that the application may use its buffers again. */
+/** Validates and copies a record, so that the application may reuse its buffers. */
 export function prepare(given: ProducerRecord): PreparedRecord {
   const record = checked("INVALID_REQUEST", "a record", given, RULES, ["topic", "value"]);
   const { topic, partition, headers = [], timestampMs = Date.now() } = record;

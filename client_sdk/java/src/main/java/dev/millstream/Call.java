@@ -64,7 +64,7 @@ final class Call<Q, A> extends ClientCall.Listener<A> {
   /** Ends a stream as if it had a deadline. */
   void timeOut() {
     cancel(this);
-    onFailure.accept(Errors.timedOut(address + " does not answer", null));
+    onFailure.accept(Errors.timedOut(address + " did not respond", null));
   }
 
   @Override

@@ -8,7 +8,7 @@ import java.util.Properties;
 import java.util.stream.Collectors;
 
 /**
- * Collects Kafka's configuration keys. They are checked when the client is built.
+ * Collects Kafka-style settings, which are validated when the client is built.
  *
  * @param <B> the builder of the client
  */
@@ -19,12 +19,12 @@ public abstract class ClientBuilder<B> {
 
   abstract B self();
 
-  /** Sets {@code bootstrap.servers}: host:port of some brokers, with commas between them. */
+  /** Sets {@code bootstrap.servers}: a comma-separated list of broker addresses (host:port). */
   public B bootstrapServers(String addresses) {
     return set("bootstrap.servers", addresses);
   }
 
-  /** Sets one key to a text, number, boolean or list. */
+  /** Sets one setting to a string, number, boolean or list. */
   public B set(String key, Object value) {
     String text =
         value instanceof Collection<?> list
@@ -34,7 +34,7 @@ public abstract class ClientBuilder<B> {
     return self();
   }
 
-  /** Sets all keys of a map, or of {@link Properties} with their defaults. */
+  /** Copies all settings from a map, or from {@link Properties} including their defaults. */
   public B config(Map<?, ?> config) {
     if (config instanceof Properties properties) {
       properties.stringPropertyNames().forEach(key -> set(key, properties.getProperty(key)));

@@ -44,12 +44,12 @@ class ClientConfig {
     String key = keys.text("ssl.key.location", "");
     if (keys.choice("security.protocol", "PLAINTEXT", "SSL").equals("PLAINTEXT")) {
       if (!(authorities + certificate + key).isEmpty()) {
-        throw ConfigKeys.invalid("the ssl keys need security.protocol=SSL");
+        throw ConfigKeys.invalid("the ssl.* settings need security.protocol=SSL");
       }
       return InsecureChannelCredentials.create();
     }
     if (certificate.isEmpty() != key.isEmpty()) {
-      throw ConfigKeys.invalid("ssl.certificate.location and ssl.key.location go together");
+      throw ConfigKeys.invalid("set both ssl.certificate.location and ssl.key.location");
     }
     try {
       var tls = TlsChannelCredentials.newBuilder();

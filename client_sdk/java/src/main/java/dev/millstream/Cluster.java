@@ -22,7 +22,7 @@ final class Cluster {
 
   private final Brokers brokers;
   private final Backoff backoff;
-  private final Lookouts lookouts;
+  private final FencedBrokerWatcher fencedBrokerWatcher;
   private final Runnable onChange;
   private final Runnable onRestore;
   private final Set<String> watched = new HashSet<>();
@@ -43,7 +43,7 @@ final class Cluster {
     this.onChange = onChange;
     this.onRestore = onRestore;
     backoff = new Backoff(brokers, "watch the cluster");
-    lookouts = new Lookouts(brokers, addresses);
+    fencedBrokerWatcher = new FencedBrokerWatcher(brokers, addresses);
   }
 
   void watch(Collection<String> names) {
@@ -85,7 +85,7 @@ final class Cluster {
   }
 
   void advance() {
-    lookouts.advance();
+    fencedBrokerWatcher.advance();
     if (Call.underWay(watch)) {
       if (!answered) {
         if (brokers.loop.due(openedAtMs + brokers.config.requestTimeoutMs)) {

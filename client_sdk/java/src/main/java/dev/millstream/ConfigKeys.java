@@ -42,7 +42,7 @@ final class ConfigKeys {
     long number = text.matches("\\d{1,18}") ? Long.parseLong(text) : -1;
     if (number < min || number > max) {
       throw invalid(
-          "%s must be a whole number from %s to %s, not '%s'".formatted(key, min, max, text));
+          "%s must be an integer from %s to %s, not '%s'".formatted(key, min, max, text));
     }
     return (int) number;
   }

@@ -13,11 +13,12 @@ import java.util.Set;
 import java.util.concurrent.TimeUnit;
 
 /**
- * Reads topics: alone all their partitions, or with a {@code group.id} its share of them.
+ * Reads records from topics. With a {@code group.id}, it shares their partitions with the other
+ * members of the group. Otherwise it reads all partitions.
  *
  * <p>Records count as processed at the next {@link #poll} or {@link #commit}, and only processed
- * records are ever committed. So one thread polls, processes and commits. Another thread may stop
- * it by an interrupt or by {@link #close}.
+ * records are committed. Therefore poll, process and commit in one thread. Another thread may stop
+ * the consumer with an interrupt or with {@link #close}.
  */
 public final class Consumer implements AutoCloseable {
   private final EventLoop loop = new EventLoop();
@@ -45,7 +46,9 @@ public final class Consumer implements AutoCloseable {
       return this;
     }
 
-    /** Sets the topics to read. One that does not exist yet is read once it does. */
+    /**
+     * Sets the topics to read. A topic that does not exist yet is read as soon as it is created.
+     */
     public Builder topics(String... names) {
       return topics(List.of(names));
     }
@@ -61,14 +64,14 @@ public final class Consumer implements AutoCloseable {
       return set("group.id", id);
     }
 
-    /** Sets who is told when partitions come and go. */
+    /** Sets the listener that is notified when partitions are assigned, revoked or lost. */
     public Builder rebalanceListener(RebalanceListener rebalanceListener) {
       listener = Objects.requireNonNull(rebalanceListener);
       return this;
     }
 
     /**
-     * Makes the consumer, which connects and joins its group in the background.
+     * Creates the consumer, which connects and joins its group in the background.
      *
      * @throws MillstreamException {@code INVALID_CONFIG}
      */
@@ -93,16 +96,17 @@ public final class Consumer implements AutoCloseable {
     loop.start("millstream-consumer", this::advance, brokers::close);
   }
 
-  /** A builder with the default configuration. */
+  /** Returns a builder with the default configuration. */
   public static Builder builder() {
     return new Builder();
   }
 
   /**
-   * Returns up to {@code max.poll.records} records as soon as there are any, or none after the
-   * time-out. Outages are logged and waited out. A poll that throws has taken no records.
+   * Returns up to {@code max.poll.records} records as soon as any are available, or an empty list
+   * after the timeout. Temporary errors are logged and retried. A poll that throws consumes no
+   * records.
    *
-   * @throws MillstreamException for what a retry cannot mend, {@code INTERRUPTED} or {@code CLOSED}
+   * @throws MillstreamException for a non-retriable error, {@code INTERRUPTED} or {@code CLOSED}
    */
   public List<Record> poll(Duration timeout) {
     long timeoutMs = Math.min(TimeUnit.MILLISECONDS.convert(timeout), EventLoop.NEVER / 2);
@@ -112,7 +116,7 @@ public final class Consumer implements AutoCloseable {
     synchronized (loop) {
       checkOpen();
       if (polling) {
-        throw new IllegalStateException("another poll is under way");
+        throw new IllegalStateException("another poll is in progress");
       }
       polling = true;
       ownership.markProcessed();
@@ -140,10 +144,10 @@ public final class Consumer implements AutoCloseable {
   }
 
   /**
-   * Commits all records that polls have returned, and waits until the group has stored that.
+   * Commits the offsets of all records that have been polled, and waits for the result.
    *
-   * @throws MillstreamException if it has not, for example {@code UNKNOWN_MEMBER} after the session
-   *     has ended: go on polling, and the records come again, here or at another member
+   * @throws MillstreamException if the commit fails. After {@code UNKNOWN_MEMBER}, which means that
+   * the session has expired, keep polling. The records are redelivered to this or another member.
    */
   public void commit() {
     if (session == null) {
@@ -154,7 +158,7 @@ public final class Consumer implements AutoCloseable {
       session.checkLease();
       if (!ownership.lost.isEmpty()) {
         throw new MillstreamException(
-            "UNKNOWN_MEMBER", "the group session has ended since the last poll");
+            "UNKNOWN_MEMBER", "the group session has expired since the last poll");
       }
       // The listener may commit in a close that an exception has led to.
       if (Thread.currentThread() != closer) {
@@ -166,10 +170,10 @@ public final class Consumer implements AutoCloseable {
   }
 
   /**
-   * Sets the offset at which the next poll goes on in a partition. Without a group this works
-   * before the first poll too. A group refuses commits below the offset that it has stored.
+   * Sets the offset at which the next poll continues in a partition. Without a group, this also
+   * works before the first poll. A group rejects commits below its committed offset.
    *
-   * @throws MillstreamException {@code UNKNOWN_PARTITION} if this consumer does not have it
+   * @throws MillstreamException {@code UNKNOWN_PARTITION} if the partition is not assigned
    */
   public void seek(TopicPartition partition, long offset) {
     if (offset < 0) {
@@ -179,7 +183,7 @@ public final class Consumer implements AutoCloseable {
       checkOpen();
       long deadlineMs = EventLoop.nowMs() + config.apiTimeoutMs;
       if (session == null && !loop.await(() -> !topicIds.isEmpty(), deadlineMs)) {
-        throw Errors.timedOut("no broker answered within default.api.timeout.ms", refusal());
+        throw Errors.timedOut("no broker responded within default.api.timeout.ms", refusal());
       }
       PartitionReader reader = ownership.reader(partition);
       if (reader == null) {
@@ -191,7 +195,7 @@ public final class Consumer implements AutoCloseable {
     }
   }
 
-  /** The partitions that this consumer reads. Polls add to them. */
+  /** Returns the assigned partitions. New partitions are added during a poll. */
   public Set<TopicPartition> assignment() {
     synchronized (loop) {
       checkLease();
@@ -200,8 +204,9 @@ public final class Consumer implements AutoCloseable {
   }
 
   /**
-   * Gives up the partitions, leaves the group and disconnects. The records of the last poll are not
-   * committed, since an exception may have led here: call {@link #commit} first if they are done.
+   * Releases the partitions, leaves the group and disconnects. The records of the last poll are not
+   * committed, because processing them may have failed. Call {@link #commit} first if they were
+   * processed.
    */
   @Override
   public void close() {
@@ -319,9 +324,9 @@ public final class Consumer implements AutoCloseable {
       ByteString id = topic.getTopicId();
       ByteString before = topicIds.put(name, id);
       if (before == null && id.isEmpty()) {
-        Warnings.always("topic " + name + " does not exist; it is read once it does");
+        Warnings.always("topic " + name + " does not exist; it will be read once it is created");
       } else if (before != null && !before.isEmpty() && !before.equals(id)) {
-        Warnings.always("topic " + name + " was deleted; a new one is read from its start");
+        Warnings.always("topic " + name + " was deleted; if recreated, it is read from the start");
       }
       for (int number = 0; number < topic.getPartitionsCount(); number++) {
         all.put(new TopicPartition(name, number), id);

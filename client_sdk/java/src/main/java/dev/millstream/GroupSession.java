@@ -59,7 +59,7 @@ final class GroupSession {
     this.ownership = ownership;
     loop = brokers.loop;
     commits = new Commits(config, brokers, ownership);
-    backoff = new Backoff(brokers, "take part in group " + config.groupId);
+    backoff = new Backoff(brokers, "maintain membership in group " + config.groupId);
     lease = new Lease(config.sessionTimeoutMs);
     pollEnded();
   }

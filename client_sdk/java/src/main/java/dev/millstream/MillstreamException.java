@@ -20,25 +20,29 @@ public final class MillstreamException extends RuntimeException {
     this.retryAfterMs = retryAfterMs;
   }
 
-  /** A definite failure that a retry cannot mend. */
+  /** Creates an error that is neither retriable nor indeterminate. */
   MillstreamException(String reason, String message) {
     this(reason, message, false, false, 0);
   }
 
   /**
-   * A name from {@code errors.proto} without its prefix, such as {@code UNKNOWN_TOPIC}, or one of
-   * the client's own: {@code CLOSED} and {@code INTERRUPTED}. Later servers may add names.
+   * Returns a name from {@code errors.proto} without its prefix, such as {@code UNKNOWN_TOPIC}, or
+   * one of the client's own reasons, {@code CLOSED} and {@code INTERRUPTED}. Newer servers may add
+   * reasons.
    */
   public String reason() {
     return reason;
   }
 
-  /** Whether the same call may succeed later. */
+  /** Returns whether the same call may succeed later. */
   public boolean retriable() {
     return retriable;
   }
 
-  /** Whether the change may have happened anyway: a record sent again may be stored twice. */
+  /**
+   * Returns whether the change may have taken effect despite the error. If so, sending the record
+   * again may create a duplicate.
+   */
   public boolean indeterminate() {
     return indeterminate;
   }
@@ -56,7 +60,7 @@ public final class MillstreamException extends RuntimeException {
     return List.of(reasons).contains(reason);
   }
 
-  /** Whether there is no point in repeating even a request that is safe to repeat. */
+  /** Returns whether it is pointless to retry even an idempotent request. */
   boolean isFinal() {
     return !retriable && !indeterminate;
   }

@@ -28,7 +28,7 @@ final class Partitioner {
     if (topic.getKeyPartitioner() != KeyPartitioner.KEY_PARTITIONER_CRC32
         && topic.getKeyPartitioner() != KeyPartitioner.KEY_PARTITIONER_UNSPECIFIED) {
       throw new MillstreamException(
-          "UNSUPPORTED", "this SDK does not know how topic " + topic.getName() + " spreads keys");
+          "UNSUPPORTED", "this SDK does not know the key partitioner of topic " + topic.getName());
     }
     CRC32 crc = new CRC32();
     crc.update(record.getKey().toByteArray());

@@ -7,8 +7,8 @@ import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 
 /**
- * Writes records: each once, and in order within its partition. Threads may share a producer. Close
- * it before the program ends, or records that still wait are not sent.
+ * Sends records to topics. Retries neither duplicate records nor reorder them within a partition. A
+ * producer is thread-safe. Close it before the program exits, or buffered records are lost.
  */
 public final class Producer implements AutoCloseable {
   private final EventLoop loop = new EventLoop();
@@ -32,7 +32,7 @@ public final class Producer implements AutoCloseable {
     }
 
     /**
-     * Makes the producer, which connects at its first send.
+     * Creates the producer, which connects on its first send.
      *
      * @throws MillstreamException {@code INVALID_CONFIG}
      */
@@ -51,17 +51,18 @@ public final class Producer implements AutoCloseable {
     loop.start("millstream-producer", this::advance, this::stopped);
   }
 
-  /** A builder with the default configuration. */
+  /** Returns a builder with the default configuration. */
   public static Builder builder() {
     return new Builder();
   }
 
   /**
-   * Queues a record. Waits up to {@code max.block.ms} if its topic is not known yet or the buffer
-   * is full. Every failure comes through the future, as a {@link MillstreamException}.
+   * Buffers a record for sending. Blocks for up to {@code max.block.ms} if the topic's metadata is
+   * not known yet or the buffer is full. Every failure is reported through the future, as a
+   * {@link MillstreamException}.
    *
-   * <p>Callbacks of the futures share one thread, so they must not wait for other sends. Cancelling
-   * a future does not take its record back.
+   * <p>The callbacks of all futures share one thread, so they must not wait for other sends.
+   * Cancelling a future does not cancel the send.
    */
   public CompletableFuture<Receipt> send(ProducerRecord record) {
     PublishRecord wire = record.stamped();
@@ -87,10 +88,10 @@ public final class Producer implements AutoCloseable {
   }
 
   /**
-   * Sends what waits, and returns when the futures of all earlier sends are complete. They tell
-   * whether the records are stored.
+   * Sends all buffered records, and returns when the futures of all earlier sends are complete.
+   * Check those futures for errors.
    *
-   * @throws MillstreamException {@code INTERRUPTED}; the records stay on their way
+   * @throws MillstreamException {@code INTERRUPTED}, in which case delivery continues
    */
   public void flush() {
     refuseInCallback();
@@ -100,9 +101,10 @@ public final class Producer implements AutoCloseable {
   }
 
   /**
-   * Flushes and disconnects, also on a thread that was interrupted before.
+   * Flushes and disconnects, even if the thread's interrupt flag is already set.
    *
-   * @throws MillstreamException {@code INTERRUPTED} while it waits; the records that are left fail
+   * @throws MillstreamException {@code INTERRUPTED} if the thread is interrupted while it waits, in
+   * which case the remaining records fail
    */
   @Override
   public void close() {
@@ -123,7 +125,7 @@ public final class Producer implements AutoCloseable {
 
   private void refuseInCallback() {
     if (buffer.inCallback()) {
-      throw new IllegalStateException("flush and close in a callback would wait for themselves");
+      throw new IllegalStateException("flush and close would deadlock in a callback");
     }
   }
 

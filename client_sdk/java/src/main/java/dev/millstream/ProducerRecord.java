@@ -19,7 +19,7 @@ public final class ProducerRecord {
     this.topic = Objects.requireNonNull(topic, "topic");
   }
 
-  /** A record for this topic, with null as key and value. */
+  /** Returns a record for this topic, with a null key and a null value. */
   public static ProducerRecord to(String topic) {
     return new ProducerRecord(topic);
   }
@@ -63,7 +63,7 @@ public final class ProducerRecord {
     return this;
   }
 
-  /** Chooses the partition, whatever the key is. */
+  /** Sets the partition, regardless of the key. */
   public ProducerRecord partition(int number) {
     if (number < 0) {
       throw new IllegalArgumentException("a partition cannot be negative: " + number);
@@ -72,7 +72,9 @@ public final class ProducerRecord {
     return this;
   }
 
-  /** Sets the time in milliseconds since 1970 UTC. By default it is that of the send. */
+  /**
+   * Sets the timestamp in milliseconds since the Unix epoch. The default is the time of the send.
+   */
   public ProducerRecord timestampMs(long timestampMs) {
     if (timestampMs < 0) {
       throw new IllegalArgumentException("a timestamp cannot be negative: " + timestampMs);

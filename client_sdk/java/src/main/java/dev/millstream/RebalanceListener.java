@@ -3,17 +3,17 @@ package dev.millstream;
 import java.util.Set;
 
 /**
- * Hears of changes to a consumer's partitions. It is called inside {@link Consumer#poll} and {@link
- * Consumer#close}, on their thread, and what it throws comes out of them.
+ * Receives changes of a consumer's assignment. It is called inside {@link Consumer#poll} and
+ * {@link Consumer#close}, on the calling thread, and its exceptions propagate from those methods.
  */
 @FunctionalInterface
 public interface RebalanceListener {
-  /** These partitions are about to go. They are still owned, so a commit still works. */
+  /** Called before partitions are revoked. The consumer still owns them and can commit. */
   void beforeRevoked(Consumer consumer, Set<TopicPartition> partitions);
 
-  /** These partitions are new. None of their records was returned yet: the place for a seek. */
+  /** Called after partitions are assigned and before their first records. Use it to seek. */
   default void afterAssigned(Consumer consumer, Set<TopicPartition> partitions) {}
 
-  /** The session has ended, and other members may own these partitions already. */
+  /** Called after the session has expired. Other members may already own these partitions. */
   default void afterLost(Consumer consumer, Set<TopicPartition> partitions) {}
 }

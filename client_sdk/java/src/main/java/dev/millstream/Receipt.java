@@ -7,7 +7,7 @@ import java.util.OptionalLong;
  *
  * @param topic name of the topic
  * @param partition number of the partition
- * @param offset empty if an earlier attempt stored the record and the broker forgot where
- * @param timestampMs milliseconds since 1970 UTC
+ * @param offset empty if the send was a duplicate whose offset the broker no longer knows
+ * @param timestampMs milliseconds since the Unix epoch
  */
 public record Receipt(String topic, int partition, OptionalLong offset, long timestampMs) {}

@@ -12,8 +12,8 @@ import java.util.List;
  *
  * @param topic name of the topic
  * @param partition number of the partition
- * @param offset its place in the partition
- * @param timestampMs milliseconds since 1970 UTC
+ * @param offset offset of the record in its partition
+ * @param timestampMs milliseconds since the Unix epoch
  * @param key may be null
  * @param value may be null
  * @param headers in the order in which they were sent
@@ -26,12 +26,12 @@ public record Record(
     byte[] key,
     byte[] value,
     List<Header> headers) {
-  /** The key read as UTF-8, or null. */
+  /** Returns the key decoded as UTF-8, or null. */
   public String keyText() {
     return key == null ? null : new String(key, UTF_8);
   }
 
-  /** The value read as UTF-8, or null. */
+  /** Returns the value decoded as UTF-8, or null. */
   public String valueText() {
     return value == null ? null : new String(value, UTF_8);
   }

@@ -38,7 +38,7 @@ final class SendBuffer {
         };
     // A callback would wait for its own thread.
     if (!loop.await(hasRoom, inCallback() ? 0 : deadlineMs)) {
-      throw Errors.timedOut("buffer.memory is full of records that wait for the brokers", null);
+      throw Errors.timedOut("buffer.memory is full of unacknowledged records", null);
     }
   }
 

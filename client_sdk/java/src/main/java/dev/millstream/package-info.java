@@ -1,5 +1,6 @@
 /**
- * The Millstream SDK: start at {@link dev.millstream.Producer} or {@link dev.millstream.Consumer}.
- * The generated gRPC stubs, for all other calls, are in {@code dev.millstream.v1}.
+ * The Millstream SDK. Start with {@link dev.millstream.Producer} or
+ * {@link dev.millstream.Consumer}. For all other operations, use the generated gRPC stubs in
+ * {@code dev.millstream.v1}.
  */
 package dev.millstream;

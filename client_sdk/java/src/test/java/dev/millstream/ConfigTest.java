@@ -27,7 +27,7 @@ class ConfigTest {
   void saysWhichValuesAreAllowed() {
     assertEquals("acks must be all or -1 in the Java SDK, not '0'", complaint(Map.of("acks", 0)));
     assertEquals(
-        "linger.ms must be a whole number from 0 to 2147483647, not 'soon'",
+        "linger.ms must be an integer from 0 to 2147483647, not 'soon'",
         complaint(Map.of("linger.ms", "soon")));
     assertEquals(
         "bootstrap.servers must list host:port, not 'localhost'",
@@ -37,7 +37,8 @@ class ConfigTest {
   @Test
   void doesNotIgnoreCertificates() {
     assertEquals(
-        "the ssl keys need security.protocol=SSL", complaint(Map.of("ssl.ca.location", "ca.pem")));
+        "the ssl.* settings need security.protocol=SSL",
+        complaint(Map.of("ssl.ca.location", "ca.pem")));
     assertTrue(
         complaint(Map.of("security.protocol", "SSL", "ssl.ca.location", "LICENSE"))
             .contains("PEM"));

@@ -1,8 +1,9 @@
 /**
- * Hears from two brokers which others the cluster gives up.
+ * Watches two brokers to learn when the cluster fences a broker.
  *
- * A frozen broker keeps its connections open, and if it is the one that a client asks for metadata,
- * nobody would tell the client. Of two, one is not that broker. At rest they send nothing.
+ * A frozen broker keeps its connections open. If the client gets its metadata from that broker, it
+ * would never learn that the broker was fenced. With two watches, at least one is on another
+ * broker. Idle watches send no data.
  */
 
 import { setTimeout } from "node:timers/promises";
@@ -10,10 +11,10 @@ import { NodeRole } from "../gen/millstream/v1/metadata_service_pb.js";
 import type { Connection } from "./connection.js";
 
 const COUNT = 2;
-const PAUSE_MS = 1_000;
+const BACKOFF_MS = 1_000;
 
-export class Lookouts {
-  readonly #posted = new Map<string, Connection>();
+export class FencedBrokerWatcher {
+  readonly #watches = new Map<string, Connection>();
   #live = new Map<number | undefined, string>();
   #closed = false;
 
@@ -22,14 +23,14 @@ export class Lookouts {
     private readonly onFenced: (live: Map<number | undefined, string>) => void,
   ) {}
 
-  /** Takes the addresses of the live brokers, by node id. */
+  /** Updates the addresses of the live brokers, by node id. */
   learn(live: Map<number | undefined, string>): void {
     this.#live = new Map(live);
     const addresses = [...live.values()];
-    for (const [address, one] of this.#posted) if (!addresses.includes(address)) one.close();
+    for (const [address, one] of this.#watches) if (!addresses.includes(address)) one.close();
     if (this.#closed || live.size < COUNT) return;
-    const free = addresses.filter((address) => !this.#posted.has(address));
-    while (this.#posted.size < COUNT && free.length) {
+    const free = addresses.filter((address) => !this.#watches.has(address));
+    while (this.#watches.size < COUNT && free.length) {
       const [address = ""] = free.splice(Math.floor(Math.random() * free.length), 1);
       void this.#watch(this.connect(address));
     }
@@ -37,13 +38,13 @@ export class Lookouts {
 
   close(): void {
     this.#closed = true;
-    for (const one of this.#posted.values()) one.close();
+    for (const one of this.#watches.values()) one.close();
   }
 
   async #watch(connection: Connection): Promise<void> {
     const call = new AbortController();
     connection.calls.add(call);
-    this.#posted.set(connection.address, connection);
+    this.#watches.set(connection.address, connection);
     try {
       for await (const { nodes } of connection.metadata.watchCluster({}, { signal: call.signal })) {
         const live = new Map(this.#live);
@@ -53,11 +54,11 @@ export class Lookouts {
         if (live.size < this.#live.size) this.onFenced(live);
       }
     } catch {
-      // Another broker takes the post. What is wrong with this one is for the real calls to tell.
+      // The watch moves to another broker. The client's other calls report the error.
     }
     connection.close();
-    await setTimeout(PAUSE_MS, undefined, { ref: false });
-    this.#posted.delete(connection.address);
+    await setTimeout(BACKOFF_MS, undefined, { ref: false });
+    this.#watches.delete(connection.address);
     this.learn(this.#live);
   }
 }

@@ -12,35 +12,36 @@ import java.util.List;
 import java.util.Map;
 
 /**
- * Hears from two brokers which others the cluster gives up.
+ * Watches two brokers to learn when the cluster fences a broker.
  *
- * <p>A frozen broker keeps its connections open, and if it is the one whose metadata a client
- * watches, nobody would tell the client. Of two, one is not that broker. At rest they send nothing.
+ * <p>A frozen broker keeps its connections open. If the client gets its metadata from that broker,
+ * it would never learn that the broker was fenced. With two watches, at least one is on another
+ * broker. Idle watches send no data.
  */
-final class Lookouts {
+final class FencedBrokerWatcher {
   private static final int COUNT = 2;
-  private static final long PAUSE_MS = 1_000;
+  private static final long BACKOFF_MS = 1_000;
 
   private final Brokers brokers;
   // The addresses of the live brokers by node id, which the owner keeps up to date.
   private final Map<Integer, String> live;
-  private final Map<String, Call<?, ?>> posted = new HashMap<>();
-  private long postAtMs;
+  private final Map<String, Call<?, ?>> watches = new HashMap<>();
+  private long retryAtMs;
 
-  Lookouts(Brokers brokers, Map<Integer, String> live) {
+  FencedBrokerWatcher(Brokers brokers, Map<Integer, String> live) {
     this.brokers = brokers;
     this.live = live;
   }
 
   void advance() {
-    if (posted.size() == COUNT || live.size() < COUNT || !brokers.loop.due(postAtMs)) {
+    if (watches.size() == COUNT || live.size() < COUNT || !brokers.loop.due(retryAtMs)) {
       return;
     }
     List<String> addresses = new ArrayList<>(live.values());
     Collections.shuffle(addresses);
     for (String address : addresses) {
-      if (posted.size() < COUNT) {
-        posted.computeIfAbsent(address, this::watch);
+      if (watches.size() < COUNT) {
+        watches.computeIfAbsent(address, this::watch);
       }
     }
   }
@@ -52,21 +53,21 @@ final class Lookouts {
         WatchClusterRequest.getDefaultInstance(),
         change -> received(address, change),
         error -> {
-          posted.remove(address);
-          postAtMs = EventLoop.nowMs() + PAUSE_MS;
+          watches.remove(address);
+          retryAtMs = EventLoop.nowMs() + BACKOFF_MS;
         });
   }
 
   private void received(String address, WatchClusterResponse change) {
-    posted.get(address).requestNext();
+    watches.get(address).requestNext();
     Map<Integer, String> others = new HashMap<>(live);
-    boolean news = false;
+    boolean newlyFenced = false;
     for (Node node : change.getNodesList()) {
       if (node.getFenced() && node.getRolesList().contains(NodeRole.NODE_ROLE_BROKER)) {
-        news |= others.remove(node.getNodeId()) != null || !change.getComplete();
+        newlyFenced |= others.remove(node.getNodeId()) != null || !change.getComplete();
       }
     }
-    if (news && !others.isEmpty()) {
+    if (newlyFenced && !others.isEmpty()) {
       brokers.keepOnly(others.values());
     }
   }
