@@ -9,11 +9,12 @@ import sys
 
 import pytest
 
-from millstream import Admin, Producer, TopicPartition
+from millstream import Admin, Consumer, NewTopic, Producer, TopicPartition
 from tools.figures import ROOT
 
 pytestmark = pytest.mark.slow
 NEW_YEAR_MS = 1_767_225_600_000
+ORDERS = TopicPartition("orders", 0)
 
 
 @pytest.fixture
@@ -69,6 +70,50 @@ def test_orders_of_the_service_reach_one_worker_after_another(start):
         assert printed(worker, "shipped (.*)")[1] == f"{item} to c1"
         worker.terminate()
         assert worker.wait() == 0
+
+
+def send_orders(node, *values):
+    with Producer(bootstrap_servers=node.address) as producer:
+        for value in values:
+            producer.send("orders", value, key="c1", headers={"trace": "t1"}, partition=0)
+
+
+def test_the_worker_moves_a_poison_record_to_the_dead_letter_topic(own_node, start):
+    send_orders(own_node, b"not JSON", json.dumps({"customer": "c1", "item": "tea"}))
+    worker = start("worker.py")
+    steps = [printed(worker, r"^(retrying|moved|shipped) ")[1] for _ in range(4)]
+    assert steps == ["retrying", "retrying", "moved", "shipped"]
+    worker.terminate()
+    assert worker.wait() == 0
+    with Consumer(
+        "orders-dead-letters", bootstrap_servers=own_node.address, auto_offset_reset="earliest"
+    ) as consumer:
+        letter = consumer.getone()
+    headers = dict(letter.headers)
+    assert (letter.key, letter.value) == (b"c1", b"not JSON")
+    assert headers.pop("dead-letter.error").startswith(b"JSONDecodeError")
+    assert headers == {
+        "trace": b"t1",
+        "dead-letter.topic": b"orders",
+        "dead-letter.partition": b"0",
+        "dead-letter.offset": b"0",
+    }
+    with Admin(bootstrap_servers=own_node.address) as admin:
+        assert admin.list_group_offsets("shipping")[ORDERS].offset == 2
+
+
+def test_the_worker_does_not_commit_a_record_whose_dead_letter_is_rejected(own_node, start):
+    send_orders(own_node, os.urandom(10_000))
+    with Admin(bootstrap_servers=own_node.address) as admin:
+        admin.create_topics(
+            [NewTopic("orders-dead-letters", configs={"max.message.bytes": "2000"})]
+        )
+        worker = start("worker.py")
+        output, _ = worker.communicate()
+        assert worker.returncode == 1
+        assert "TooLargeError" in output
+        committed = admin.list_group_offsets("shipping").get(ORDERS)
+        assert committed is None or committed.offset == 0
 
 
 def test_counts_survive_a_kill_that_comes_before_the_commit(own_node, start):
