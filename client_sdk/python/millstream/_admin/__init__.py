@@ -1,1 +1,1 @@
-"""The admin clients: an asyncio and a blocking one, which run the same flows of calls."""
+"""The admin clients, and the operations that they run, grouped by subject."""

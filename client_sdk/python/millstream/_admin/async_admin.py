@@ -35,14 +35,14 @@ from millstream._client.retry import Random
 
 
 class AsyncAdmin:
-    """Manages a cluster.
+    """Manages the topics, groups and nodes of a cluster.
 
     Use it as ``async with AsyncAdmin(bootstrap_servers="…") as admin``, or call ``start`` and
-    ``close``. Calls with several items try all of them, then raise the first error, with all errors
-    in ``failures``. Every call may also raise TimedOutError after default.api.timeout.ms, and
-    ClientClosedError.
+    ``close``. The constructor raises InvalidConfigError.
 
-    The constructor raises InvalidConfigError.
+    A method that takes several items tries all of them. It then raises the first error, whose
+    ``failures`` attribute holds all errors. Every method may also raise ClientClosedError, or
+    TimedOutError after default.api.timeout.ms.
     """
 
     def __init__(
@@ -61,15 +61,18 @@ class AsyncAdmin:
 
     @classmethod
     def from_config(cls, config: Mapping[str, Any], **options: Unpack[AdminOptions]) -> Self:
-        """Create an admin client from a mapping with Kafka's keys."""
+        """Create an admin client from a mapping of Kafka-style settings."""
         return cls(config, **options)
 
     async def start(self) -> None:
-        """Connect. Raises UnavailableError or TimedOutError if no broker answers."""
+        """Connect to the cluster.
+
+        Raises UnavailableError or TimedOutError if no broker responds.
+        """
         await self._client.start()
 
     async def close(self) -> None:
-        """Close all connections. May be called twice."""
+        """Close all connections. It is safe to call this more than once."""
         await self._client.close()
 
     async def stop(self) -> None:
@@ -77,7 +80,7 @@ class AsyncAdmin:
         await self.close()
 
     async def __aenter__(self) -> Self:
-        """Start."""
+        """Connect to the cluster."""
         await self.start()
         return self
 
@@ -87,7 +90,7 @@ class AsyncAdmin:
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        """Close."""
+        """Close all connections."""
         await self.close()
 
     def _operation(self, timeout: float | None = None) -> Operation:
@@ -98,37 +101,37 @@ class AsyncAdmin:
     async def create_topics(
         self, topics: Iterable[NewTopic | str], *, validate_only: bool = False
     ) -> list[TopicInfo]:
-        """Create topics; for a plain name the cluster's defaults apply. Returns them with their
-        ids.
+        """Create topics and return them, including their ids.
 
-        Raises TopicAlreadyExistsError, InvalidTopicNameError, InvalidPartitionCountError,
+        A topic that is given only by name uses the cluster's defaults. Raises
+        TopicAlreadyExistsError, InvalidTopicNameError, InvalidPartitionCountError,
         InvalidReplicationFactorError or InvalidConfigError.
         """
         return await _topics.create_topics(self._operation(), topics, validate_only)
 
     async def delete_topics(self, names: Iterable[str]) -> None:
-        """Delete topics with their records. Raises UnknownTopicError."""
+        """Delete topics and their records. Raises UnknownTopicError."""
         await _topics.delete_topics(self._operation(), names)
 
     async def list_topics(self, *, include_internal: bool = False) -> list[TopicInfo]:
-        """All topics, sorted by name."""
+        """Return all topics, sorted by name."""
         return await _topics.list_topics(self._operation(), include_internal)
 
     async def describe_topics(self, names: Iterable[str]) -> list[TopicInfo]:
-        """These topics, in the same order, with their replicas. Raises UnknownTopicError."""
+        """Return the topics and their replicas in the order given. Raises UnknownTopicError."""
         return await _topics.describe_topics(self._operation(), names)
 
     async def create_partitions(
         self, totals: Mapping[str, int], *, validate_only: bool = False
     ) -> list[TopicInfo]:
-        """Add partitions to topics, up to a total of ``totals[name]``.
+        """Add partitions to each topic until it has ``totals[name]`` partitions.
 
         Raises UnknownTopicError or InvalidPartitionCountError.
         """
         return await _topics.create_partitions(self._operation(), totals, validate_only)
 
     async def describe_configs(self, topics: Iterable[str]) -> dict[str, dict[str, ConfigValue]]:
-        """The configuration of the topics, by topic and key. Raises UnknownTopicError."""
+        """Return the settings of each topic, by name. Raises UnknownTopicError."""
         return await _topics.describe_configs(self._operation(), topics)
 
     async def alter_configs(
@@ -137,20 +140,23 @@ class AsyncAdmin:
         *,
         validate_only: bool = False,
     ) -> None:
-        """Set configuration keys of topics; None removes a setting, other keys do not change.
+        """Change settings of topics. A value of None restores the default.
 
-        Raises UnknownTopicError or InvalidConfigError; the keys of a topic change together or not
-        at all.
+        Settings that are not listed keep their values. The changes to one topic are atomic. Raises
+        UnknownTopicError or InvalidConfigError.
         """
         await _topics.alter_configs(self._operation(), changes, validate_only)
 
     async def describe_cluster(self) -> ClusterDescription:
-        """The nodes and the active controller."""
+        """Return the cluster's nodes and its active controller."""
         return await _cluster.describe_cluster(self._operation())
 
     async def unregister_node(self, node_id: int) -> None:
-        """Remove the registration of a broker or coordinator that will not return. Raises
-        UnknownNodeError, and NodeInUseError if it is alive, has replicas or owns shards."""
+        """Unregister a broker or coordinator that has been shut down permanently.
+
+        Raises UnknownNodeError, or NodeInUseError if the node is alive, has replicas or owns
+        shards.
+        """
         await _cluster.unregister_node(self._operation(), node_id)
 
     async def elect_leaders(
@@ -158,12 +164,15 @@ class AsyncAdmin:
         kind: str = "preferred",
         partitions: Mapping[TopicPartition, int | None] | Iterable[TopicPartition] | None = None,
     ) -> dict[TopicPartition, int]:
-        """Elect leaders for these partitions (None: for all that need it); returns the leaders.
+        """Elect leaders for partitions and return the leader of each.
 
-        "preferred" makes the first replica the leader, if it is in sync. "unclean" gives partitions
-        without a leader any replica as leader, which may lose acknowledged records; a mapping
-        chooses the replica. Raises EligibleLeadersNotAvailableError, and ElectionNotNeededError for
-        unclean elections of partitions with a leader.
+        If ``partitions`` is None, every partition that needs an election gets one. A "preferred"
+        election makes the first replica the leader if it is in the ISR. An "unclean" election
+        applies to partitions without a leader. It may elect a replica outside the ISR, which can
+        lose acknowledged records. Pass a mapping to choose that replica.
+
+        Raises EligibleLeadersNotAvailableError, or ElectionNotNeededError for an unclean election
+        of a partition that has a leader.
         """
         return await _replicas.elect_leaders(self._operation(), kind, partitions)
 
@@ -174,9 +183,12 @@ class AsyncAdmin:
         throttle_bytes_per_s: int | None = None,
         validate_only: bool = False,
     ) -> dict[TopicPartition, tuple[int, ...]]:
-        """Move partitions to these brokers, or to this number of brokers, which the cluster then
-        chooses; None cancels a move. Returns the final replicas. The throttle (bytes per second and
-        leader; 0: no limit) applies to all moves in the cluster; None does not change it.
+        """Reassign partitions and return the target replicas of each.
+
+        A target is a list of broker ids, a replication factor for which the cluster chooses the
+        brokers, or None to cancel a reassignment. ``throttle_bytes_per_s`` limits each leader and
+        applies to all reassignments in the cluster. Pass 0 for no limit, or None to keep the
+        current limit.
 
         Raises InvalidReplicaAssignmentError, InvalidReplicationFactorError or
         NoReassignmentInProgressError.
@@ -188,86 +200,100 @@ class AsyncAdmin:
     async def list_partition_reassignments(
         self, topics: Iterable[str] = ()
     ) -> PartitionReassignments:
-        """The partitions that are being moved, of these topics (by default of all)."""
+        """Return the reassignments in progress for the given topics, or for all topics."""
         return await _replicas.list_partition_reassignments(self._operation(), topics)
 
     async def describe_brokers(self) -> list[BrokerInfo]:
-        """The brokers with the number of partitions they hold, sorted by id."""
+        """Return the brokers with their leader and replica counts, sorted by id."""
         return await _cluster.describe_brokers(self._operation())
 
     async def decommission_broker(self, node_id: int, *, cancel: bool = False) -> int:
-        """Remove a broker from the cluster: it gets no new replicas, and its replicas are moved
-        away step by step; ``describe_brokers`` shows how many are left. ``cancel`` stops this.
-        Returns how many replicas it has. Raises UnknownNodeError or InvalidReplicationFactorError.
+        """Start to decommission a broker, and return the number of replicas that it has.
+
+        The broker receives no new replicas, and its existing replicas are gradually reassigned.
+        ``describe_brokers`` shows how many remain. Pass ``cancel=True`` to stop decommissioning.
+        Raises UnknownNodeError or InvalidReplicationFactorError.
         """
         return await _cluster.decommission_broker(self._operation(), node_id, cancel)
 
     async def drain_broker(self, node_id: int) -> None:
-        """Move all leaderships and coordinator shards away from a node until it restarts. Raises
-        UnknownNodeError."""
+        """Move all partition leadership and coordinator shards off a node until it restarts.
+
+        Raises UnknownNodeError.
+        """
         await _cluster.drain_broker(self._operation(), node_id)
 
     async def describe_quorum(self) -> QuorumDescription:
-        """The metadata quorum: leader, term, and how far the log of each node is."""
+        """Return the metadata quorum's leader and term, and each node's replication progress."""
         return await _cluster.describe_quorum(self._operation())
 
     async def describe_log_dirs(
         self, node_ids: Iterable[int] | None = None, *, topics: Iterable[str] = ()
     ) -> list[LogDirInfo]:
-        """The log directories of brokers (None: of all), with the logs of these topics (by default
-        of all)."""
+        """Return the log directories of brokers, with the partitions that they store.
+
+        The default is all live brokers and all topics.
+        """
         return await _log_dirs.describe_log_dirs(self._operation(), node_ids, topics)
 
     async def list_groups(self, states: Iterable[str] = ()) -> list[GroupListing]:
-        """The consumer groups, sorted by id; ``states`` (such as "stable") filters them."""
+        """Return the consumer groups, sorted by id.
+
+        Pass ``states``, such as "stable", to filter them.
+        """
         return await _groups.list_groups(self._operation(), states)
 
     async def describe_groups(self, group_ids: Iterable[str]) -> list[GroupDescription]:
-        """These groups with their members, in the same order. Raises UnknownGroupError."""
+        """Return the groups and their members in the order given. Raises UnknownGroupError."""
         return await _groups.describe_groups(self._operation(), group_ids)
 
     async def delete_groups(self, group_ids: Iterable[str]) -> None:
-        """Delete groups with their offsets. Raises UnknownGroupError or GroupNotEmptyError."""
+        """Delete groups and their offsets. Raises UnknownGroupError or GroupNotEmptyError."""
         await _groups.delete_groups(self._operation(), group_ids)
 
     async def list_group_offsets(
         self, group_id: str, partitions: Iterable[TopicPartition] | None = None
     ) -> dict[TopicPartition, GroupOffset]:
-        """The group's committed offsets (None: of all partitions), without partitions that have
-        none."""
+        """Return a group's committed offsets for the given partitions, or for all partitions.
+
+        Partitions without a committed offset are omitted.
+        """
         return await _groups.list_group_offsets(self._operation(), group_id, partitions)
 
     async def alter_group_offsets(
         self, group_id: str, offsets: Mapping[TopicPartition, int | OffsetAndMetadata]
     ) -> None:
-        """Set committed offsets of a group that has no members, forward or backward.
+        """Set the committed offsets of a group that has no members.
 
-        Raises GroupNotEmptyError, UnknownTopicError or InvalidCommitOffsetError.
+        An offset may move forward or backward. Raises GroupNotEmptyError, UnknownTopicError or
+        InvalidCommitOffsetError.
         """
         await _groups.alter_group_offsets(self._operation(), group_id, offsets)
 
     async def reset_group_offsets(
         self, group_id: str, positions: Mapping[TopicPartition, OffsetSpec | int]
     ) -> dict[TopicPartition, int]:
-        """Set committed offsets to offsets or positions like ``OffsetSpec.earliest()``; returns
-        them.
+        """Reset a group's committed offsets and return the new offsets.
 
-        A time after the last record means the end. Raises like ``alter_group_offsets``.
+        Each position is an offset or an ``OffsetSpec``, such as ``OffsetSpec.earliest()``. A
+        timestamp after the last record resolves to the latest offset. Raises the same errors as
+        ``alter_group_offsets``.
         """
         return await _groups.reset_group_offsets(self._operation(), group_id, positions)
 
     async def delete_group_offsets(
         self, group_id: str, partitions: Iterable[TopicPartition]
     ) -> None:
-        """Delete committed offsets. Raises GroupNotEmptyError if a member uses the topic."""
+        """Delete committed offsets. Raises GroupNotEmptyError if a member consumes the topic."""
         await _groups.delete_group_offsets(self._operation(), group_id, partitions)
 
     async def delete_records(
         self, before: Mapping[TopicPartition, int | None]
     ) -> dict[TopicPartition, int]:
-        """Delete the records before an offset (None: all that can be read); returns the log starts.
+        """Delete the records before an offset, and return the new log start offsets.
 
-        Raises OffsetOutOfRangeError or UnknownTopicError.
+        An offset of None stands for the high watermark. Raises OffsetOutOfRangeError or
+        UnknownTopicError.
         """
         return await _offsets.delete_records(self._operation(), before)
 
@@ -282,6 +308,6 @@ class AsyncAdmin:
     ) -> list[TopicInfo]:
         """Wait until the topics exist and all their partitions have leaders.
 
-        Raises TimedOutError after ``timeout`` seconds (None: default.api.timeout.ms).
+        Raises TimedOutError after ``timeout`` seconds, which defaults to default.api.timeout.ms.
         """
         return await _topics.wait_for_topics(self._operation(timeout), names)

@@ -1,4 +1,4 @@
-"""Admin flows for the cluster and its nodes."""
+"""Admin operations on the cluster and its nodes."""
 
 from millstream._admin.operation import Operation
 from millstream._admin.topics import LINEARIZABLE
@@ -14,7 +14,7 @@ from millstream.v1 import metadata_service_pb2 as pb
 
 
 async def describe_cluster(operation: Operation) -> ClusterDescription:
-    """The nodes and the controller."""
+    """Return the cluster's nodes and its active controller."""
     response = await operation.call(methods.DESCRIBE_CLUSTER, pb.DescribeClusterRequest())
     return ClusterDescription(
         response.cluster_id,
@@ -34,7 +34,7 @@ async def unregister_node(operation: Operation, node_id: int) -> None:
 
 
 async def describe_quorum(operation: Operation) -> QuorumDescription:
-    """The metadata quorum."""
+    """Return the state of the metadata quorum."""
     response = await operation.call(methods.DESCRIBE_QUORUM, pb.DescribeQuorumRequest())
     nodes = tuple(
         QuorumNodeInfo(
@@ -52,7 +52,7 @@ async def describe_quorum(operation: Operation) -> QuorumDescription:
 
 
 async def describe_brokers(operation: Operation) -> list[BrokerInfo]:
-    """The brokers with the number of partitions they hold, sorted by id."""
+    """Return the brokers with their leader and replica counts, sorted by id."""
     response = await operation.call(
         methods.DESCRIBE_CLUSTER,
         pb.DescribeClusterRequest(consistency=LINEARIZABLE, include_loads=True),
@@ -71,7 +71,7 @@ async def describe_brokers(operation: Operation) -> list[BrokerInfo]:
 
 
 async def decommission_broker(operation: Operation, node_id: int, cancel: bool) -> int:
-    """Start or cancel the decommissioning of a broker; returns how many replicas it has."""
+    """Start or cancel the decommissioning of a broker, and return its replica count."""
     response = await operation.write(
         methods.DECOMMISSION_BROKER,
         lambda request_id: pb.DecommissionBrokerRequest(
@@ -82,7 +82,7 @@ async def decommission_broker(operation: Operation, node_id: int, cancel: bool) 
 
 
 async def drain_broker(operation: Operation, node_id: int) -> None:
-    """Move leaderships and coordinator shards away from a node."""
+    """Move partition leadership and coordinator shards off a node."""
     await operation.write(
         methods.DRAIN_BROKER,
         lambda request_id: pb.DrainBrokerRequest(request_id=request_id, node_id=node_id),

@@ -1,4 +1,4 @@
-"""Admin flows for consumer groups and their offsets."""
+"""Admin operations on consumer groups and their committed offsets."""
 
 from collections.abc import Iterable, Mapping, Sequence
 
@@ -38,7 +38,7 @@ _STATES = {name: number for number, name in _STATE_NAMES.items()}
 
 
 async def list_groups(operation: Operation, states: Iterable[str]) -> list[GroupListing]:
-    """The groups of all coordinators, sorted by id."""
+    """Return the groups of all coordinators, sorted by id."""
     wanted = [_STATES[state.lower()] for state in states]
     cluster = await operation.call(methods.DESCRIBE_CLUSTER, metadata.DescribeClusterRequest())
     coordinators = [
@@ -66,7 +66,7 @@ async def list_groups(operation: Operation, states: Iterable[str]) -> list[Group
 
 
 async def describe_groups(operation: Operation, group_ids: Iterable[str]) -> list[GroupDescription]:
-    """The groups with their members, in the order of ``group_ids``."""
+    """Return the groups and their members, in the order of ``group_ids``."""
 
     async def describe(group_id: str) -> GroupDescription:
         found = await operation.call(
@@ -120,7 +120,7 @@ def _flat(owned: Iterable[pb.TopicPartitions]) -> tuple[TopicPartition, ...]:
 
 
 async def delete_groups(operation: Operation, group_ids: Iterable[str]) -> None:
-    """Delete groups with their offsets."""
+    """Delete groups and their offsets."""
 
     async def delete(group_id: str) -> None:
         await operation.call_group(
@@ -140,7 +140,7 @@ def _by_topic(partitions: Iterable[TopicPartition]) -> list[pb.TopicPartitions]:
 async def list_group_offsets(
     operation: Operation, group_id: str, partitions: Iterable[TopicPartition] | None
 ) -> dict[TopicPartition, GroupOffset]:
-    """The committed offsets, without partitions that have none."""
+    """Return the committed offsets. Partitions without a committed offset are omitted."""
     wanted = _by_topic(partitions or ())
     if partitions is not None and not wanted:
         return {}
@@ -201,7 +201,7 @@ def _raise_failed(results: Sequence[pb.OffsetCommitResult]) -> None:
 async def reset_group_offsets(
     operation: Operation, group_id: str, wanted: Mapping[TopicPartition, OffsetSpec | int]
 ) -> dict[TopicPartition, int]:
-    """Set committed offsets, after looking up those that are an ``OffsetSpec``; returns them."""
+    """Resolve each ``OffsetSpec`` to an offset, and then commit and return the offsets."""
     looked_up = {tp: spec for tp, spec in wanted.items() if isinstance(spec, OffsetSpec)}
     found = await list_offsets(operation, looked_up)
     offsets = {tp: spec for tp, spec in wanted.items() if isinstance(spec, int)}
@@ -209,7 +209,9 @@ async def reset_group_offsets(
     ends = await list_offsets(operation, beyond)
     for tp, info in {**found, **ends}.items():
         if info.offset is None:
-            raise OffsetNotAvailableError(f"the end of {tp.topic}-{tp.partition} is unknown")
+            raise OffsetNotAvailableError(
+                f"the latest offset of {tp.topic}-{tp.partition} is unknown"
+            )
         offsets[tp] = info.offset
     await alter_group_offsets(operation, group_id, dict(offsets))
     return offsets

@@ -1,4 +1,4 @@
-"""Admin flows for logs: offsets, deleting records, log directories."""
+"""The admin operation that describes the log directories of brokers."""
 
 from collections.abc import Iterable
 
@@ -14,7 +14,7 @@ from millstream.v1 import metadata_service_pb2 as metadata
 async def describe_log_dirs(
     operation: Operation, node_ids: Iterable[int] | None, topics: Iterable[str]
 ) -> list[LogDirInfo]:
-    """The log directories of these brokers; None: of all brokers that are alive."""
+    """Return the log directories of the given brokers, or of all live brokers."""
     cluster = await operation.call(methods.DESCRIBE_CLUSTER, metadata.DescribeClusterRequest())
     nodes = {node.node_id: node for node in map(node_from_proto, cluster.nodes)}
     wanted = list(topics)

@@ -1,4 +1,4 @@
-"""Admin flows for logs: offsets, deleting records, log directories."""
+"""Admin operations on the offsets of partitions: ListOffsets and DeleteRecords."""
 
 from collections.abc import Mapping
 
@@ -27,7 +27,7 @@ async def list_offsets(
     operation: Operation,
     wanted: Mapping[TopicPartition, OffsetSpec],
 ) -> dict[TopicPartition, OffsetInfo]:
-    """Look up offsets; temporary failures are retried."""
+    """Look up offsets, and retry temporary failures."""
     found: dict[TopicPartition, OffsetInfo] = {}
     missing = dict(wanted)
     for attempt in range(_ATTEMPTS):
@@ -61,7 +61,7 @@ async def list_offsets(
 
 
 def _is_temporary(error: MillstreamError) -> bool:
-    """True if a failure may be temporary; an unknown topic is not."""
+    """Return True if a retry may succeed. An unknown topic or partition is not retried."""
     return error.retriable and not error.code.startswith("UNKNOWN_")
 
 
@@ -69,7 +69,7 @@ async def delete_records(
     operation: Operation,
     before: Mapping[TopicPartition, int | None],
 ) -> dict[TopicPartition, int]:
-    """Delete records before these offsets; returns the new log start offsets."""
+    """Delete the records before these offsets, and return the new log start offsets."""
     if not before:
         return {}
     response = await operation.call(

@@ -1,4 +1,4 @@
-"""Admin flows for replicas: elections, reassignments, decommissioning and draining brokers."""
+"""Admin operations on replicas: leader elections and partition reassignments."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
@@ -14,7 +14,7 @@ from millstream.v1 import errors_pb2
 from millstream.v1 import metadata_service_pb2 as pb
 
 _KINDS = {"preferred": pb.ELECTION_KIND_PREFERRED, "unclean": pb.ELECTION_KIND_UNCLEAN}
-# Maximum partitions in one call.
+# The maximum number of partitions in one request.
 _PARTITIONS_PER_CALL = 1_000
 _PAGE_SIZE = 1_000
 
@@ -26,7 +26,7 @@ async def elect_leaders(
     kind: str,
     partitions: Mapping[TopicPartition, int | None] | Iterable[TopicPartition] | None,
 ) -> dict[TopicPartition, int]:
-    """Elect leaders for these partitions (None: for all that need it); returns the leaders."""
+    """Elect leaders for the given partitions, or for all that need one, and return the leaders."""
     if kind not in _KINDS:
         raise InvalidRequestError(f"kind {kind!r} is neither preferred nor unclean")
     if partitions is None:
@@ -42,7 +42,7 @@ async def elect_leaders(
         ]
         response = await _elect(operation, kind, targets)
         for (tp, _), result in zip(batch, response.results, strict=True):
-            # The preferred replica is the leader already: that is a success.
+            # It counts as a success if the preferred replica is already the leader.
             done = (
                 kind == "preferred" and result.error == errors_pb2.ERROR_REASON_ELECTION_NOT_NEEDED
             )
@@ -63,7 +63,7 @@ async def _elect_all(operation: Operation, kind: str) -> dict[TopicPartition, in
             topics = await list_topics(operation, include_internal=True)
             names = {topic.topic_id: topic.name for topic in topics}
         for result in response.results:
-            if result.topic_id in names:  # otherwise it has been deleted
+            if result.topic_id in names:  # Otherwise the topic has been deleted.
                 tp = TopicPartition(names[result.topic_id], result.partition)
                 elected[tp] = result.leader_id
         # If nothing changed, another call will not change anything either.
@@ -88,7 +88,7 @@ async def alter_partition_reassignments(
     throttle_bytes_per_s: int | None,
     validate_only: bool,
 ) -> dict[TopicPartition, tuple[int, ...]]:
-    """Move partitions, or cancel moves; returns the final replicas."""
+    """Start or cancel reassignments, and return the target replicas."""
     ids = await _topic_ids(operation, targets)
     replicas: dict[TopicPartition, tuple[int, ...]] = {}
     failures: dict[TopicPartition, MillstreamError] = {}
@@ -128,14 +128,14 @@ def _reassignment(
     elif target is not None:
         message.replica_ids.extend(target)
     if target is not None and not message.replication_factor and not message.replica_ids:
-        raise InvalidRequestError(f"{tp.topic}-{tp.partition} cannot have no replicas")
+        raise InvalidRequestError(f"{tp.topic}-{tp.partition} must have at least one replica")
     return message
 
 
 async def list_partition_reassignments(
     operation: Operation, topics: Iterable[str]
 ) -> PartitionReassignments:
-    """The partitions that are being moved, of these topics (by default of all)."""
+    """Return the reassignments in progress for the given topics, or for all topics."""
     wanted = list(topics)
     ids = await _topic_ids(operation, [TopicPartition(name, 0) for name in wanted])
     found: list[ReassignmentInfo] = []
@@ -169,7 +169,7 @@ async def list_partition_reassignments(
 async def _topic_ids(
     operation: Operation, partitions: Iterable[TopicPartition]
 ) -> dict[str, bytes]:
-    """The ids of the topics, looked up before any write."""
+    """Resolve the topic names to ids. Callers do this before their first write."""
     ids: dict[str, bytes] = {}
     for name in sorted({tp.topic for tp in partitions}):
         ids[name] = (await resolve(operation, name)).topic_id

@@ -12,15 +12,14 @@ from millstream._client.retry import Random
 
 
 class Admin:
-    """Manages a cluster.
+    """Manages the topics, groups and nodes of a cluster. It is thread-safe.
 
-    The constructor connects; use the client in a ``with`` statement, or ``close`` it. Thread-safe.
-    Calls with several items try all of them, then raise the first error, with all errors in
-    ``failures``. Every call may also raise TimedOutError after default.api.timeout.ms, and
-    ClientClosedError.
+    The constructor connects to the cluster. It raises InvalidConfigError, and UnavailableError or
+    TimedOutError if no broker responds. Use the client in a ``with`` statement, or call ``close``.
 
-    The constructor raises InvalidConfigError, and UnavailableError or TimedOutError if no broker
-    answers.
+    A method that takes several items tries all of them. It then raises the first error, whose
+    ``failures`` attribute holds all errors. Every method may also raise ClientClosedError, or
+    TimedOutError after default.api.timeout.ms.
     """
 
     def __init__(
@@ -39,15 +38,15 @@ class Admin:
 
     @classmethod
     def from_config(cls, config: Mapping[str, Any], **options: Unpack[AdminOptions]) -> Self:
-        """Create an admin client from a mapping with Kafka's keys."""
+        """Create an admin client from a mapping of Kafka-style settings."""
         return cls(config, **options)
 
     def close(self) -> None:
-        """Close all connections. May be called twice."""
+        """Close all connections. It is safe to call this more than once."""
         self._thread.end(self._client.close())
 
     def __enter__(self) -> Self:
-        """The client itself."""
+        """Return the client, which is already connected."""
         return self
 
     def __exit__(
@@ -56,7 +55,7 @@ class Admin:
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        """Close."""
+        """Close all connections."""
         self.close()
 
     create_topics = blocking(AsyncAdmin.create_topics)

@@ -1,4 +1,4 @@
-"""Admin flows for topics and their configuration."""
+"""Admin operations on topics and their settings."""
 
 from collections.abc import Iterable, Mapping
 
@@ -46,9 +46,9 @@ async def create_topics(
 
 
 async def resolve(operation: Operation, name: str) -> TopicInfo:
-    """A topic, by a linearizable read.
+    """Look up a topic with a linearizable read.
 
-    Names are resolved once, before a write, so that a retry cannot hit a newer topic of that name.
+    A write resolves the name to an id once, so that a retry cannot affect a recreated topic.
     """
     response = await operation.call(
         methods.DESCRIBE_TOPICS,
@@ -73,7 +73,7 @@ async def delete_topics(operation: Operation, names: Iterable[str]) -> None:
 
 
 async def list_topics(operation: Operation, include_internal: bool) -> list[TopicInfo]:
-    """All topics, sorted by name."""
+    """Return all topics, sorted by name."""
     found: list[TopicInfo] = []
     token = ""
     while True:
@@ -93,7 +93,7 @@ async def list_topics(operation: Operation, include_internal: bool) -> list[Topi
 
 
 async def describe_topics(operation: Operation, names: Iterable[str]) -> list[TopicInfo]:
-    """These topics, in the same order."""
+    """Return the topics in the order given."""
     return await for_each(names, lambda name: resolve(operation, name))
 
 
@@ -121,7 +121,7 @@ async def create_partitions(
 async def describe_configs(
     operation: Operation, names: Iterable[str]
 ) -> dict[str, dict[str, ConfigValue]]:
-    """The configuration of the topics, by topic and key."""
+    """Return the settings of each topic, by name."""
 
     async def describe(name: str) -> tuple[str, dict[str, ConfigValue]]:
         response = await operation.call(
@@ -143,7 +143,7 @@ async def alter_configs(
     changes: Mapping[str, Mapping[str, object | None]],
     validate_only: bool,
 ) -> None:
-    """Set keys, or remove the setting if the value is None; for each topic all or none."""
+    """Change the settings of each topic atomically. A value of None restores the default."""
 
     async def alter(name: str) -> None:
         wanted = changes[name]

@@ -1,4 +1,4 @@
-"""The argument and result types of the admin clients; all are frozen."""
+"""The immutable argument and result types of the admin clients."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -9,8 +9,12 @@ from millstream._client.offsets import TopicPartition
 
 @dataclass(frozen=True, slots=True, init=False)
 class NewTopic:
-    """A topic to create. A count of 0 means the cluster's default. ``num_partitions`` and
-    ``config`` are what other clients call ``partitions`` and ``configs``."""
+    """A topic to create.
+
+    A partition count or replication factor of 0 selects the cluster's default. For compatibility
+    with other clients, ``num_partitions`` is an alias of ``partitions``, and ``config`` of
+    ``configs``.
+    """
 
     name: str
     partitions: int
@@ -38,7 +42,7 @@ class NewTopic:
 
 @dataclass(frozen=True, slots=True)
 class ConfigValue:
-    """The current value of a configuration key. ``source`` is "topic", "cluster" or "default"."""
+    """The current value of a setting. ``source`` is "topic", "cluster" or "default"."""
 
     key: str
     value: str
@@ -48,7 +52,7 @@ class ConfigValue:
 
 @dataclass(frozen=True, slots=True)
 class ClusterDescription:
-    """The cluster. ``controller_id`` is None while there is no known controller."""
+    """A cluster and its nodes. ``controller_id`` is None while no controller is known."""
 
     cluster_id: str
     controller_id: int | None
@@ -59,7 +63,7 @@ class ClusterDescription:
 
 @dataclass(frozen=True, slots=True)
 class BrokerInfo:
-    """A broker and how many partitions it leads, replicas it has, and replicas are out of sync."""
+    """A broker, with its numbers of led partitions, replicas, and replicas outside the ISR."""
 
     node: NodeInfo
     leader_count: int
@@ -69,7 +73,7 @@ class BrokerInfo:
 
 @dataclass(frozen=True, slots=True)
 class ReassignmentInfo:
-    """A partition that is being moved, until all target replicas are in sync."""
+    """A partition reassignment. It completes when all target replicas have joined the ISR."""
 
     topic: str
     partition: int
@@ -81,8 +85,10 @@ class ReassignmentInfo:
 
 @dataclass(frozen=True, slots=True)
 class PartitionReassignments:
-    """The partitions that are being moved. ``throttle_bytes_per_s`` applies to each leader; 0: no
-    limit."""
+    """The partition reassignments in progress.
+
+    ``throttle_bytes_per_s`` applies to each leader. A value of 0 means no limit.
+    """
 
     reassignments: tuple[ReassignmentInfo, ...]
     throttle_bytes_per_s: int
@@ -90,8 +96,11 @@ class PartitionReassignments:
 
 @dataclass(frozen=True, slots=True)
 class QuorumNodeInfo:
-    """A metadata node. If they are unknown, ``last_index`` and ``lag`` are None and ``version`` is
-    empty."""
+    """A member of the metadata quorum.
+
+    ``last_index`` and ``lag`` are None if they are unknown, and ``version`` is empty if it is
+    unknown.
+    """
 
     node_id: int
     address: str
@@ -113,7 +122,7 @@ class QuorumDescription:
 
 @dataclass(frozen=True, slots=True)
 class LogDirPartitionInfo:
-    """One log on a broker's disk. Sizes in bytes."""
+    """The log of one partition replica on a broker's disk."""
 
     topic: str
     topic_id: bytes
@@ -128,8 +137,11 @@ class LogDirPartitionInfo:
 
 @dataclass(frozen=True, slots=True)
 class LogDirInfo:
-    """One log directory of a broker. ``offline_reason`` is empty while it is online, ``refusal``
-    while its disk has room for new records."""
+    """A log directory of a broker.
+
+    ``offline_reason`` is empty while the directory is online. ``refusal`` says why the broker
+    rejects new records for lack of disk space, and is empty otherwise.
+    """
 
     node_id: int
     path: str
@@ -152,7 +164,7 @@ class GroupListing:
 
 @dataclass(frozen=True, slots=True)
 class MemberDescription:
-    """A member of a group, with the partitions it has (``owned``) and should have (``target``)."""
+    """A group member, with its current assignment (``owned``) and its target assignment."""
 
     member_id: str
     instance_id: str
@@ -166,8 +178,11 @@ class MemberDescription:
 
 @dataclass(frozen=True, slots=True)
 class GroupChange:
-    """What made a group rebalance: ``reason`` is "member joined", "member left", "member
-    timed out", "max.poll.interval.ms exceeded", "subscription changed" or "topics changed"."""
+    """The cause of a rebalance.
+
+    ``reason`` is "member joined", "member left", "member timed out", "max.poll.interval.ms
+    exceeded", "subscription changed" or "topics changed".
+    """
 
     timestamp_ms: int
     reason: str
@@ -179,7 +194,7 @@ class GroupChange:
 
 @dataclass(frozen=True, slots=True)
 class GroupDescription:
-    """A consumer group with its members, and its newest changes, oldest first."""
+    """A consumer group and its members. ``history`` lists its recent rebalances, oldest first."""
 
     group_id: str
     state: str
@@ -206,30 +221,30 @@ class GroupOffset:
 
 @dataclass(frozen=True, slots=True)
 class OffsetSpec:
-    """Which offset to look up: call ``earliest``, ``latest`` or ``at``."""
+    """Selects an offset to look up. Create it with ``earliest``, ``latest`` or ``at``."""
 
     kind: str
     timestamp_ms: int = 0
 
     @classmethod
     def earliest(cls) -> "OffsetSpec":
-        """The first record of the log."""
+        """Select the log start offset."""
         return cls("earliest")
 
     @classmethod
     def latest(cls) -> "OffsetSpec":
-        """The end of the records that can be read."""
+        """Select the high watermark, which is the offset after the last readable record."""
         return cls("latest")
 
     @classmethod
     def at(cls, timestamp_ms: int) -> "OffsetSpec":
-        """The first record at or after a time, milliseconds since 1970 UTC."""
+        """Select the first record at or after a timestamp, in milliseconds since the Unix epoch."""
         return cls("timestamp", timestamp_ms)
 
 
 @dataclass(frozen=True, slots=True)
 class OffsetInfo:
-    """The result of a look-up; ``offset`` is None if no record is at or after the time."""
+    """The result of an offset lookup. ``offset`` is None if all records precede the timestamp."""
 
     offset: int | None
     timestamp_ms: int | None

@@ -61,8 +61,11 @@ class AsyncClient:
         open_channel: OpenChannel | None = None,
         standby_watch: bool = False,
     ) -> None:
-        """``open_channel`` replaces the channels of ``millstream.transport``. ``standby_watch``
-        keeps a second metadata watch open at all times."""
+        """Create the client without connecting.
+
+        ``open_channel`` replaces the channels of ``millstream.transport``. ``standby_watch`` keeps
+        a second metadata watch open at all times.
+        """
         self.config = config
         self._open_channel = open_channel or self._open_own_channel
         self.clock = clock or SystemClock()
@@ -75,7 +78,7 @@ class AsyncClient:
             self.cluster,
             int(self.random.uniform(0, len(config.bootstrap_servers))),
         )
-        # Each with the time at which it was opened.
+        # The channel for each address, with the time at which it was opened.
         self._channels: dict[str, tuple[grpc.aio.Channel, int]] = {}
         self._closing: set[asyncio.Future[None]] = set()
         self._coordinators: dict[str, NodeInfo] = {}
@@ -94,19 +97,20 @@ class AsyncClient:
         )
         self._standby_watch = standby_watch
         self._loop: asyncio.AbstractEventLoop | None = None
-        # A dictionary, to wake the waiters in the order in which they came.
+        # A dictionary instead of a set, so that waiters are woken in arrival order.
         self._waiting: dict[asyncio.Future[None], None] = {}
         self._refusal: MillstreamError | None = ClientClosedError("the client is not started")
 
     def now_ms(self) -> int:
-        """Monotonic time."""
+        """Return the monotonic time in milliseconds."""
         return self.clock.monotonic_ms()
 
     async def start(self) -> None:
         """Connect to any broker and fetch the metadata.
 
         Raises InvalidConfigError if a TLS file cannot be read, and UnavailableError or
-        TimedOutError if no broker answers within default.api.timeout.ms. The client is closed then.
+        TimedOutError if no broker responds within default.api.timeout.ms. A failure closes the
+        client.
         """
         try:
             await self.connect(self.config.default_api_timeout_ms)
@@ -115,7 +119,7 @@ class AsyncClient:
             raise
 
     async def connect(self, timeout_ms: int) -> None:
-        """The same with another time-out, after which the client goes on connecting."""
+        """Like ``start``, but keep connecting in the background after ``timeout_ms``."""
         if self._loop is None:
             self._credentials.context()
             self._refusal = None
@@ -128,14 +132,17 @@ class AsyncClient:
             raise self._why_unreached() from None
 
     def _why_unreached(self) -> MillstreamError:
-        """Why no broker answered. A new one: an error refers to all who raise it."""
+        """Return the reason why no broker responded.
+
+        The error is a new object, because an exception keeps the frames that raise it alive.
+        """
         error = self.watch.error
         if error is None:
-            return TimedOutError(f"no broker answered: {', '.join(self.config.bootstrap_servers)}")
+            return TimedOutError(f"no broker responded: {', '.join(self.config.bootstrap_servers)}")
         return type(error)(error.message, details=error.details)
 
     async def close(self) -> None:
-        """Close all connections; waiting calls fail. May be called twice."""
+        """Close all connections and fail pending calls. It is safe to call this more than once."""
         forked = isinstance(self._refusal, ForkedError)
         self._refusal = self._refusal or ClientClosedError("the client is closed")
         if forked or self.left_behind:
@@ -149,11 +156,11 @@ class AsyncClient:
 
     @property
     def left_behind(self) -> bool:
-        """True if its event loop is closed: there is nothing left that could be ended."""
+        """True if the client's event loop is closed, so that nothing is left to shut down."""
         return self._loop is not None and self._loop.is_closed()
 
     def on_fork(self) -> None:
-        """The process forked; see ``fork``."""
+        """Disable the client in a forked child, and leave its connections to the parent."""
         self._refusal = fork_error()
         self.watch.abandon()
         for channel, _ in self._channels.values():
@@ -161,23 +168,24 @@ class AsyncClient:
                 channel.leave_to_parent()
 
     def check_open(self) -> None:
-        """Raise ClientClosedError or ForkedError if the client cannot be used. From any thread."""
+        """Raise ClientClosedError or ForkedError if the client is unusable. This is thread-safe."""
         if self._refusal is not None:
             raise type(self._refusal)(self._refusal.message)
 
     def check_usable(self) -> None:
-        """The same, and raise InvalidRequestError on another event loop."""
+        """Like ``check_open``, but also raise InvalidRequestError on another event loop."""
         self.check_open()
         if asyncio.get_running_loop() is not self._loop:
             raise InvalidRequestError(
-                "this client belongs to another event loop; make one in each loop (asyncio.run"
-                " starts a new loop each time), or use the blocking client, which works everywhere"
+                "this client belongs to another event loop; create one client per loop (each "
+                "asyncio.run call starts a new loop), or use the blocking client, which works in "
+                "any loop"
             )
 
     # ---- connections
 
     def channel(self, address: str) -> grpc.aio.Channel:
-        """The channel to an address, opened on first use."""
+        """Return the channel to an address, opening it on first use."""
         self.check_usable()
         channel, opened_ms = self._channels.get(address, (None, 0))
         due = self.now_ms() - opened_ms >= FAILING_MS_MAX
@@ -190,7 +198,7 @@ class AsyncClient:
         return channel
 
     def _retire(self, channel: grpc.aio.Channel) -> None:
-        """Close a channel that lost its connection; its calls get a moment to fail first."""
+        """Close a channel that lost its connection, after a grace period for its calls to fail."""
         closing = asyncio.ensure_future(channel.close(_GRACE_S))
         self._closing.add(closing)
         closing.add_done_callback(self._closing.discard)
@@ -207,7 +215,7 @@ class AsyncClient:
         serializer: Callable[[Any], bytes] | None = None,
         deserializer: Callable[[bytes], Any] | None = None,
     ) -> Any:
-        """Open a bidirectional stream; without (de)serialisers it carries bytes."""
+        """Open a bidirectional stream. Without serializers, it carries raw bytes."""
         multicallable = self.channel(address).stream_stream(
             path, request_serializer=serializer, response_deserializer=deserializer
         )
@@ -301,12 +309,12 @@ class AsyncClient:
         )
 
     def backoff(self) -> Backoff:
-        """New retry delays, as configured."""
+        """Return a new backoff sequence with the configured delays."""
         config = self.config
         return Backoff(config.retry_backoff_ms, config.retry_backoff_max_ms, self.random)
 
     async def coordinator(self, group_id: str, *, timeout_ms: int | None = None) -> NodeInfo:
-        """The group's coordinator, cached after the first look-up."""
+        """Return the group's coordinator, which is cached after the first lookup."""
         found = self._coordinators.get(group_id)
         if found is None:
             answer = await self.call(
@@ -324,7 +332,7 @@ class AsyncClient:
     async def call_group(
         self, group_id: str, method: Method[Q, R], request: Q, *, timeout_ms: int | None = None
     ) -> R:
-        """Make a unary call to the group's coordinator; looks it up again when it has moved."""
+        """Make a unary call to the group's coordinator, and look it up again if it has moved."""
         attempts, restores = self._attempts(timeout_ms), self.cluster.restores
         while True:
             self.check_usable()
@@ -367,21 +375,21 @@ class AsyncClient:
                 self._waiting.pop(future, None)
 
     def use_topic(self, name: str) -> TopicInfo | None:
-        """Watch a topic from now on; returns it if it is already known, else None."""
+        """Start watching a topic. Returns the topic if it is already known, and otherwise None."""
         self.watch.use(name)
         return self.cluster.topics.get(name)
 
     def forget_topics(self, names: Iterable[str]) -> None:
-        """Stop watching topics and forget them; ``use_topic`` starts again."""
+        """Stop watching topics and drop their metadata, until the next ``use_topic``."""
         self.watch.filter.forget(names)
         self.cluster.forget_topics(names)
 
     async def topic(
         self, name: str, *, timeout_ms: int | None = None, create: bool = False
     ) -> TopicInfo:
-        """A topic by name, watched from now on.
+        """Return a topic by name, and start watching it.
 
-        ``create``: create it if it does not exist and the cluster allows auto-creation. Raises
+        With ``create``, a missing topic is created if the cluster allows auto-creation. Raises
         UnknownTopicError, InvalidTopicNameError, or TimedOutError if metadata does not arrive.
         """
         found = self.use_topic(name)

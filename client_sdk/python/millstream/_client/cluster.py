@@ -1,9 +1,9 @@
-"""What a client knows about the cluster: nodes, topics, leaders; fed by ``WatchCluster`` messages.
+"""The client's cache of nodes, topics and leaders, updated from ``WatchCluster`` messages.
 
-Pure: the owner passes messages in and gets back what changed. Each entry keeps the metadata version
-it came with, and an older version never replaces a newer one: a client that reconnects to a broker
-that lags behind does not go back to previous leaders (invariant 3). The exception is a cluster that
-was restored from a backup or emptied: its metadata replaces everything.
+This module does no I/O. Each entry keeps the metadata version that it arrived with, and an older
+version never replaces a newer one. A client that reconnects to a lagging broker therefore does not
+revert to previous leaders (invariant 3). The exception is a cluster that was restored from a backup
+or emptied, whose metadata replaces the whole cache.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -18,7 +18,7 @@ _COORDINATOR = pb.NODE_ROLE_COORDINATOR
 
 @dataclass(frozen=True, slots=True)
 class NodeInfo:
-    """A process of the cluster."""
+    """A node of the cluster: a broker, a coordinator or a metadata node."""
 
     node_id: int
     host: str
@@ -33,20 +33,23 @@ class NodeInfo:
 
     @property
     def address(self) -> str:
-        """``host:port`` as gRPC wants it."""
+        """The node's address as ``host:port``, in the form that gRPC expects."""
         host = f"[{self.host}]" if ":" in self.host and self.host[0] != "[" else self.host
         return f"{host}:{self.port}"
 
     @property
     def is_broker(self) -> bool:
-        """True if the node holds partitions (and so answers metadata calls)."""
+        """True if the node is a broker, which stores partitions and serves metadata requests."""
         return "broker" in self.roles
 
 
 @dataclass(frozen=True, slots=True)
 class PartitionInfo:
-    """A partition; ``leader_id`` is None while it has no leader. The fields after the replicas are
-    filled in by descriptions only."""
+    """A partition of a topic.
+
+    ``leader_id`` is None while the partition has no leader. The fields that follow the replica
+    lists are only set when the topic was described explicitly.
+    """
 
     partition: int
     leader_id: int | None
@@ -67,26 +70,29 @@ class PartitionInfo:
 
 @dataclass(frozen=True, slots=True)
 class TopicInfo:
-    """A topic; ``partitions[n]`` is partition n. ``configs`` holds the keys set on the topic."""
+    """A topic. ``partitions[n]`` is partition n, and ``configs`` holds the topic-level settings."""
 
     name: str
     topic_id: bytes
     partitions: tuple[PartitionInfo, ...]
     internal: bool
     configs: Mapping[str, str]
-    # How keys choose partitions, a `KeyPartitioner` of the proto.
+    # How keys map to partitions, as a value of the proto's `KeyPartitioner`.
     key_partitioner: int = pb.KEY_PARTITIONER_UNSPECIFIED
 
     @property
     def log_append_time(self) -> bool:
-        """True if records get the time of the append instead of the producer's."""
+        """True if records get the broker's append time instead of the producer's timestamp."""
         return self.configs.get("message.timestamp.type") == "LogAppendTime"
 
 
 @dataclass(frozen=True, slots=True)
 class ClusterChange:
-    """What one message changed. A topic that was deleted and created again is in both lists: the
-    old id in ``removed_topics``, the new one in ``topics``."""
+    """The changes that one watch message caused.
+
+    A recreated topic is in both lists: its old id in ``removed_topics``, and its new id in
+    ``topics``.
+    """
 
     version: int
     topics: tuple[TopicInfo, ...] = ()
@@ -95,8 +101,8 @@ class ClusterChange:
     nodes_changed: bool = False
     # Nodes that were alive before this message, and are now fenced or unregistered.
     fenced_nodes: tuple[NodeInfo, ...] = ()
-    # True if the cluster was restored from a backup or emptied. Everything known before is void,
-    # and topics that no longer exist are not listed in ``removed_topics``.
+    # True if the cluster was restored from a backup or emptied. All earlier metadata is then
+    # invalid, and topics that no longer exist are not listed in ``removed_topics``.
     restored: bool = False
 
 
@@ -110,7 +116,7 @@ _ROLE_NAMES = {
 
 
 def node_from_proto(node: pb.Node) -> NodeInfo:
-    """A node as clients see it."""
+    """Convert a node from its Protobuf message."""
     roles = frozenset(_ROLE_NAMES[role] for role in node.roles if role in _ROLE_NAMES)
     return NodeInfo(
         node.node_id, node.host, node.port, node.rack, roles, node.epoch, node.fenced,
@@ -119,7 +125,7 @@ def node_from_proto(node: pb.Node) -> NodeInfo:
 
 
 def topic_from_proto(topic: pb.Topic) -> TopicInfo:
-    """A topic as clients see it."""
+    """Convert a topic from its Protobuf message."""
     partitions = tuple(
         PartitionInfo(
             p.partition,
@@ -151,8 +157,11 @@ def topic_from_proto(topic: pb.Topic) -> TopicInfo:
 
 
 class ClusterCache:
-    """The client's view of the cluster. Not locked: only the owner writes, one dictionary entry at
-    a time, so readers in other threads see complete values."""
+    """The client's view of the cluster.
+
+    It needs no lock. Only the owner writes, one dictionary entry at a time, so readers in other
+    threads see complete values.
+    """
 
     def __init__(self) -> None:
         self.cluster_id = ""
@@ -169,14 +178,14 @@ class ClusterCache:
         self.nodes: dict[int, NodeInfo] = {}
         self.topics: dict[str, TopicInfo] = {}
         self.topics_by_id: dict[bytes, TopicInfo] = {}
-        # Watched topics that do not exist or were deleted, with the metadata version that said so.
+        # Watched topics that do not exist or were deleted, with the version that reported this.
         self.missing: dict[str, int] = {}
         self._topic_versions: dict[str, int] = {}
         self._node_versions: dict[int, int] = {}
         self._listeners: list[Listener] = []
 
     def subscribe(self, listener: Listener) -> Callable[[], None]:
-        """Call ``listener`` after every change; returns a function that stops it."""
+        """Call ``listener`` after every change. Returns a function that unsubscribes it."""
         self._listeners.append(listener)
 
         def unsubscribe() -> None:
@@ -298,14 +307,14 @@ class ClusterCache:
             self.missing.pop(name, None)
 
     def topic(self, name: str) -> TopicInfo:
-        """A topic by name. Raises UnknownTopicError."""
+        """Return a topic by name. Raises UnknownTopicError."""
         found = self.topics.get(name)
         if found is None:
             raise UnknownTopicError(f"no topic is named {name!r}")
         return found
 
     def leader(self, topic_id: bytes, partition: int) -> tuple[NodeInfo, int]:
-        """(node, leader epoch) of a partition.
+        """Return a partition's leader and leader epoch.
 
         Raises UnknownTopicError, UnknownPartitionError or LeaderNotAvailableError.
         """
@@ -314,7 +323,8 @@ class ClusterCache:
             raise UnknownTopicError(f"no topic has the id {topic_id.hex()}")
         if not 0 <= partition < len(topic.partitions):
             raise UnknownPartitionError(
-                f"{topic.name} has {len(topic.partitions)} partitions, not {partition + 1}"
+                f"partition {partition} does not exist: {topic.name} has {len(topic.partitions)} "
+                "partitions"
             )
         info = topic.partitions[partition]
         node = None if info.leader_id is None else self.nodes.get(info.leader_id)
@@ -328,5 +338,5 @@ class ClusterCache:
         return node is not None and not node.fenced
 
     def brokers(self) -> list[NodeInfo]:
-        """The brokers that are alive (not fenced)."""
+        """Return the brokers that are not fenced."""
         return [node for node in self.nodes.values() if node.is_broker and not node.fenced]

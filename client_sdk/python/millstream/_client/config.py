@@ -1,8 +1,9 @@
-"""Configuration of all clients: the table of keys, and how keywords and mappings are resolved.
+"""The settings of all clients, and how they are resolved from keyword arguments and mappings.
 
-Every key has two spellings, ``linger_ms`` and ``linger.ms``; both work everywhere. Names, units and
-meanings are Kafka's where Kafka has the key. An unknown key is an error that suggests the closest
-known one; for Kafka keys that are not supported the error says what to do instead.
+Every setting has two spellings, such as ``linger_ms`` and ``linger.ms``, and both work everywhere.
+A setting that Kafka also has uses Kafka's name, unit and meaning. The error for an unknown setting
+suggests the closest known name. The error for an unsupported Kafka setting says what to use
+instead.
 """
 
 import difflib
@@ -19,7 +20,7 @@ _log = get_logger("millstream")
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ClientConfig:
-    """Keys of every client."""
+    """The settings that every client has."""
 
     bootstrap_servers: tuple[str, ...] = key(
         ("127.0.0.1:9092",),
@@ -78,10 +79,11 @@ class ClientConfig:
 
     @classmethod
     def resolve(cls, mapping: Mapping[str, Any] | None = None, /, **kwargs: Any) -> Self:
-        """Build the configuration from a mapping, keywords, or both; keywords win.
+        """Build the configuration from a mapping and keyword arguments, which take precedence.
 
-        Keys of other clients in ``mapping`` are logged and ignored, so that all clients can share
-        one file; as a keyword such a key is an error. Raises InvalidConfigError.
+        Settings for other client types in ``mapping`` are ignored with a warning, so that all
+        clients can share one file. As keyword arguments they are an error. Raises
+        InvalidConfigError.
         """
         given: dict[str, Any] = {}
         for name, value in (mapping or {}).items():
@@ -96,21 +98,21 @@ class ClientConfig:
         return config
 
     def validate(self) -> None:
-        """Check the keys against each other. Raises InvalidConfigError."""
+        """Check that the settings are consistent. Raises InvalidConfigError."""
         if not self.bootstrap_servers:
             raise InvalidConfigError("bootstrap.servers must name at least one broker")
         tls = self.ssl_ca_location or self.ssl_certificate_location or self.ssl_key_location
         if tls and self.security_protocol != "SSL":
-            raise InvalidConfigError("ssl.* keys need security.protocol=SSL")
+            raise InvalidConfigError("the ssl.* settings require security.protocol=SSL")
         if bool(self.ssl_certificate_location) != bool(self.ssl_key_location):
             raise InvalidConfigError(
-                "ssl.certificate.location and ssl.key.location go together: set both or neither"
+                "set both ssl.certificate.location and ssl.key.location, or neither"
             )
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ProducerConfig(ClientConfig):
-    """Keys of ``Producer`` and ``AsyncProducer``."""
+    """The settings of ``Producer`` and ``AsyncProducer``."""
 
     acks: int = key(
         -1,
@@ -172,11 +174,11 @@ class ProducerConfig(ClientConfig):
 
     @property
     def idempotent(self) -> bool:
-        """Whether batches carry sequence numbers: as configured, by default only with acks=all."""
+        """Whether batches carry sequence numbers. If unset, this is True only with acks=all."""
         return self.acks == -1 if self.enable_idempotence is None else self.enable_idempotence
 
     def validate(self) -> None:
-        """Check the keys against each other. Raises InvalidConfigError."""
+        """Check that the settings are consistent. Raises InvalidConfigError."""
         # Slotted dataclasses break super() without arguments.
         ClientConfig.validate(self)
         if self.idempotent and self.acks != -1:
@@ -192,12 +194,14 @@ class ProducerConfig(ClientConfig):
         if self.batch_size > self.buffer_memory:
             raise InvalidConfigError("batch.size must not exceed buffer.memory")
         if self.max_request_size > self.message_max_bytes - 64 * 1024:
-            raise InvalidConfigError("max.request.size must leave 64 KiB of message.max.bytes")
+            raise InvalidConfigError(
+                "max.request.size must be at least 64 KiB smaller than message.max.bytes"
+            )
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ConsumerConfig(ClientConfig):
-    """Keys of ``Consumer`` and ``AsyncConsumer``."""
+    """The settings of ``Consumer`` and ``AsyncConsumer``."""
 
     group_id: str = key("", "Group that shares partitions and stores offsets. Empty: no group.")
     group_instance_id: str = key("", "Id that stays the same across restarts (static membership).")
@@ -256,7 +260,7 @@ class ConsumerConfig(ClientConfig):
     )
 
     def validate(self) -> None:
-        """Check the keys against each other. Raises InvalidConfigError."""
+        """Check that the settings are consistent. Raises InvalidConfigError."""
         ClientConfig.validate(self)
         if self.group_instance_id and not self.group_id:
             raise InvalidConfigError("group.instance.id needs group.id")
@@ -266,13 +270,13 @@ class ConsumerConfig(ClientConfig):
             )
         if self.max_partition_fetch_bytes > self.message_max_bytes - 64 * 1024:
             raise InvalidConfigError(
-                "max.partition.fetch.bytes must leave 64 KiB of message.max.bytes"
+                "max.partition.fetch.bytes must be at least 64 KiB smaller than message.max.bytes"
             )
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class AdminConfig(ClientConfig):
-    """Keys of ``Admin`` and ``AsyncAdmin``."""
+    """The settings of ``Admin`` and ``AsyncAdmin``."""
 
 
 CLIENTS: Mapping[str, type[ClientConfig]] = {
@@ -281,7 +285,7 @@ CLIENTS: Mapping[str, type[ClientConfig]] = {
     "admin": AdminConfig,
 }
 
-# Other names that Kafka clients have for keys.
+# Alternative names that Kafka clients use for settings.
 SYNONYMS = {
     "metadata_broker_list": "bootstrap_servers",
     "compression_codec": "compression_type",
@@ -295,7 +299,7 @@ SYNONYMS = {
 
 
 def dotted(name: str) -> str:
-    """The spelling with dots, as in documentation and error messages."""
+    """Return the dotted spelling of a setting, as used in documentation and error messages."""
     return name.replace("_", ".")
 
 
@@ -308,7 +312,7 @@ def _clients_of(name: str) -> list[str]:
 
 
 def _known_name(table: type[ClientConfig], name: str, *, from_mapping: bool = False) -> str | None:
-    """The field of a key; None for another client's key in a shared mapping."""
+    """Return a setting's field name, or None for another client's setting in a shared mapping."""
     normal = str(name).replace(".", "_").replace("-", "_")
     normal = SYNONYMS.get(normal, normal)
     own = [field.name for field in fields(table)]
@@ -316,20 +320,25 @@ def _known_name(table: type[ClientConfig], name: str, *, from_mapping: bool = Fa
         return normal
     clients = _clients_of(normal)
     if clients and from_mapping:
-        _log.warning("ignoring %s: it is a key of the %s", dotted(normal), clients[0])
+        _log.warning("ignoring %s: it is a setting of the %s", dotted(normal), clients[0])
         return None
     if clients:
-        raise InvalidConfigError(f"{dotted(normal)} is a key of the {' or '.join(clients)} only")
+        raise InvalidConfigError(
+            f"{dotted(normal)} is a setting of the {' or '.join(clients)} only"
+        )
     reason = unsupported_reason(dotted(normal))
     if reason is not None:
         raise InvalidConfigError(reason)
     nearest = difflib.get_close_matches(normal, [*own, *SYNONYMS], n=1, cutoff=0.5)
     hint = f"; did you mean {dotted(nearest[0])}?" if nearest else ""
-    raise InvalidConfigError(f"unknown configuration key {name!r}{hint}")
+    raise InvalidConfigError(f"unknown setting {name!r}{hint}")
 
 
 def describe_keys(client: str) -> Iterator[tuple[str, str, str]]:
-    """(dotted name, default, documentation) of every key of "producer", "consumer" or "admin"."""
+    """Yield (dotted name, default, description) for each setting of a client type.
+
+    ``client`` is "producer", "consumer" or "admin".
+    """
     for entry in fields(CLIENTS[client]):
         default = entry.default
         shown = ",".join(default) if isinstance(default, tuple) else str(default)

@@ -1,7 +1,7 @@
-"""Configuration values: how keys are declared, and how values are converted and checked.
+"""How settings are declared, and how their values are converted and validated.
 
-Values come from keywords (typed), from mappings with Kafka's keys, or from text files, where
-everything is a string.
+Values come from typed keyword arguments, from Kafka-style mappings, or from text files, in which
+every value is a string.
 """
 
 import re
@@ -26,7 +26,7 @@ def key(
     upper: bool = False,
     lower: bool = False,
 ) -> Any:
-    """Declare a configuration key as a dataclass field."""
+    """Declare a setting as a dataclass field."""
     return field(
         default=default,
         metadata={
@@ -41,13 +41,13 @@ def key(
 
 
 def callable_key(documentation: str) -> dict[str, Any]:
-    """The metadata of a configuration key that takes a function, or None."""
+    """Return the field metadata of a setting whose value is a function or None."""
     return {"documentation": documentation, "callable": True}
 
 
 _SASL = "{} has no meaning here: there is no SASL; use security.protocol=SSL with ssl.* keys"
 _TRANSACTIONS = "{} is not supported: Millstream has no transactions yet"
-_JKS = "{} has no meaning here: give PEM files with ssl.ca.location, ssl.certificate.location"
+_JKS = "{} has no meaning here: use PEM files with ssl.ca.location and ssl.certificate.location"
 _UNSUPPORTED: tuple[tuple[str, str], ...] = (
     ("api.version.request", "{} has no meaning here: the protocol needs no version probing"),
     ("api.version.", "{} has no meaning here: the protocol needs no version probing"),
@@ -58,7 +58,7 @@ _UNSUPPORTED: tuple[tuple[str, str], ...] = (
     ("transaction", _TRANSACTIONS),
     ("ssl.truststore.", _JKS),
     ("ssl.keystore.", _JKS),
-    ("ssl.key.password", "{} is not supported: give the key without a password"),
+    ("ssl.key.password", "{} is not supported: use a private key that is not encrypted"),
     ("key.serializer.class", "{} has no meaning here: pass a callable as key_serializer"),
     ("value.serializer.class", "{} has no meaning here: pass a callable as value_serializer"),
     ("interceptor.classes", "{} has no meaning here: wrap the calls instead"),
@@ -85,7 +85,7 @@ _UNSUPPORTED: tuple[tuple[str, str], ...] = (
 
 
 def unsupported_reason(dotted_name: str) -> str | None:
-    """Why a Kafka key is not supported here; None if Kafka does not have the key either."""
+    """Return why a Kafka setting is not supported, or None if it is not a known Kafka setting."""
     for prefix, reason in _UNSUPPORTED:
         if dotted_name == prefix or (
             dotted_name.startswith(prefix) and (prefix.endswith(".") or prefix == "transaction")
@@ -95,7 +95,7 @@ def unsupported_reason(dotted_name: str) -> str | None:
 
 
 def convert(target: Field[Any], value: Any) -> Any:
-    """Convert a value to the field's type. Raises InvalidConfigError, which names the key."""
+    """Convert a value to the field's type. Raises InvalidConfigError, which names the setting."""
     rules = target.metadata
     name = target.name.replace("_", ".")
     if rules["callable"]:
@@ -142,7 +142,7 @@ def _number(name: str, value: Any, kind: type, minimum: float | None) -> Any:
         if isinstance(value, bool) or (isinstance(value, float) and number != value):
             raise ValueError
     except (TypeError, ValueError):
-        wanted = "a whole number" if kind is int else "a number"
+        wanted = "an integer" if kind is int else "a number"
         raise InvalidConfigError(f"{name} must be {wanted}, not {value!r}") from None
     if not (minimum is None or number >= minimum) or number == float("inf"):
         raise InvalidConfigError(f"{name} must be at least {minimum}, not {value!r}")
@@ -153,7 +153,7 @@ def _text(
     name: str, value: Any, choices: tuple[str, ...], fold: Callable[[str], str] | None
 ) -> str:
     if not isinstance(value, str):
-        raise InvalidConfigError(f"{name} must be text, not {value!r}")
+        raise InvalidConfigError(f"{name} must be a string, not {value!r}")
     text = fold(value) if fold else value
     if choices and text not in choices:
         raise InvalidConfigError(f"{name} must be one of {', '.join(choices)}, not {value!r}")

@@ -15,7 +15,10 @@ _log = get_logger("millstream")
 
 
 class Credentials:
-    """See the module. Not locked: its client opens one connection at a time."""
+    """Builds TLS contexts from the current files.
+
+    It needs no lock, because its client opens one connection at a time.
+    """
 
     def __init__(self, config: ClientConfig) -> None:
         self._config = config
@@ -24,8 +27,10 @@ class Credentials:
         self._refusal = ""
 
     def context(self) -> ssl.SSLContext | None:
-        """For a new connection; None for plaintext. Raises InvalidConfigError
-        if the files are unusable and there are no earlier ones."""
+        """Return the TLS context for a new connection, or None for plaintext.
+
+        Raises InvalidConfigError if the files are unusable and no earlier version was loaded.
+        """
         config = self._config
         if config.security_protocol != "SSL":
             return None
@@ -40,7 +45,10 @@ class Credentials:
                 raise
             if error.message != self._refusal:
                 self._refusal = error.message
-                _log.warning("new TLS files are unusable, keeping the old ones: %s", error.message)
+                _log.warning(
+                    "the new TLS files are unusable, so the client keeps using the old ones: %s",
+                    error.message,
+                )
             return self._context
         self._refusal = ""
         return self._context
@@ -57,18 +65,18 @@ def _read(path: str) -> bytes | None:
 
 
 def _load(config: ClientConfig) -> ssl.SSLContext:
-    """Raises InvalidConfigError unless the files hold usable certificates and a matching key."""
+    """Load the files. Raises InvalidConfigError for bad certificates or a mismatched key."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.set_alpn_protocols(["h2"])
     certificate, key = config.ssl_certificate_location, config.ssl_key_location
     try:
         if certificate:
-            # An empty password keeps OpenSSL from asking for one at the terminal.
+            # An empty password keeps OpenSSL from prompting for one at the terminal.
             context.load_cert_chain(certificate, key, password=lambda: b"")
     except (OSError, ValueError):
         raise InvalidConfigError(
-            f"{certificate} and {key} are not a certificate and its private key"
+            f"{certificate} and {key} are not a matching certificate and private key"
         ) from None
     try:
         if config.ssl_ca_location:
@@ -76,5 +84,5 @@ def _load(config: ClientConfig) -> ssl.SSLContext:
         else:
             context.load_default_certs()
     except OSError:
-        raise InvalidConfigError(f"{config.ssl_ca_location} holds no certificate") from None
+        raise InvalidConfigError(f"{config.ssl_ca_location} contains no certificate") from None
     return context

@@ -1,8 +1,8 @@
-"""How long the end of a client's ``with`` statement may take."""
+"""The timeout for closing a client at the end of a ``with`` statement."""
 
 _INTERRUPTED_S = 1.0
 
 
 def exit_timeout(error: BaseException | None) -> float | None:
-    """Seconds to close in; None: no limit. Ctrl-C and cancellation ask for a quick end."""
+    """Return a short timeout in seconds after Ctrl-C or cancellation, and otherwise None."""
     return None if error is None or isinstance(error, Exception) else _INTERRUPTED_S

@@ -1,8 +1,8 @@
-"""Disable clients in forked child processes.
+"""Disables clients in forked child processes.
 
-A client's threads do not survive a fork, and its connections belong to the parent; a child that
-kept using them would hang. So in the child, every client made before the fork raises an error that
-says why.
+A client's threads do not survive a fork, and its connections belong to the parent, so a child that
+used them would hang. In the child, every client created before the fork therefore raises
+ForkedError.
 """
 
 import os
@@ -13,15 +13,17 @@ from millstream._errors import ForkedError
 
 
 def fork_error(what: str = "client") -> ForkedError:
-    """What such a client raises."""
-    return ForkedError(f"the process forked after this {what} was made; make a new one")
+    """Return the error that a client raises in a forked child."""
+    return ForkedError(
+        f"the process forked after this {what} was created; create a new one in the child process"
+    )
 
 
 class ForkAware(Protocol):
-    """Something that holds connections or threads."""
+    """An object that holds connections or threads."""
 
     def on_fork(self) -> None:
-        """Called in the child: fail all calls from now on. Must not touch a lock."""
+        """Fail all further calls. This runs in the child, and must not acquire a lock."""
 
 
 _clients: "weakref.WeakSet[ForkAware]" = weakref.WeakSet()
@@ -37,5 +39,5 @@ def _in_child() -> None:
         client.on_fork()
 
 
-if hasattr(os, "register_at_fork"):  # not on Windows
+if hasattr(os, "register_at_fork"):  # Windows has no fork.
     os.register_at_fork(after_in_child=_in_child)

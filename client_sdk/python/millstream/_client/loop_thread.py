@@ -1,8 +1,8 @@
-"""Runs an asyncio client for a blocking one, on an event loop in a thread of its own.
+"""Runs the asyncio client behind a blocking client, on an event loop in a dedicated thread.
 
-A calling thread waits for its result in a queue, where a signal such as Ctrl-C interrupts it at
-once. While it waits, the loop can have it call functions of the application: listeners run in the
-thread that polls, and may use the client.
+A calling thread waits for its result on a queue, where a signal such as Ctrl-C interrupts it
+immediately. The loop can ask the waiting thread to call application code. Listeners therefore run
+in the thread that polls, and may use the client.
 """
 
 import asyncio
@@ -30,30 +30,30 @@ from millstream.transport.event_loop import new_event_loop, threads_are_greenlet
 
 P = ParamSpec("P")
 T = TypeVar("T")
-# How long the tasks of a stopped loop may take to end.
+# How long the tasks of a stopped loop may take to finish.
 _END_S_MAX = 1.0
-# Turns that a stopped loop still takes, so that what the close has woken returns what it has.
+# Extra iterations of a stopped loop, so that calls woken by the close can return their results.
 _LAST_TURNS = 20
-# How often a loop that stands still looks whether the thread that it waits for is still there.
+# How often a blocked loop checks that the thread for which it waits is still alive.
 _LOOK_S = 0.1
-# How often a waiting thread wakes to run signal handlers. A signal does not wake it if it came just
-# before the wait began, or if the system gave it to another thread.
+# How often a waiting thread wakes to run signal handlers. A signal does not wake the thread if it
+# arrived just before the wait began, or was delivered to another thread.
 _SIGNALS_S = 0.25
 
 
 class _Result(NamedTuple):
-    """What a coroutine returned or raised."""
+    """The return value or exception of a coroutine."""
 
     value: Any
     error: BaseException | None
 
 
 class _Question(NamedTuple):
-    """A function to call in the waiting thread, and what to do with its result."""
+    """A function to call in the waiting thread, and the callback for its result."""
 
     function: Callable[[], Any]
     answer: Callable[[_Result], object]
-    # True if the loop stands still until then.
+    # True if the loop is blocked until the function returns.
     loop_waits: bool
 
 
@@ -74,7 +74,7 @@ class _Job:
 
     async def _run(self) -> None:
         _job.set(self)
-        # No result in a variable: an error there would refer to itself through its traceback.
+        # Do not keep the result in a variable: an error would form a cycle through its traceback.
         try:
             self.messages.put(_Result(await self._coroutine, None))
         except asyncio.CancelledError:
@@ -91,19 +91,19 @@ class _Job:
                 continue
 
     def abandon(self) -> None:
-        """The thread has stopped waiting. Called on the loop."""
+        """Give up the job because its thread has stopped waiting. Called on the loop."""
         if self._task is None:
             self._coroutine.close()
         elif self._task.done():
             self._undo()
         else:
             self._task.cancel()
-            # It may be cancelled before it begins; then nothing else closes the coroutine.
+            # A task that is cancelled before it starts never closes its coroutine.
             self._task.add_done_callback(lambda _: self._coroutine.close())
 
     def refuse(self, error: BaseException) -> None:
-        """The loop has ended."""
-        with contextlib.suppress(RuntimeError, ValueError):  # it does not let itself be closed
+        """Fail the job because the loop has stopped."""
+        with contextlib.suppress(RuntimeError, ValueError):  # The coroutine cannot be closed.
             self._coroutine.close()
         self.messages.put(_Result(None, error))
 
@@ -128,7 +128,7 @@ async def call_in_waiting_thread(function: Callable[[], T]) -> T:
 
 
 def call_while_loop_waits(function: Callable[[], T]) -> T:
-    """The same while the loop stands still, for a function that uses what belongs to the loop."""
+    """Like ``call_in_waiting_thread``, but block the loop so the function can use its state."""
     job = _job.get()
     answers: SimpleQueue[_Result] = SimpleQueue()
     job.messages.put(_Question(function, answers.put, loop_waits=True))
@@ -147,7 +147,7 @@ def _value_of(result: _Result) -> Any:
             raise result.error
         return result.value
     finally:
-        del result  # its error refers to this frame
+        del result  # The error's traceback refers to this frame.
 
 
 class LoopThread:
@@ -163,14 +163,14 @@ class LoopThread:
         self._stopped: asyncio.Future[None] | None = None
         self._running = False
         self._ending = False
-        # The thread for which the loop stands still.
+        # The thread for which the loop is blocked.
         self._served: threading.Thread | None = None
         self._waiting: set[_Job] = set()
-        # Those that nobody waits for any more, and why.
+        # The jobs whose threads have stopped waiting, each with the reason.
         self._left: dict[_Job, BaseException] = {}
-        # Why nothing can be run any more; None if it can.
+        # The reason why no more coroutines can run, or None.
         self.refusal: MillstreamError | None = None
-        # False if there is work that nobody waits for.
+        # False if background work is in progress that no thread waits for.
         self.may_rest = True
         self._resting = False
         self._wakes: SimpleQueue[None] = SimpleQueue()
@@ -178,7 +178,7 @@ class LoopThread:
         _loops.add(self)
 
     def start(self) -> None:
-        """Start the thread now: a program that ends cannot start any more."""
+        """Start the thread now, because an exiting program cannot start threads."""
         if self._loop is None:
             self._start()
 
@@ -187,9 +187,9 @@ class LoopThread:
         return thread is self._thread
 
     def rest(self) -> None:
-        """The program ends: stand still until the next call.
+        """Block the loop until the next call, because the program is exiting.
 
-        Before 3.14, Python may crash if a thread goes on while it takes itself apart.
+        Before Python 3.14, a thread that runs during interpreter shutdown may crash the process.
         """
         if not self._running or self._waiting or self.refusal or not self.may_rest:
             return
@@ -206,7 +206,7 @@ class LoopThread:
             rests.get(timeout=_LOOK_S)
 
     def end_with(self, owner: object) -> None:
-        """End the loop when the owner is garbage collected."""
+        """Stop the loop when the owner is garbage collected."""
         weakref.finalize(owner, self.stop, 0).atexit = False
 
     def on_fork(self) -> None:
@@ -222,10 +222,10 @@ class LoopThread:
     def run(
         self, coroutine: Coroutine[Any, Any, T], undo: Callable[[], object] = lambda: None
     ) -> T:
-        """Run a coroutine on the loop; returns its result, or raises its error.
+        """Run a coroutine on the loop, and return its result or raise its error.
 
-        If an exception such as KeyboardInterrupt ends the wait, the coroutine is cancelled. If it
-        has finished by then, ``undo`` is called on the loop, because its result is dropped.
+        If an exception such as KeyboardInterrupt interrupts the wait, the coroutine is cancelled.
+        If it has already finished, its result is dropped, and ``undo`` is called on the loop.
         """
         job = _Job(coroutine, undo)
         try:
@@ -233,18 +233,18 @@ class LoopThread:
             self._waiting.add(job)
             if self._is_current:
                 raise InvalidRequestError(
-                    "a blocking client cannot wait in its own deserializers and log handlers"
+                    "a blocking client cannot be called from its own deserializers or log handlers"
                 )
             self._call_soon(job.begin)
             while isinstance(message := job.next_message(), _Question):
                 self._answer(message)
             self._waiting.discard(job)
             if message.error is None:
-                # Nothing is called from here on: an interrupt would lose the result.
+                # Make no more calls from here on, because an interrupt would lose the result.
                 value: T = message.value
                 return value
         except BaseException as error:
-            # Another interrupt may come at once. Then the next call does the rest.
+            # If a second interrupt arrives immediately, the next call finishes the cleanup.
             self._left[job] = error
             job.left = True
             self._abandon_left()
@@ -252,10 +252,10 @@ class LoopThread:
         try:
             raise message.error
         finally:
-            del message  # its error refers to this frame
+            del message  # The error's traceback refers to this frame.
 
     def _abandon_left(self) -> None:
-        """End what threads have stopped waiting for."""
+        """Cancel the jobs whose threads have stopped waiting."""
         for job, error in tuple(self._left.items()):
             try:
                 if self._loop is None:
@@ -268,7 +268,7 @@ class LoopThread:
             self._left.pop(job, None)
 
     def call(self, function: Callable[[], T]) -> T:
-        """Call a function on the loop, or right here while there is none."""
+        """Call a function on the loop, or in the calling thread if there is no loop."""
         if self._is_current:
             return function()
         if not self._running:
@@ -282,15 +282,17 @@ class LoopThread:
         return self.run(run())
 
     def call_soon(self, function: Callable[[], object]) -> None:
-        """Call a function on the loop without waiting for it; not at all if the loop has ended."""
+        """Schedule a function on the loop without waiting. Does nothing if the loop has stopped."""
         with contextlib.suppress(MillstreamError):
             self._call_soon(function)
 
     def _call_soon(self, function: Callable[[], object]) -> None:
         if self.refusal is not None:
-            raise type(self.refusal)(self.refusal.message)  # a new one: it refers to who raises it
+            raise type(self.refusal)(
+                self.refusal.message
+            )  # A new error, because it will refer to the raising frames.
         if sys.is_finalizing():  # as in a ``__del__`` method: other threads never run again
-            raise ClientClosedError("Python is exiting; close the client before the program ends")
+            raise ClientClosedError("Python is exiting; close the client before the program exits")
         if self._loop is None:
             self._start()
         assert self._loop is not None
@@ -309,7 +311,7 @@ class LoopThread:
         with self._starting:
             if self._loop is None:
                 loop = new_event_loop()
-                with contextlib.suppress(AttributeError):  # uvloop's own time goes on anyway
+                with contextlib.suppress(AttributeError):  # uvloop's own clock advances regardless.
                     loop.time = Real.monotonic  # type: ignore[method-assign]
                 self._stopped = loop.create_future()
                 self._thread = threading.Thread(
@@ -352,7 +354,7 @@ class LoopThread:
         question.answer(result)
 
     def begin(self, starting: Coroutine[Any, Any, None]) -> None:
-        """Run the client's own ``start``; if it fails, end the loop."""
+        """Run the client's ``start``, and stop the loop if it fails."""
         try:
             self.run(starting)
         except BaseException:
@@ -360,8 +362,11 @@ class LoopThread:
             raise
 
     def end(self, closing: Coroutine[Any, Any, None]) -> None:
-        """Run the client's own ``close``, then end the loop. Does nothing if another call does, or
-        did. On the loop itself, as in a finalizer, it does not wait."""
+        """Run the client's ``close``, and then stop the loop.
+
+        Only the first call has an effect. A call on the loop itself, such as from a finalizer, does
+        not wait.
+        """
         if self._ending:
             closing.close()
             return
@@ -378,8 +383,10 @@ class LoopThread:
             self.stop()
 
     def stop(self, wait_s: float = 2 * _END_S_MAX) -> None:
-        """End the loop, and wait for that. Calls that wait fail with ClientClosedError. May be
-        called twice."""
+        """Stop the loop and wait for it.
+
+        Pending calls fail with ClientClosedError. It is safe to call this more than once.
+        """
         forked = isinstance(self.refusal, ForkedError)
         self.refusal = self.refusal or _closed()
         if self._loop is None or self._thread is None or self._stopped is None or forked:
@@ -392,7 +399,7 @@ class LoopThread:
 
     @property
     def _is_current(self) -> bool:
-        """True if the caller runs on the loop, or in its place."""
+        """True if the caller runs on the loop, or in the thread for which the loop is blocked."""
         return threading.current_thread() in (self._thread, self._served)
 
 
@@ -417,7 +424,7 @@ def _closed() -> ClientClosedError:
 
 
 class Blocking(Protocol):
-    """A blocking client, as its generated methods see it."""
+    """The attributes of a blocking client that its generated methods use."""
 
     _thread: LoopThread
     _client: Any
@@ -427,7 +434,7 @@ def blocking(
     method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]],
     undo: Callable[[Any], object] = lambda _: None,
 ) -> Callable[Concatenate[Any, P], T]:
-    """The blocking form of an asyncio client's method; ``undo`` as for ``LoopThread.run``."""
+    """Wrap an asyncio client's method as a blocking method. See ``LoopThread.run`` for ``undo``."""
 
     @functools.wraps(method)
     def call(self: Blocking, /, *args: P.args, **options: P.kwargs) -> T:
@@ -439,7 +446,7 @@ def blocking(
 
 
 def on_loop(method: Callable[Concatenate[Any, P], T]) -> Callable[Concatenate[Any, P], T]:
-    """The same for a method that does not wait."""
+    """Wrap a synchronous method of an asyncio client so that it runs on the loop."""
 
     @functools.wraps(method)
     def call(self: Blocking, /, *args: P.args, **options: P.kwargs) -> T:
@@ -452,13 +459,13 @@ def on_loop(method: Callable[Concatenate[Any, P], T]) -> Callable[Concatenate[An
 
 
 def _read(argument: object) -> object:
-    """Read a generator in the calling thread: it may use the client, whose loop cannot do that."""
+    """Consume an iterator in the calling thread, because it may make blocking client calls."""
     return list(argument) if isinstance(argument, Iterator) else argument
 
 
 def _renamed(call: Callable[P, T]) -> Callable[P, T]:
     call.__qualname__ = call.__qualname__.removeprefix("Async")
-    # Mocks take a function for what it wraps, which is asynchronous.
+    # Mock libraries would treat the wrapper like the wrapped function, which is asynchronous.
     call.__signature__ = inspect.signature(call)  # type: ignore[attr-defined]
     del call.__wrapped__  # type: ignore[attr-defined]
     return call

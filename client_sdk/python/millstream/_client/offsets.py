@@ -1,4 +1,4 @@
-"""Partitions and offsets, as programs pass them in and get them back."""
+"""The partition and offset types of the public API."""
 
 from typing import NamedTuple
 
@@ -13,7 +13,7 @@ class TopicPartition(NamedTuple):
 
 
 class OffsetAndMetadata(NamedTuple):
-    """A committed offset: everything before ``offset`` has been processed."""
+    """A committed offset. All records before ``offset`` have been processed."""
 
     # Offset of the next record to process.
     offset: int
@@ -24,16 +24,16 @@ class OffsetAndMetadata(NamedTuple):
 
 
 class OffsetAndTimestamp(NamedTuple):
-    """The first record at or after a time."""
+    """The offset and timestamp of the first record at or after a requested timestamp."""
 
     # Offset of that record.
     offset: int
-    # Timestamp of that record, milliseconds since 1970 UTC.
+    # Timestamp of that record, in milliseconds since the Unix epoch.
     timestamp_ms: int
-    # Leader epoch of the broker that answered; None if unknown.
+    # Leader epoch of the broker that responded; None if unknown.
     leader_epoch: int | None = None
 
 
-# Stored pickles refer to these classes by their released module.
+# Stored pickles refer to these classes by the module that they had in version 0.1.0.
 for _public in (TopicPartition, OffsetAndMetadata, OffsetAndTimestamp):
     _public.__module__ = "millstream._consumer.record"

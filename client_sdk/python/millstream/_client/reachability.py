@@ -1,8 +1,8 @@
-"""Explains which node a client cannot reach, and which of that node's keys to change.
+"""Explains which node a client cannot reach, and which setting of that node to change.
 
-Nodes tell clients where to connect (``advertised.listeners``). Behind a port mapping, or in another
-network, the bootstrap address may answer and the advertised one not. Without an explanation the
-client would seem to hang until its timeouts expire.
+Clients connect to the addresses that nodes advertise (``advertised.listeners``). Behind a port
+mapping or from another network, the bootstrap address may be reachable while the advertised address
+is not. Without an explanation, the client would seem to hang until its timeouts expire.
 """
 
 from collections.abc import Collection
@@ -16,26 +16,27 @@ _log = get_logger("millstream.reach")
 
 
 class Reachability:
-    """Which addresses have answered a client, and which have not."""
+    """Tracks which addresses have responded to a client."""
 
     def __init__(self, bootstrap: Collection[str], cluster: ClusterCache) -> None:
         self._bootstrap = bootstrap
         self._cluster = cluster
         self._answered: set[str] = set()
-        # The explanation for each advertised address that never answered, newest last.
+        # The explanation for each advertised address that has never responded, newest last.
         self._unreached: dict[str, str] = {}
 
     def answered(self, address: str) -> None:
-        """The address answered: if it fails later, its configuration is not the reason."""
+        """Record a response, which shows that later failures are not caused by a wrong address."""
         if address not in self._answered:
             self._answered.add(address)
             self._unreached.pop(address, None)
 
     def error(self, address: str, failure: BaseException) -> MillstreamError:
-        """The error for a failed call or stream to an address.
+        """Return the error for a failed call or stream to an address.
 
-        If a node advertises the address and it never answered, the error says so. The first one is
-        also logged at once, because the caller may retry until its timeouts expire.
+        If a node advertises the address and it has never responded, the error says so. The first
+        such error is also logged immediately, because the caller may retry until its timeouts
+        expire.
         """
         error = from_status(failure)
         if error is failure or not is_silence(failure):
@@ -45,7 +46,7 @@ class Reachability:
         node = next((one for one in self._nodes() if one.address == address), None)
         if node is None or address in self._bootstrap:
             return error
-        verb = "did not answer" if error.code == "TIMED_OUT" else "cannot be reached"
+        verb = "did not respond" if error.code == "TIMED_OUT" else "cannot be reached"
         text = (
             f"node {node.node_id} {verb} at {address}, the address it advertises"
             f" ({error.message}); if the node is up, set its advertised.listeners to an address"
@@ -58,7 +59,7 @@ class Reachability:
         return type(error)(text, indeterminate=error.indeterminate, details=details)
 
     def explain(self, text: str) -> str:
-        """``text``, followed by the unreachable address that may be the reason, if there is one."""
+        """Return ``text``, followed by any unreachable address that may be the cause."""
         advertised = {node.address for node in self._nodes()}
         reasons = [
             reason for address, reason in tuple(self._unreached.items()) if address in advertised

@@ -1,21 +1,23 @@
-"""Names that other Kafka clients have: using one tells which name does it here."""
+"""Method names of other Kafka clients. Using one raises an error that names the replacement."""
 
 from typing import Any, NoReturn
 
-_CONFLUENT = "millstream.compat.confluent has it"
-_TRANSACTIONS = "there are no transactions yet"
+_CONFLUENT = "millstream.compat.confluent also supports this method"
+_TRANSACTIONS = "Millstream has no transactions yet"
 
 
 class UnsupportedName:
-    """A name that a class does not have. An attribute of the class and not ``__getattr__``, which
-    would slow down every access to other attributes."""
+    """A descriptor that raises AttributeError with a hint.
+
+    Defining ``__getattr__`` instead would slow down access to all other attributes.
+    """
 
     def __init__(self, hint: str) -> None:
         self._hint = hint
         self._name = ""
 
     def __set_name__(self, owner: type, name: str) -> None:
-        """See ``object.__set_name__``."""
+        """Remember the attribute's name for the error message."""
         self._name = name
 
     def __get__(self, instance: Any, owner: type | None = None) -> NoReturn:
@@ -25,7 +27,7 @@ class UnsupportedName:
 
 
 class UnsupportedProducerNames:
-    """What programs for other clients look for in a producer."""
+    """Methods that the producers of other Kafka clients have."""
 
     abort_transaction = UnsupportedName(_TRANSACTIONS)
     begin_transaction = UnsupportedName(_TRANSACTIONS)
@@ -35,7 +37,7 @@ class UnsupportedProducerNames:
 
 
 class UnsupportedConsumerNames:
-    """What programs for other clients look for in a consumer."""
+    """Methods that the consumers of other Kafka clients have."""
 
     commit_async = UnsupportedName("call commit(asynchronous=True)")
     get_watermark_offsets = UnsupportedName(
@@ -44,14 +46,14 @@ class UnsupportedConsumerNames:
     incremental_assign = UnsupportedName("call assign() with all partitions")
     incremental_unassign = UnsupportedName("call assign() with all partitions")
     list_topics = UnsupportedName(f"call Admin.list_topics(); {_CONFLUENT}")
-    memberid = UnsupportedName("Admin.describe_groups() names the members")
+    memberid = UnsupportedName("call Admin.describe_groups() to list the members")
     partitions_for_topic = UnsupportedName("call Admin.describe_topics()")
-    store_offsets = UnsupportedName(f"commit() takes the offsets that are done; {_CONFLUENT}")
+    store_offsets = UnsupportedName(f"pass the processed offsets to commit(); {_CONFLUENT}")
     topics = UnsupportedName("call Admin.list_topics()")
 
 
 class UnsupportedRecordNames:
-    """What programs for other clients look for in a record."""
+    """Methods that the records of other Kafka clients have."""
 
     __slots__ = ()
 

@@ -41,9 +41,9 @@ class _Slot:
     def __init__(self) -> None:
         self.task: asyncio.Task[None] | None = None
         self.address: str | None = None
-        # True from the first message of a stream until that stream ends.
+        # True from the first message of a stream until that stream closes.
         self.live = False
-        # Set to end the current stream and open another one.
+        # Set to close the current stream and open another one.
         self.reopen = asyncio.Event()
 
 
@@ -94,7 +94,7 @@ class MetadataWatch:
         self._running = False
 
     async def stop(self) -> None:
-        """End both watches."""
+        """Stop both watches."""
         self._running = False
         if self._standby_timer is not None:
             self._standby_timer.cancel()
@@ -112,7 +112,7 @@ class MetadataWatch:
             self._standby.reopen.set()
 
     def response_overdue(self) -> None:
-        """A node may be frozen, perhaps the watched one: keep a standby watch for a while."""
+        """Keep a standby watch open for a while, because the watched broker may be frozen."""
         if self._standby_always or not self._running:
             return
         if self._standby_timer is None:
@@ -132,8 +132,8 @@ class MetadataWatch:
     def _on_change(self, change: ClusterChange) -> None:
         if change.restored:
             _log.warning(
-                "the cluster was restored from a backup or emptied; records and committed offsets"
-                " that the backup does not contain are gone"
+                "the cluster was restored from a backup or emptied; records and committed "
+                "offsets that the backup does not contain are lost"
             )
         if change.nodes_changed and self._standby.address is None:
             self._standby.reopen.set()
@@ -215,10 +215,10 @@ class MetadataWatch:
                 if reading not in done:
                     if reopen in done:
                         return
-                    raise TimedOutError(f"{address} did not answer a watch")
+                    raise TimedOutError(f"{address} did not respond to a metadata watch request")
                 message = reading.result()
                 if message is grpc.aio.EOF:
-                    raise TimedOutError(f"{address} ended the watch")
+                    raise TimedOutError(f"{address} closed the metadata watch")
                 if cluster.restores != restores:
                     return  # the other watch has reported a restore since this one was opened
                 overdue.cancel()

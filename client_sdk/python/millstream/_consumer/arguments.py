@@ -1,4 +1,4 @@
-"""What the blocking and the asyncio consumer have in common."""
+"""Argument handling that the blocking and the asyncio consumer share."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -11,7 +11,7 @@ _log = get_logger("millstream")
 def topics_and_config(
     topics: tuple[str | Mapping[str, Any], ...], config: Mapping[str, Any] | None
 ) -> tuple[tuple[str, ...], Mapping[str, Any] | None]:
-    """Other clients take a mapping first, so it may stand among the topics."""
+    """Separate topic names from settings, which other clients take as the first argument."""
     names = tuple(one for one in topics if isinstance(one, str))
     for one in topics:
         if not isinstance(one, str):
@@ -19,19 +19,23 @@ def topics_and_config(
     return names, config
 
 
-# As milliseconds a usual time-out, as seconds a quarter of an hour.
-_STRANGE_S = 900
-_told: set[str] = set()
+# A timeout this long (15 minutes) was probably meant as milliseconds.
+_SUSPICIOUS_S = 900
+_warned: set[str] = set()
 
 
 def milliseconds(timeout: float | None) -> int | None:
-    """A time-out in seconds as milliseconds. Says once if it looks as if it had been given in
-    milliseconds, as some clients take it."""
+    """Convert a timeout from seconds to milliseconds.
+
+    Some clients take milliseconds, so this warns once about a value that looks like milliseconds.
+    """
     if timeout is None:
         return None
-    if timeout >= _STRANGE_S and not _told:
-        _told.add("poll")
+    if timeout >= _SUSPICIOUS_S and not _warned:
+        _warned.add("poll")
         _log.warning(
-            "this call may wait for %g seconds; getmany(timeout_ms=...) takes milliseconds", timeout
+            "this call may wait for %g seconds, because its timeout is in seconds; only "
+            "getmany(timeout_ms=...) takes milliseconds",
+            timeout,
         )
     return max(0, int(timeout * 1000))

@@ -35,7 +35,7 @@ from millstream._group.commits import CommitTicket
 from millstream.v1 import broker_service_pb2
 
 T = TypeVar("T")
-# An offset may come with a text: (offset, metadata).
+# An offset may be given with metadata, as (offset, metadata).
 OffsetsInput = Mapping[TopicPartition, "int | OffsetAndMetadata | tuple[int, str]"]
 _LEAVE_MS_MAX = 5_000
 # How often a consumer that always has records yields to other tasks and checks its session.
@@ -44,7 +44,7 @@ _LISTENER_METHODS = {"assigned": "on_assign", "revoked": "on_revoke", "lost": "o
 
 
 class AsyncConsumer(UnsupportedConsumerNames):
-    """Reads records of topics, alone or as a member of a group.
+    """Reads records from topics, alone or as a member of a consumer group.
 
     ::
 
@@ -52,10 +52,12 @@ class AsyncConsumer(UnsupportedConsumerNames):
             async for record in consumer:
                 print(record.offset, record.value)
 
-    Pass the keys of ``ConsumerConfig`` as keywords or, in Kafka's spelling, as a mapping, also
-    instead of topics (``AsyncConsumer({"group.id": "readers"})``). Use it from one event loop, and
-    from one task at a time. With auto-commit a record counts as processed when you ask for the next
-    one; if an exception ends ``async with``, the last record is not committed.
+    Pass the settings of ``ConsumerConfig`` as keyword arguments, or as a mapping with Kafka's
+    dotted names. The mapping may replace the topics: ``AsyncConsumer({"group.id": "readers"})``.
+    Use the consumer from one event loop, and from one task at a time.
+
+    With auto-commit, a record counts as processed when you request the next one. If an exception
+    exits the ``async with`` block, the last record is not committed.
     """
 
     def __init__(
@@ -82,7 +84,7 @@ class AsyncConsumer(UnsupportedConsumerNames):
         self._listening = False
         self._stop_listening: Callable[[], None] = lambda: None
         self._yield_at_ms = 0.0
-        # The application's listener, while it handles an event.
+        # The task in which the application's listener is handling a rebalance event.
         self._handling: asyncio.Task[None] | None = None
         if settings.tune_malloc:
             tune_malloc()
@@ -93,15 +95,16 @@ class AsyncConsumer(UnsupportedConsumerNames):
     def from_config(
         cls, config: Mapping[str, Any], *topics: str, **options: Unpack[ConsumerOptions]
     ) -> Self:
-        """Create a consumer from a mapping with Kafka's keys (``{"bootstrap.servers": "…"}``)."""
+        """Create a consumer from Kafka-style settings, such as ``{"bootstrap.servers": "…"}``."""
         return cls(*topics, config=config, **options)
 
     # --- lifecycle ------------------------------------------------------------------------------
 
     async def start(self) -> None:
-        """Connect. Also done by ``async with`` and by the first call that needs it.
+        """Connect to the cluster.
 
-        Raises UnavailableError or TimedOutError if no broker answers.
+        ``async with`` does this too, as does the first call that needs a connection. Raises
+        UnavailableError or TimedOutError if no broker responds.
         """
         await self._connect(None)
 
@@ -130,10 +133,10 @@ class AsyncConsumer(UnsupportedConsumerNames):
         await self.close()
 
     async def close(self, timeout: float | None = None) -> None:
-        """Commit (with auto-commit), leave the group, disconnect. May be called twice.
+        """Commit if auto-commit is enabled, leave the group, and disconnect.
 
-        Calls the listener's ``on_revoke``. ``timeout`` limits the commit, in seconds; the default
-        is request.timeout.ms.
+        This calls the listener's ``on_revoke``. ``timeout`` limits the commit, in seconds, and
+        defaults to request.timeout.ms. It is safe to call this more than once.
         """
         await self._close(milliseconds(timeout), processed=True)
 
@@ -148,15 +151,15 @@ class AsyncConsumer(UnsupportedConsumerNames):
                 self._client.check_usable()
                 await self._end_subscription(timeout_ms, processed=processed)
         except MillstreamError:
-            pass  # the next owner reads again what could not be committed
+            pass  # The next owner of the partitions reads the uncommitted records again.
         finally:
             self._stop_listening()
             await self._driver.stop()
             await self._client.close()
-            self._notify()  # a call that waits returns what it has, or fails
+            self._notify()  # Pending calls return the records that they have, or fail.
 
     async def unsubscribe(self) -> None:
-        """Stop reading: commit (with auto-commit) and leave the group."""
+        """Stop reading, commit if auto-commit is enabled, and leave the group."""
         if self._started:
             await self._end_subscription(None, processed=True)
         else:
@@ -174,7 +177,7 @@ class AsyncConsumer(UnsupportedConsumerNames):
         if self._handling is not None:
             handled, _ = await asyncio.wait((self._handling,), timeout=limit_ms / 1000)
             for task in handled:
-                task.result()  # the listener's own error, if there is one
+                task.result()  # Raise the listener's exception, if there is one.
         names = list(core.fetcher.partitions)
         event = core.revoke_all()
         if event is not None:
@@ -208,39 +211,41 @@ class AsyncConsumer(UnsupportedConsumerNames):
         pattern: "str | re.Pattern[str] | None" = None,
         listener: object = None,
     ) -> None:
-        """Read topics, sharing their partitions with the other members of the group.
+        """Subscribe to topics, and share their partitions with the other members of the group.
 
-        Replaces an earlier subscription. ``pattern`` is a regular expression that must match whole
-        topic names, also those of topics created later. ``listener`` has any of the methods of
-        ``RebalanceListener``. Without ``group.id`` the consumer reads all partitions. Raises
-        InvalidRequestError, also while partitions are assigned manually.
+        This replaces an earlier subscription. ``pattern`` is a regular expression that must match
+        the whole topic name. It also matches topics that are created later. ``listener`` may
+        implement any of the methods of ``RebalanceListener``. Without ``group.id``, the consumer
+        reads all partitions.
+
+        Raises InvalidRequestError if the arguments are invalid or partitions are assigned manually.
         """
         names, text = parse_subscription(topics, pattern)
         self._core.subscribe(names, text, listener, self._now_ms())
         self._pump()
 
     def subscription(self) -> frozenset[str]:
-        """The topics that are subscribed by name."""
+        """Return the topics to which the consumer is subscribed by name."""
         return self._core.subscription.topics
 
     def assign(self, partitions: Iterable[TopicPartition]) -> None:
         """Read exactly these partitions, without sharing them with a group.
 
-        Reading starts at the committed offset if ``group.id`` is set and there is one, otherwise
-        where auto.offset.reset says; ``seek`` changes that. Raises InvalidRequestError while
-        subscribed.
+        Reading starts at the committed offset if ``group.id`` is set and the group has one.
+        Otherwise auto.offset.reset applies. Call ``seek`` to start elsewhere. Raises
+        InvalidRequestError if the consumer has a subscription.
         """
         self._core.assign(partitions, self._now_ms())
         self._pump()
 
     def assignment(self) -> set[TopicPartition]:
-        """The partitions that the consumer has now."""
+        """Return the partitions that are currently assigned to the consumer."""
         return self._core.assignment()
 
     # --- reading --------------------------------------------------------------------------------
 
     async def __aiter__(self) -> AsyncIterator[ConsumerRecord]:
-        """An endless iteration over the records. Raises the errors of partitions and the group."""
+        """Iterate over records indefinitely. Raises partition and group errors."""
         while True:
             iterator = await self._poll(self._core.delivery.iterate, None)
             assert iterator is not None
@@ -257,13 +262,16 @@ class AsyncConsumer(UnsupportedConsumerNames):
         return await self.getone()
 
     async def getone(self) -> ConsumerRecord:
-        """The next record; waits without a time limit."""
+        """Return the next record, waiting without a time limit."""
         record = await self.poll(None)
         assert record is not None
         return record
 
     async def poll(self, timeout: float | None = None) -> ConsumerRecord | None:
-        """The next record; None if none came within ``timeout`` seconds (None: no limit)."""
+        """Return the next record, or None after ``timeout`` seconds.
+
+        The default is no time limit.
+        """
         iterate = self._core.delivery.iterate
 
         def take() -> ConsumerRecord | None:
@@ -275,8 +283,11 @@ class AsyncConsumer(UnsupportedConsumerNames):
     async def getmany(
         self, *, timeout_ms: int | None = 0, max_records: int | None = None
     ) -> Records:
-        """The available records by partition; waits up to ``timeout_ms`` (None: no limit) for the
-        first one. Returns at most ``max_records`` (max.poll.records by default)."""
+        """Return the available records, grouped by partition.
+
+        This waits up to ``timeout_ms`` for the first record, or indefinitely if that is None. It
+        returns at most ``max_records`` records, which defaults to max.poll.records.
+        """
         limit = self._config.max_poll_records if max_records is None else max_records
         records = await self._poll(lambda: self._core.delivery.take(limit) or None, timeout_ms)
         return records or {}
@@ -284,7 +295,10 @@ class AsyncConsumer(UnsupportedConsumerNames):
     async def consume(
         self, num_messages: int = 1, timeout: float | None = None
     ) -> list[ConsumerRecord]:
-        """Up to ``num_messages`` records; fewer if ``timeout`` seconds pass (None: no limit)."""
+        """Return ``num_messages`` records, or fewer after ``timeout`` seconds.
+
+        The default is no time limit.
+        """
         out: list[ConsumerRecord] = []
 
         def take() -> bool | None:
@@ -296,21 +310,26 @@ class AsyncConsumer(UnsupportedConsumerNames):
             await self._poll(take, milliseconds(timeout))
         except MillstreamError:
             if not out:
-                raise  # otherwise the next call raises it again
+                raise  # If there are records, return them. The next call raises the error.
         except BaseException:
             self._core.undo_poll()
             raise
         return out
 
     async def consume_batch(self, timeout: float | None = None) -> ConsumerBatch | None:
-        """The records of one batch as columns, without an object per record; None if none came
-        within ``timeout`` seconds (None: no limit). Does not call the deserializers."""
+        """Return the records of one batch as columns, without creating an object per record.
+
+        Returns None after ``timeout`` seconds. The default is no time limit. Deserializers are not
+        called.
+        """
         take = self._core.delivery.take_columns
         return await self._poll(take, milliseconds(timeout))
 
     async def consume_arrow(self, timeout: float | None = None) -> Any:
-        """The same as a ``pyarrow.RecordBatch``, straight from the bytes of the batch: for Arrow,
-        pandas (``to_pandas``) and Polars (``polars.from_arrow``)."""
+        """Like ``consume_batch``, but decode the batch directly into a ``pyarrow.RecordBatch``.
+
+        Convert the result with ``to_pandas`` for pandas, or with ``polars.from_arrow`` for Polars.
+        """
         import_arrow()
         take = self._core.delivery.take_arrow
         return await self._poll(take, milliseconds(timeout))
@@ -323,7 +342,7 @@ class AsyncConsumer(UnsupportedConsumerNames):
         except (TimedOutError, UnavailableError):
             if timeout_ms is None or timeout_ms >= config.default_api_timeout_ms:
                 raise
-            return None  # the log says why
+            return None  # The connection failure has been logged.
         if self._now_ms() >= self._yield_at_ms:
             await asyncio.sleep(0)
             self._yield_at_ms = self._now_ms() + 1000 * YIELD_INTERVAL_S
@@ -372,7 +391,7 @@ class AsyncConsumer(UnsupportedConsumerNames):
             handled.result()
 
     async def _handle(self, event: RebalanceEvent) -> None:
-        """Let the application handle an event. If it is interrupted, it gets the event again."""
+        """Pass an event to the listener. An interrupted listener receives the event again."""
         try:
             await self._call_listener(event)
         except Exception:
@@ -396,27 +415,30 @@ class AsyncConsumer(UnsupportedConsumerNames):
     # --- positions ----------------------------------------------------------------------------
 
     def seek(self, partition: TopicPartition, offset: int) -> None:
-        """Read a partition from an offset. Raises InvalidRequestError if it is not assigned."""
+        """Set a partition's position. Raises InvalidRequestError if it is not assigned."""
         if offset < 0:
             raise InvalidRequestError("offsets start at 0")
         self._core.seek(partition, OffsetAndEpoch(offset))
         self._pump()
 
     def seek_to_beginning(self, *partitions: TopicPartition) -> None:
-        """Read partitions (by default all) from their first record."""
+        """Seek to the log start offset of the given partitions, or of all assigned ones."""
         self._seek_to(partitions, EARLIEST)
 
     def seek_to_end(self, *partitions: TopicPartition) -> None:
-        """Read partitions (by default all) from their current end."""
+        """Seek to the latest offset of the given partitions, or of all assigned ones."""
         self._seek_to(partitions, LATEST)
 
     def seek_to_committed(self, *partitions: TopicPartition) -> None:
-        """Read partitions (by default all) from the group's committed offsets."""
+        """Seek to the committed offset of the given partitions, or of all assigned ones."""
         self._seek_to(partitions, None)
 
     def seek_to_time(self, timestamp_ms: int, *partitions: TopicPartition) -> None:
-        """Read partitions (by default all) from the first record at or after a time, in
-        milliseconds since 1970 UTC; from the end if there is no record that new."""
+        """Seek to the first record at or after a timestamp, in milliseconds since the Unix epoch.
+
+        This applies to the given partitions, or to all assigned ones. A partition without such a
+        record is read from its latest offset.
+        """
         self._seek_to(partitions, broker_service_pb2.Position(timestamp_ms=timestamp_ms))
 
     def _seek_to(
@@ -427,26 +449,29 @@ class AsyncConsumer(UnsupportedConsumerNames):
         self._pump()
 
     def pause(self, *partitions: TopicPartition) -> None:
-        """Return no records of these partitions until ``resume``. Keep polling meanwhile."""
+        """Stop returning records from these partitions until ``resume``.
+
+        Keep polling to stay in the group.
+        """
         self._core.set_paused(partitions, True)
         self._pump()
 
     def resume(self, *partitions: TopicPartition) -> None:
-        """Return records of paused partitions again."""
+        """Resume returning records from paused partitions."""
         self._core.set_paused(partitions, False)
         self._pump()
 
     def paused(self) -> set[TopicPartition]:
-        """The partitions that are paused."""
+        """Return the partitions that are paused."""
         partitions = self._core.fetcher.partitions
         return {name for name in self._core.assignment() if partitions[name].paused}
 
     def highwater(self, partition: TopicPartition) -> int | None:
-        """The high watermark, below which records can be read, as last received; None: unknown."""
+        """Return the partition's last known high watermark, or None if it is unknown."""
         return self._core.partition(partition).high_watermark
 
     def lag(self, partition: TopicPartition) -> int | None:
-        """Number of records between the position and the high watermark; None: unknown."""
+        """Return the distance from the position to the high watermark, or None if unknown."""
         self._core.delivery.update_position()
         found = self._core.partition(partition)
         if found.high_watermark is None or found.position is None:
@@ -456,9 +481,9 @@ class AsyncConsumer(UnsupportedConsumerNames):
     # --- queries and commits --------------------------------------------------------------------
 
     async def position(self, partition: TopicPartition) -> int:
-        """Offset of the next record; waits until it is known.
+        """Return the offset of the next record to be read, waiting until it is known.
 
-        Raises InvalidRequestError if the partition is not assigned, TimedOutError.
+        Raises TimedOutError, or InvalidRequestError if the partition is not assigned.
         """
         await self._connect(None)
         await self._wait(lambda: self._position_of(partition) is not None)
@@ -471,14 +496,14 @@ class AsyncConsumer(UnsupportedConsumerNames):
     async def committed(
         self, partition: TopicPartition, *, timeout_ms: int | None = None
     ) -> int | None:
-        """The group's committed offset of a partition; None: there is none."""
+        """Return the group's committed offset for a partition, or None if it has none."""
         found = (await self.committed_offsets([partition], timeout_ms=timeout_ms))[partition]
         return None if found is None else found.offset
 
     async def committed_offsets(
         self, partitions: Iterable[TopicPartition], *, timeout_ms: int | None = None
     ) -> dict[TopicPartition, OffsetAndMetadata | None]:
-        """The group's committed offsets, with their metadata and leader epochs."""
+        """Return the group's committed offsets, with their metadata and leader epochs."""
         await self._connect(timeout_ms)
         names = list(partitions)
         group_id, request = committed_request(self._config, names)
@@ -495,11 +520,14 @@ class AsyncConsumer(UnsupportedConsumerNames):
         message: ConsumerRecord | None = None,
         asynchronous: bool = False,
     ) -> None:
-        """Commit offsets (of the next record to process in each partition), by default all
-        positions; given a record, also as ``message``, everything up to it.
+        """Commit offsets. The default is the current position in every assigned partition.
 
-        Raises the error of the first offset that could not be committed. With ``asynchronous`` it
-        does not wait for that, and logs it.
+        A committed offset is the offset of the next record to process. If you pass a record, as
+        ``offsets`` or as ``message``, the offset after that record is committed.
+
+        Raises the error of the first offset that could not be committed. With
+        ``asynchronous=True``, the call does not wait for the result, and failures are logged
+        instead.
         """
         done = offsets if isinstance(offsets, ConsumerRecord) else message
         if done is not None:
@@ -532,22 +560,24 @@ class AsyncConsumer(UnsupportedConsumerNames):
     async def beginning_offsets(
         self, partitions: Iterable[TopicPartition], *, timeout_ms: int | None = None
     ) -> dict[TopicPartition, int]:
-        """The first offset of each partition."""
+        """Return the log start offset of each partition."""
         queries = OffsetQueries(dict.fromkeys(partitions, EARLIEST))
         return (await self._look_up(queries, timeout_ms)).offsets()
 
     async def end_offsets(
         self, partitions: Iterable[TopicPartition], *, timeout_ms: int | None = None
     ) -> dict[TopicPartition, int]:
-        """The end of each partition: the offset that the next record will get."""
+        """Return each partition's high watermark: the offset after its last readable record."""
         queries = OffsetQueries(dict.fromkeys(partitions, LATEST))
         return (await self._look_up(queries, timeout_ms)).offsets()
 
     async def offsets_for_times(
         self, timestamps_ms: Mapping[TopicPartition, int], *, timeout_ms: int | None = None
     ) -> dict[TopicPartition, OffsetAndTimestamp | None]:
-        """The first record at or after a time in each partition; None: there is no record that
-        new."""
+        """Find the first record at or after a timestamp in each partition.
+
+        The result is None for a partition without such a record.
+        """
         queries = OffsetQueries(
             {
                 name: broker_service_pb2.Position(timestamp_ms=time)
@@ -571,10 +601,10 @@ class AsyncConsumer(UnsupportedConsumerNames):
         return queries
 
     def _position_of(self, name: TopicPartition) -> int | None:
-        """The position; None: unknown. Raises the error of a failed partition."""
+        """Return the position, or None if it is unknown. Raises a failed partition's error."""
         self._core.delivery.update_position()
         partition = self._core.partition(name)
-        # Behind the error of a deserializer the position is that of its record.
+        # After a deserializer error, the position is the offset of the record that caused it.
         if isinstance(partition.failure, MillstreamError):
             raise partition.failure
         return None if partition.position is None else partition.position.offset

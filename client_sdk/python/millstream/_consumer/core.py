@@ -68,7 +68,7 @@ _RESTORED = "the cluster was restored from a backup or emptied"
 
 
 class ConsumerCore:
-    """See the module."""
+    """The consumer's state machine: subscription, rebalances, positions, delivery and commits."""
 
     def __init__(
         self, config: ConsumerConfig, cluster: ClusterCache, make_error: MakeError
@@ -124,9 +124,11 @@ class ConsumerCore:
         """
         subscription = self.subscription
         if subscription.mode is Mode.ASSIGNED:
-            raise InvalidRequestError("unassign before you subscribe")
+            raise InvalidRequestError(
+                "partitions are assigned manually; call unassign() before subscribe()"
+            )
         if pattern and not self.config.group_id:
-            raise InvalidRequestError("a pattern needs group.id")
+            raise InvalidRequestError("subscribing to a pattern needs group.id")
         subscription.topics, subscription.pattern = topics, pattern
         subscription.listener = listener
         for topic in sorted(topics):
@@ -145,7 +147,9 @@ class ConsumerCore:
     def assign(self, names: Iterable[TopicPartition], now_ms: int) -> None:
         """Read exactly these partitions. Raises InvalidRequestError while subscribed."""
         if self.subscription.mode in (Mode.GROUP, Mode.ALL):
-            raise InvalidRequestError("unsubscribe before you assign")
+            raise InvalidRequestError(
+                "the consumer has a subscription; call unsubscribe() before assign()"
+            )
         wanted = dict.fromkeys(TopicPartition(*name) for name in names)
         self.subscription.mode = Mode.ASSIGNED if wanted else Mode.NONE
         self._end_partitions([name for name in self.fetcher.partitions if name not in wanted])
@@ -184,10 +188,10 @@ class ConsumerCore:
     # --- the cluster ----------------------------------------------------------------------------
 
     def cluster_changed(self, change: ClusterChange, now_ms: int) -> None:
-        """Newer metadata arrived."""
+        """Apply newer metadata."""
         if change.restored:
             self._restart_after_restore(now_ms)
-        self._tell_missing(change)
+        self._warn_of_missing_topics(change)
         self.fetcher.leaders_changed(now_ms, self._find_source)
         if self.subscription.mode is Mode.ASSIGNED:
             self._find_topic_ids(now_ms)
@@ -220,11 +224,13 @@ class ConsumerCore:
             {name: old.topic_id for name, old in before.items() if old.topic_id}
         )
 
-    def _tell_missing(self, change: ClusterChange) -> None:
-        """Say once of each topic that is read that it does not exist."""
+    def _warn_of_missing_topics(self, change: ClusterChange) -> None:
+        """Warn once about each subscribed or assigned topic that does not exist."""
         used = {*self.subscription.topics, *(name.topic for name in self.fetcher.partitions)}
         for name in sorted((change.missing_topics & used) - self._told_missing):
-            _log.warning("no topic is named %r; it is read as soon as somebody creates it", name)
+            _log.warning(
+                "no topic is named %r; the consumer will read it as soon as it is created", name
+            )
         self._told_missing |= change.missing_topics
         self._told_missing -= {topic.name for topic in change.topics}
 
@@ -248,7 +254,7 @@ class ConsumerCore:
                 self.fetcher.seek(partition, None)
             self.fetcher.set_topic_id(partition, topic.topic_id)
             if before:
-                cause = OffsetOutOfRangeError(f"topic {name.topic} was deleted and created again")
+                cause = OffsetOutOfRangeError(f"topic {name.topic} was deleted and recreated")
                 self.starting_offsets.reset(partition, now_ms, cause)
             elif partition.phase is Phase.AWAITING and not partition.seeks:
                 self.starting_offsets.begin(partition, now_ms)
@@ -280,14 +286,14 @@ class ConsumerCore:
         if topic is None or partition >= len(topic.partitions):
             return None
         if self._cluster.interrupted:
-            return None  # the position is void if the next watch reports a restore
+            return None  # The position becomes invalid if the next watch reports a restore.
         info = topic.partitions[partition]
         return choose_source(info, self._cluster.nodes, self.config.client_rack, avoided)
 
     # --- positions ------------------------------------------------------------------------------
 
     def partition(self, name: TopicPartition) -> Partition:
-        """The state of an assigned partition. Raises InvalidRequestError."""
+        """Return the state of an assigned partition. Raises InvalidRequestError."""
         found = self.fetcher.partitions.get(TopicPartition(*name))
         if found is None or found.revoked:
             raise InvalidRequestError(f"{name[0]}-{name[1]} is not assigned to this consumer")
@@ -308,7 +314,9 @@ class ConsumerCore:
         self._changed = True
 
     def seek_to(self, name: TopicPartition, position: Position | None, now_ms: int) -> None:
-        """Read a partition from its start, its end, or a time; None: from the committed offset."""
+        """Seek to the earliest or latest offset or a timestamp, or with None to the committed
+        offset.
+        """
         partition = self.partition(name)
         self.delivery.withdraw((partition.name,))
         if position is None:
@@ -338,17 +346,18 @@ class ConsumerCore:
         now_ms: int,
         deadline_ms: int,
     ) -> CommitTicket:
-        """Commit these offsets; None: the positions of all partitions.
+        """Commit the given offsets, or with None the positions of all partitions.
 
-        Without offsets it raises UnknownMemberError if partitions were lost and the application
-        does not know yet.
+        Without offsets, this raises UnknownMemberError if partitions were lost and the application
+        has not been notified yet.
         """
         self.delivery.update_position()
         lost = self._rebalance_events.unreported_losses()
         if offsets is None and lost:
             places = ", ".join(f"{name.topic}-{name.partition}" for name in lost)
             raise UnknownMemberError(
-                f"this member lost {places}; the new owners read the uncommitted records again"
+                f"this member lost {places}; their new owners will read the uncommitted records "
+                "again"
             )
         chosen = self.commits.consumed_offsets() if offsets is None else offsets
         known = {}
@@ -368,7 +377,7 @@ class ConsumerCore:
     # --- polls ----------------------------------------------------------------------------------
 
     def begin_poll(self, now_ms: int) -> None:
-        """The application asks for records, so it has processed all earlier ones."""
+        """Begin a poll, which marks all records of earlier polls as processed."""
         self.delivery.mark_processed()
         self.group.polled(now_ms, waiting=True)
         self.group.check_session(now_ms)
@@ -379,25 +388,27 @@ class ConsumerCore:
         self._drain_group(now_ms)
 
     def check_session(self, now_ms: int) -> None:
-        """Check, between two records of an iteration, whether the session has ended."""
+        """Check between two records of an iteration whether the session has expired."""
         self.group.polled(now_ms, waiting=False)
         self.group.check_session(now_ms)
         self._drain_group(now_ms)
 
     def commit_processed(self, names: Iterable[TopicPartition], now_ms: int) -> CommitTicket | None:
-        """With auto-commit, commit the processed records of these partitions; None: nothing to
-        do."""
+        """Auto-commit the processed records of these partitions.
+
+        Returns None if no commit is needed.
+        """
         ticket = self.auto_commit.commit_now(names, self._is_member, now_ms)
         self._changed = True
         return ticket
 
     def undo_poll(self) -> None:
-        """The application did not get the records of this poll: deliver them again."""
+        """Redeliver the records of this poll, which the application did not receive."""
         self.delivery.undo()
         self._changed = True
 
     def end_poll(self, now_ms: int) -> None:
-        """The poll returns; the application processes its records."""
+        """Record that the poll has returned and the application is processing its records."""
         self.group.polled(now_ms, waiting=False)
 
     def next_event(self) -> RebalanceEvent | None:
@@ -418,7 +429,7 @@ class ConsumerCore:
         self._changed = True
 
     def failure(self) -> Exception | None:
-        """The error to raise if there are no records; None: there is none."""
+        """Return the error to raise if there are no records, or None."""
         return self.fatal or self.fetcher.first_failure()
 
     @property
@@ -434,24 +445,24 @@ class ConsumerCore:
     # --- the network ------------------------------------------------------------------------------
 
     def fetched(self, stream_id: int, response: object, now_ms: int) -> None:
-        """A push arrived on a fetch stream."""
+        """Process a response that arrived on a fetch stream."""
         session = self._fetch_streams.get(stream_id)
         if session is not None:
             self.fetcher.received(session, response, now_ms)
 
     def fetch_broken(self, stream_id: int, now_ms: int) -> None:
-        """A fetch stream ended."""
+        """Handle the failure of a fetch stream."""
         session = self._fetch_streams.pop(stream_id, None)
         if session is not None:
             self.fetcher.broken(session, now_ms)
             self._changed = True
 
     def mark_changed(self) -> None:
-        """Something changed, so that the next ``take_effects`` may have new effects."""
+        """Record a state change, after which ``take_effects`` may return new effects."""
         self._changed = True
 
     def tick(self, now_ms: int) -> None:
-        """Do what is due."""
+        """Run the timers that are due."""
         self.group.tick(now_ms)
         if self.auto_commit.tick(self.group.polling, self._is_member, now_ms):
             # A commit is due. End the running iteration, so that the application polls again.
@@ -459,7 +470,7 @@ class ConsumerCore:
         self._changed = True
 
     def next_tick_ms(self) -> int | None:
-        """When to call ``tick`` next even if nothing happens; None: not needed."""
+        """Return the time at which ``tick`` must next be called, or None if no timer is needed."""
         times = (
             self.group.next_tick_ms(),
             self.lookups.next_tick_ms(),
@@ -471,7 +482,7 @@ class ConsumerCore:
         return min((time for time in times if time is not None), default=None)
 
     def take_effects(self, now_ms: int) -> list[Effect]:
-        """What the driver must do now, in order."""
+        """Return the effects that the driver must carry out now, in order."""
         if self.changed:
             self._changed = self.fetcher.changed = False
             self._collect_effects(now_ms)

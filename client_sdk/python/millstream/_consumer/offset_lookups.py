@@ -1,6 +1,7 @@
-"""Looks up offsets: the first one, the end, or by time. Look-ups that are due share one call.
+"""Looks up the earliest offset, the latest offset, or an offset by timestamp.
 
-Pure: time is an argument, ``now_ms`` (monotonic milliseconds).
+Lookups that are due at the same time share one request. This module does no I/O, and receives the
+monotonic time as ``now_ms``.
 """
 
 from collections.abc import Callable
@@ -20,7 +21,7 @@ LATEST = pb.Position(latest=True)
 # Maximum queries in a request.
 _QUERIES_MAX = 1000
 
-# Called with (answer, None) or (None, error).
+# Called with (result, None) or (None, error).
 Found = Callable[[pb.OffsetAnswer | None, MillstreamError | None], None]
 
 
@@ -38,7 +39,7 @@ class _Lookup:
 
 
 class OffsetLookups:
-    """The look-ups that are not answered yet."""
+    """The offset lookups that have no result yet."""
 
     def __init__(self, make_error: MakeError, backoff_ms: int, call_timeout_ms: int) -> None:
         self._make_error = make_error
@@ -55,24 +56,24 @@ class OffsetLookups:
         now_ms: int,
         deadline_ms: int | None = None,
     ) -> None:
-        """Look up an offset; by topic name if the topic id is empty."""
+        """Look up an offset. The topic name is used if the topic id is empty."""
         self._lookups.append(_Lookup(partition, topic_id, position, deadline_ms, found, now_ms))
 
     def fail_all(self, error: MillstreamError) -> None:
-        """Fail all pending look-ups."""
+        """Fail all pending lookups."""
         for lookup in list(self._lookups):
             self._end(lookup, None, error)
 
     def next_tick_ms(self) -> int | None:
-        """When to call ``take`` next even if nothing happens; None: not needed."""
+        """Return the time at which ``take`` must next be called, or None if no timer is needed."""
         times = [lookup.retry_at_ms for lookup in self._lookups if not lookup.under_way]
         times += [lookup.deadline_ms for lookup in self._lookups if lookup.deadline_ms is not None]
         return min(times, default=None)
 
     def take(self, now_ms: int) -> Call | None:
-        """The call to make now for all look-ups that are due."""
+        """Return the request for all lookups that are due."""
         for lookup in [one for one in self._lookups if _expired(one, now_ms)]:
-            self._end(lookup, None, TimedOutError("the offset look-up timed out"))
+            self._end(lookup, None, TimedOutError("the offset lookup timed out"))
         due = [
             lookup
             for lookup in self._lookups
@@ -99,7 +100,9 @@ class OffsetLookups:
         ) -> None:
             answers = [] if response is None else list(response.answers)
             if error is None and len(answers) != len(due):
-                error = self._make_error(1, "the broker did not answer every query")
+                error = self._make_error(
+                    1, "the broker's response omits some of the requested offsets"
+                )
             for index, lookup in enumerate(due):
                 answer = answers[index] if index < len(answers) else None
                 self._settle(lookup, answer, error if answer is None else None, now_ms)

@@ -1,7 +1,4 @@
-"""The consumer's offset queries: first offset, end, by time, committed.
-
-Pure.
-"""
+"""The consumer's queries for earliest, latest, timestamp and committed offsets, without I/O."""
 
 from collections.abc import Mapping, Sequence
 
@@ -28,7 +25,7 @@ class OffsetQueries:
         return sorted({name.topic for name in self._positions})
 
     def begin(self, lookups: OffsetLookups, now_ms: int, deadline_ms: int) -> None:
-        """Start the look-ups."""
+        """Start the lookups."""
         for name, position in self._positions.items():
             self._ask(lookups, name, position, now_ms, deadline_ms)
 
@@ -62,16 +59,16 @@ class OffsetQueries:
         for name in self._positions:
             if name not in self._answers:
                 raise TimedOutError(
-                    f"the offset look-up of {name.topic}-{name.partition} timed out",
+                    f"the offset lookup for {name.topic}-{name.partition} timed out",
                     indeterminate=False,
                 )
 
     def offsets(self) -> dict[TopicPartition, int]:
-        """The results of queries for the first offset or the end."""
+        """Return the results of queries for the earliest or latest offset."""
         return {name: self._answers[name].offset for name in self._positions}
 
     def times(self) -> dict[TopicPartition, OffsetAndTimestamp | None]:
-        """The results of queries by time."""
+        """Return the results of queries by timestamp."""
         out: dict[TopicPartition, OffsetAndTimestamp | None] = {}
         for name in self._positions:
             answer = self._answers[name]
@@ -86,10 +83,12 @@ class OffsetQueries:
 def committed_request(
     config: ConsumerConfig, names: Sequence[TopicPartition]
 ) -> tuple[str, group_pb.FetchOffsetsRequest]:
-    """Returns (group id, request) for committed offsets. Raises InvalidConfigError without a
-    group."""
+    """Return the group id and the FetchOffsets request.
+
+    Raises InvalidConfigError without a group.
+    """
     if not config.group_id:
-        raise InvalidConfigError("committed offsets need group.id")
+        raise InvalidConfigError("fetching committed offsets needs group.id")
     partitions = by_topic({TopicPartition(*name): b"" for name in names})
     return config.group_id, group_pb.FetchOffsetsRequest(
         group_id=config.group_id, partitions=partitions
@@ -99,7 +98,7 @@ def committed_request(
 def read_committed(
     names: Sequence[TopicPartition], answer: group_pb.FetchOffsetsResponse
 ) -> dict[TopicPartition, OffsetAndMetadata | None]:
-    """The committed offset of each partition; None: there is none."""
+    """Return the committed offset of each partition, or None if it has none."""
     known = {
         TopicPartition(one.topic, one.partition): OffsetAndMetadata(
             one.offset,

@@ -1,6 +1,6 @@
-"""Finds out where to start reading: at the committed offset, or where auto.offset.reset says.
+"""Determines where to start reading: at the committed offset, or according to auto.offset.reset.
 
-Pure: time is an argument, ``now_ms`` (monotonic milliseconds).
+This module does no I/O, and receives the monotonic time as ``now_ms``.
 """
 
 from collections.abc import Iterable, Mapping
@@ -45,18 +45,19 @@ class StartingOffsets:
         self._retry_at_ms = 0
         # The id under which each topic was last started.
         self._topic_ids: dict[str, bytes] = {}
-        # The topic ids from before the last restore, and the partitions whose position it voided.
+        # The topic ids from before the last restore, and the partitions whose position it
+        # invalidated.
         self._ids_before_restore: dict[str, bytes] = {}
         self._voided: set[TopicPartition] = set()
 
     def cluster_restored(self, topic_ids: Mapping[TopicPartition, bytes]) -> None:
-        """These partitions were being read when the cluster was restored or emptied."""
+        """Record the partitions that were being read when the cluster was restored or emptied."""
         self._voided.update(topic_ids)
         self._ids_before_restore = dict(self._topic_ids)
         self._ids_before_restore.update((name.topic, id_) for name, id_ in topic_ids.items())
 
     def begin(self, partition: Partition, now_ms: int) -> None:
-        """Start a partition at its committed offset, or where the reset policy says."""
+        """Start a partition at its committed offset, or according to the reset policy."""
         self._topic_ids[partition.name.topic] = partition.topic_id
         if self._group_id:
             self._wanted[partition.name] = partition
@@ -101,13 +102,18 @@ class StartingOffsets:
         else:
             partition.fail(
                 cause
-                or NoCommittedOffsetError(f"{place} has no committed offset (auto.offset.reset)")
+                or NoCommittedOffsetError(
+                    f"{place} has no committed offset, and auto.offset.reset is none"
+                )
             )
 
     def look_up(
         self, partition: Partition, position: broker_service_pb2.Position, now_ms: int
     ) -> None:
-        """Seek to the start, the end, or a time (the end if there is no record that new)."""
+        """Seek to the earliest offset, the latest offset, or a timestamp.
+
+        A timestamp after the last record resolves to the latest offset.
+        """
         self._fetcher.seek(partition, None)
         self.forget(partition.name)
         partition.seeks += 1
@@ -128,16 +134,16 @@ class StartingOffsets:
         self._lookups.add(partition.name, partition.topic_id, position, found, now_ms)
 
     def forget(self, name: TopicPartition) -> None:
-        """The partition is no longer read, or got its position in another way."""
+        """Cancel the lookup for a partition that was unassigned or has received a position."""
         self._wanted.pop(name, None)
         self._voided.discard(name)
 
     def next_tick_ms(self) -> int | None:
-        """When to call ``take`` next even if nothing happens; None: not needed."""
+        """Return the time at which ``take`` must next be called, or None if no timer is needed."""
         return self._retry_at_ms if self._wanted and not self._under_way else None
 
     def take(self, now_ms: int) -> Call | None:
-        """The call to make now for the committed offsets."""
+        """Return the request for committed offsets that is due."""
         if not self._wanted or self._under_way or now_ms < self._retry_at_ms:
             return None
         asked = dict(self._wanted)

@@ -11,7 +11,7 @@ import grpc.aio
 from millstream._client.reachability import Reachability
 from millstream._errors import MillstreamError, UnavailableError
 
-# How long to wait for the server to end a stream that we have ended.
+# How long to wait for the server to close a stream after the client has half-closed it.
 _CLOSE_TIMEOUT_S = 1.0
 
 
@@ -42,7 +42,7 @@ class Stream:
         self._wake.set()
 
     def close(self, *, flush: bool) -> None:
-        """End the stream; with ``flush``, after sending all queued messages."""
+        """Close the stream. With ``flush``, send all queued messages first."""
         if self._closing:
             return
         self._closing = True
@@ -52,21 +52,21 @@ class Stream:
             self._task.cancel()
 
     def cancel(self) -> None:
-        """End the stream and drop all queued messages."""
+        """Close the stream and drop all queued messages."""
         self._closing = True
         self._task.cancel()
 
     @property
     def done(self) -> bool:
-        """True if the stream's tasks have ended."""
+        """True if the stream's tasks have finished."""
         return self._task.done()
 
     async def closed(self) -> None:
-        """Wait until the stream's tasks have ended."""
+        """Wait until the stream's tasks have finished."""
         await asyncio.wait((self._task,))
 
     async def _run(self, open_call: Callable[[], Any]) -> None:
-        error: MillstreamError = UnavailableError("the stream ended")
+        error: MillstreamError = UnavailableError("the stream was closed")
         writer: asyncio.Task[None] | None = None
         try:
             self._call = open_call()

@@ -1,7 +1,4 @@
-"""What a consumer is subscribed to, and the listener for rebalances.
-
-Pure.
-"""
+"""A consumer's subscription, and the listener for rebalances. This module does no I/O."""
 
 import re
 from collections.abc import Awaitable, Iterable
@@ -14,21 +11,33 @@ from millstream._errors import InvalidRequestError
 
 
 class RebalanceListener:
-    """Called when the assignment changes, during a call that reads records (``poll``, ``getmany``,
-    an iteration). Override the methods you need; with ``AsyncConsumer`` they may be coroutines.
-    They may use the consumer, but not to read records."""
+    """Receives changes of a consumer's assignment.
+
+    The methods are called during a call that reads records, such as ``poll``, ``getmany`` or an
+    iteration. Override the ones that you need. With ``AsyncConsumer`` they may be coroutines. They
+    may use the consumer, but must not read records from it.
+    """
 
     def on_assign(self, partitions: list[TopicPartition]) -> "Awaitable[None] | None":
-        """The consumer got these partitions. No records have been read yet, so you can ``seek``."""
+        """Called when partitions are assigned.
+
+        None of their records have been read, so you can ``seek``.
+        """
         return None
 
     def on_revoke(self, partitions: list[TopicPartition]) -> "Awaitable[None] | None":
-        """The consumer is giving up these partitions: finish your work on them and, without
-        auto-commit, ``commit``."""
+        """Called before partitions are revoked.
+
+        Finish processing their records, and call ``commit`` unless auto-commit is enabled.
+        """
         return None
 
     def on_lost(self, partitions: list[TopicPartition]) -> "Awaitable[None] | None":
-        """Other members may already have these partitions: drop your state, commits would fail."""
+        """Called when partitions were lost.
+
+        Other members may already own them, so discard your state for them. Commits for them would
+        fail.
+        """
         return None
 
 
@@ -38,14 +47,14 @@ class Mode(Enum):
     NONE = "none"
     # The group's coordinator assigns them.
     GROUP = "group"
-    # There is no group: it reads all partitions of the topics.
+    # Without a group, the consumer reads all partitions of the topics.
     ALL = "all"
     # The application assigned them.
     ASSIGNED = "assigned"
 
 
 class Change(Enum):
-    """What happened to the partitions of an event."""
+    """The kind of a rebalance event."""
 
     ASSIGNED = "assigned"
     REVOKED = "revoked"
@@ -81,7 +90,7 @@ def parse_subscription(
     if not names and not text:
         raise InvalidRequestError("subscribe needs topics or a pattern")
     if not all(isinstance(name, str) and name for name in names):
-        raise InvalidRequestError("topics must be names")
+        raise InvalidRequestError("topic names must be non-empty strings")
     try:
         re.compile(text)
     except re.error as error:

@@ -30,20 +30,20 @@ T = TypeVar("T")
 
 
 class _Reader(AsyncConsumer):
-    """The consumer on the loop. Listener and deserializers are called in the thread that polls."""
+    """The consumer on the loop thread. Listeners and deserializers run in the polling thread."""
 
     @property
     def chunk(self) -> Chunk | None:
-        """The records that the application reads now. Its thread takes them from here."""
+        """The records that the application is reading. Its thread takes them directly."""
         return self._core.delivery.chunk
 
     async def next_chunk(self, timeout_ms: int | None) -> Chunk | None:
-        """Wait for the next records; None if none came in time."""
+        """Wait for the next records. Returns None on a timeout."""
         await self._poll(self._core.delivery.iterate, timeout_ms)
         return self.chunk
 
     def poll_limit(self, max_records: int | None) -> int:
-        """Most records that a call may return."""
+        """Return the maximum number of records that a call may return."""
         return self._config.max_poll_records if max_records is None else max_records
 
     async def check_session(self) -> None:
@@ -51,11 +51,11 @@ class _Reader(AsyncConsumer):
         await self._check_session()
 
     async def end(self, timeout_ms: int | None, *, processed: bool) -> None:
-        """Close; ``processed``: the application is done with the last record."""
+        """Close the consumer. ``processed`` says that the last record has been processed."""
         await self._close(timeout_ms, processed=processed)
 
     def undo(self) -> None:
-        """The application did not get the records of the last poll: deliver them again."""
+        """Redeliver the records of the last poll, which the application did not receive."""
         self._core.undo_poll()
         self._pump()
 
@@ -66,7 +66,8 @@ class _Reader(AsyncConsumer):
         return call_while_loop_waits(take)
 
     async def _handle_events(self) -> None:
-        # Not in a task of its own: the listener runs in the thread that polls, and ends with it.
+        # Unlike the base class, use no separate task. The listener runs in the polling thread, so
+        # interrupting the poll also interrupts the listener.
         while (event := self._core.next_event()) is not None:
             await self._handle(event)
 
@@ -75,7 +76,7 @@ class _Reader(AsyncConsumer):
 
 
 class Consumer(UnsupportedConsumerNames):
-    """Reads records of topics, alone or as a member of a group.
+    """Reads records from topics, alone or as a member of a consumer group.
 
     ::
 
@@ -83,11 +84,13 @@ class Consumer(UnsupportedConsumerNames):
             for record in consumer:
                 print(record.offset, record.value)
 
-    Pass the keys of ``ConsumerConfig`` as keywords or, in Kafka's spelling, as a mapping, also
-    instead of topics (``Consumer({"group.id": "readers"})``). Read records from one thread at a
-    time; other threads may commit, seek, pause and close. Ctrl-C ends every wait immediately. With
-    auto-commit a record counts as processed when you ask for the next one; if an exception ends
-    ``with``, the last record is not committed.
+    Pass the settings of ``ConsumerConfig`` as keyword arguments, or as a mapping with Kafka's
+    dotted names. The mapping may replace the topics: ``Consumer({"group.id": "readers"})``. Read
+    records from one thread at a time. Other threads may commit, seek, pause and close. Ctrl-C
+    interrupts every blocking call immediately.
+
+    With auto-commit, a record counts as processed when you request the next one. If an exception
+    exits the ``with`` block, the last record is not committed.
     """
 
     def __init__(
@@ -101,7 +104,7 @@ class Consumer(UnsupportedConsumerNames):
         self._client = _Reader(*topics, config=config, clock=clock, chance=chance, **options)
         self._thread = LoopThread()
         self._thread.end_with(self)
-        # Until then, records at hand are given out without asking the loop.
+        # Until this time, buffered records are returned without a call to the loop thread.
         self._check_at = 0.0
         watch_forks(self)
 
@@ -109,7 +112,7 @@ class Consumer(UnsupportedConsumerNames):
     def from_config(
         cls, config: Mapping[str, Any], *topics: str, **options: Unpack[ConsumerOptions]
     ) -> Self:
-        """Create a consumer from a mapping with Kafka's keys (``{"bootstrap.servers": "…"}``)."""
+        """Create a consumer from Kafka-style settings, such as ``{"bootstrap.servers": "…"}``."""
         return cls(*topics, config=config, **options)
 
     # --- lifecycle ------------------------------------------------------------------------------
@@ -121,10 +124,10 @@ class Consumer(UnsupportedConsumerNames):
         self.close()
 
     def close(self, timeout: float | None = None) -> None:
-        """Commit (with auto-commit), leave the group, disconnect. May be called twice.
+        """Commit if auto-commit is enabled, leave the group, and disconnect.
 
-        Calls the listener's ``on_revoke``. ``timeout`` limits the commit, in seconds; the default
-        is request.timeout.ms.
+        This calls the listener's ``on_revoke``. ``timeout`` limits the commit, in seconds, and
+        defaults to request.timeout.ms. It is safe to call this more than once.
         """
         self._close(None if timeout is None else int(timeout * 1000), processed=True)
 
@@ -132,7 +135,7 @@ class Consumer(UnsupportedConsumerNames):
         self._thread.end(self._client.end(timeout_ms, processed=processed))
 
     def on_fork(self) -> None:
-        """The process forked: leave the records at hand to the parent."""
+        """Drop the buffered records in a forked child, because the parent processes them."""
         if self._client.chunk is not None:
             self._client.chunk.withdraw()
 
@@ -160,7 +163,7 @@ class Consumer(UnsupportedConsumerNames):
     resume = on_loop(AsyncConsumer.resume)
     paused = on_loop(AsyncConsumer.paused)
 
-    # --- positions, queries and commits -------------------------------------------------------------
+    # --- positions, queries and commits -----------------------------------------------------------
 
     position = blocking(AsyncConsumer.position)
     highwater = on_loop(AsyncConsumer.highwater)
@@ -183,7 +186,7 @@ class Consumer(UnsupportedConsumerNames):
     # --- reading --------------------------------------------------------------------------------
 
     def __iter__(self) -> Iterator[ConsumerRecord]:
-        """An endless iteration over the records. Raises the errors of partitions and the group."""
+        """Iterate over records indefinitely. Raises partition and group errors."""
         while True:
             chunk = self._next_chunk(None)
             check_at, now = self._check_at, Real.monotonic
@@ -198,22 +201,25 @@ class Consumer(UnsupportedConsumerNames):
         return self.getone()
 
     def getone(self) -> ConsumerRecord:
-        """The next record; waits without a time limit."""
+        """Return the next record, waiting without a time limit."""
         record = self.poll(None)
         assert record is not None
         return record
 
     def poll(self, timeout: float | None = None) -> ConsumerRecord | None:
-        """The next record; None if none came within ``timeout`` seconds (None: no limit)."""
+        """Return the next record, or None after ``timeout`` seconds.
+
+        The default is no time limit.
+        """
         deadline = None if timeout is None else Real.monotonic() + timeout
-        chunk = self._at_hand()
+        chunk = self._buffered()
         while True:
             if chunk is not None:
                 chunk.one_by_one = True
                 left = length_hint(chunk.iterator)
                 try:
                     record = next(chunk.iterator, None)
-                except BaseException:  # an interrupt, after the record was taken
+                except BaseException:  # An interrupt may arrive after the record was taken.
                     chunk.go_back(left)
                     raise
                 if record is not None:
@@ -223,33 +229,39 @@ class Consumer(UnsupportedConsumerNames):
                 return None
 
     def getmany(self, *, timeout_ms: int | None = 0, max_records: int | None = None) -> Records:
-        """The available records by partition; waits up to ``timeout_ms`` (None: no limit) for the
-        first one. Returns at most ``max_records`` (max.poll.records by default)."""
-        chunk = self._at_hand()
+        """Return the available records, grouped by partition.
+
+        This waits up to ``timeout_ms`` for the first record, or indefinitely if that is None. It
+        returns at most ``max_records`` records, which defaults to max.poll.records.
+        """
+        chunk = self._buffered()
         records = self._take(chunk, self._client.poll_limit(max_records)) if chunk else None
         if chunk is not None and records:
             return {chunk.partition.name: records}
         found = self._client.getmany(timeout_ms=timeout_ms, max_records=max_records)
-        return self._ask(found, self._client.undo)
+        return self._run(found, self._client.undo)
 
     def consume(self, num_messages: int = 1, timeout: float | None = None) -> list[ConsumerRecord]:
-        """Up to ``num_messages`` records; fewer if ``timeout`` seconds pass (None: no limit)."""
-        chunk = self._at_hand()
+        """Return ``num_messages`` records, or fewer after ``timeout`` seconds.
+
+        The default is no time limit.
+        """
+        chunk = self._buffered()
         if chunk is not None and length_hint(chunk.iterator) >= num_messages:
             records = self._take(chunk, num_messages)
             if records:
                 return records
-        return self._ask(self._client.consume(num_messages, timeout), self._client.undo)
+        return self._run(self._client.consume(num_messages, timeout), self._client.undo)
 
     consume_batch = blocking(AsyncConsumer.consume_batch, undo=_Reader.undo)
     consume_arrow = blocking(AsyncConsumer.consume_arrow, undo=_Reader.undo)
 
-    def _at_hand(self) -> Chunk | None:
-        """Records that are there already; None if the loop has to be asked."""
+    def _buffered(self) -> Chunk | None:
+        """Return the buffered records, or None if a call to the loop thread is due."""
         return self._client.chunk if Real.monotonic() < self._check_at else None
 
     def _take(self, chunk: Chunk, count: int) -> list[ConsumerRecord]:
-        """Take records that are there already. If this is interrupted, they stay there."""
+        """Take buffered records. If this is interrupted, they remain buffered."""
         left = length_hint(chunk.iterator)
         try:
             return chunk.take_more(count)
@@ -258,17 +270,21 @@ class Consumer(UnsupportedConsumerNames):
             raise
 
     def _next_chunk(self, timeout: float | None) -> Chunk | None:
-        """Wait for records; None if none came in time."""
-        return self._ask(self._client.next_chunk(milliseconds(timeout)))
+        """Wait for records. Returns None on a timeout."""
+        return self._run(self._client.next_chunk(milliseconds(timeout)))
 
-    def _ask(
-        self, question: Coroutine[Any, Any, T], undo: Callable[[], object] = lambda: None
+    def _run(
+        self, coroutine: Coroutine[Any, Any, T], undo: Callable[[], object] = lambda: None
     ) -> T:
-        """Ask the loop, which also looks after the session; ``undo`` as for ``LoopThread.run``."""
+        """Run a coroutine on the loop thread, which also checks the group session.
+
+        ``undo`` has the same meaning as in ``LoopThread.run``.
+        """
         check_at = Real.monotonic() + YIELD_INTERVAL_S
-        # If this is interrupted, the next call has to ask too: the loop may go back first.
+        # If this call is interrupted, the next one must also go through the loop thread, which may
+        # first rewind the position.
         self._check_at = 0.0
-        answer = self._thread.run(question, undo)
-        # Nothing is called from here on: an interrupt would lose the answer.
+        result = self._thread.run(coroutine, undo)
+        # Make no more calls from here on, because an interrupt would lose the result.
         self._check_at = check_at
-        return answer
+        return result

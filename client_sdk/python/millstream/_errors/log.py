@@ -70,7 +70,7 @@ class InvalidProducerEpochError(ProducerStateError):
 
 
 class GroupError(MillstreamError):
-    """The group, or this member's place in it, has changed."""
+    """The group has changed, or this consumer's membership in it has."""
 
 
 class NotCoordinatorError(GroupError):

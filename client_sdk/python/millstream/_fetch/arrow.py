@@ -12,12 +12,12 @@ from millstream.record.columns import CorruptRecordsError, parse_records
 
 
 def import_arrow() -> Any:
-    """The package pyarrow. Raises ImportError with the command that installs it."""
+    """Import and return pyarrow. Raises ImportError with the command that installs it."""
     try:
         import pyarrow
         import pyarrow.compute
     except ImportError:
-        raise ImportError("Arrow needs pyarrow: pip install 'millstream[arrow]'") from None
+        raise ImportError("Arrow support needs pyarrow: pip install 'millstream[arrow]'") from None
     return pyarrow
 
 
@@ -52,7 +52,7 @@ def _make(
 
 
 def as_arrow(batch: Any) -> Any:
-    """The records of a ``ConsumerBatch``, which are objects already."""
+    """Convert a ``ConsumerBatch``, whose records are already Python objects, to Arrow."""
     arrow = import_arrow()
     headers = [
         [{"name": name, "value": value} for name, value in of_record]
@@ -79,8 +79,10 @@ def decode_arrow(
     *,
     log_append_time: bool,
 ) -> Any:
-    """The records at or after ``position`` of an uncompressed payload; None if there are none.
-    Raises CorruptRecordsError."""
+    """Decode the records at or after ``position`` from an uncompressed payload.
+
+    Returns None if there are none. Raises CorruptRecordsError.
+    """
     arrow = import_arrow()
     count = header.record_count
     raw = parse_records(payload, count)
@@ -125,7 +127,7 @@ def _numbers(arrow: Any, data: bytes, kind: Any, count: int) -> Any:
 
 
 def _binary(arrow: Any, ends: bytes, data: bytes, nulls: bytes, count: int) -> Any:
-    """A column of byte strings; None if the column is absent."""
+    """Return a column of byte strings, or None if the column is absent."""
     if not ends:
         return None
     validity = None
@@ -133,7 +135,7 @@ def _binary(arrow: Any, ends: bytes, data: bytes, nulls: bytes, count: int) -> A
         present = bytearray(b"\xff" * ((count + 7) // 8))
         for index in memoryview(nulls).cast("I"):
             if index >= count:
-                raise CorruptRecordsError("a null is out of range")
+                raise CorruptRecordsError("a null index is out of range")
             present[index // 8] &= ~(1 << index % 8)
         validity = arrow.py_buffer(bytes(present))
     buffers = [validity, arrow.py_buffer(b"\0\0\0\0" + ends), arrow.py_buffer(data)]
@@ -143,7 +145,7 @@ def _binary(arrow: Any, ends: bytes, data: bytes, nulls: bytes, count: int) -> A
 
 
 def _check(arrow: Any, made: Any) -> None:
-    """Arrow trusts its buffers, and these come from another program."""
+    """Validate the buffers, which Arrow would trust although another program wrote them."""
     try:
         made.validate(full=True)
     except arrow.ArrowInvalid as error:

@@ -1,7 +1,4 @@
-"""Decodes fetched batches into records or columns, and verifies all checksums and counts.
-
-Pure.
-"""
+"""Decodes fetched batches into records or columns, and verifies all checksums and counts."""
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
@@ -25,7 +22,7 @@ from millstream.record.compression import (
     decompress,
 )
 
-# The errors of damaged batches, and of bytes that are no batch.
+# The errors for corrupt batches, and for bytes that are not a batch.
 BatchDamage = (CorruptBatchError, CorruptRecordsError, DecompressionError)
 NoCodec = UnsupportedCodecError
 TooNew = NewerBatchError
@@ -39,7 +36,7 @@ Deserializer = Callable[[bytes], Any]
 
 
 class Deserializers(NamedTuple):
-    """The application's functions for non-null keys and values; None: leave them as bytes."""
+    """The application's functions for non-null keys and values. None leaves them as bytes."""
 
     key: Deserializer | None = None
     value: Deserializer | None = None
@@ -90,7 +87,7 @@ def decode_batch(
             (record,) = islice(
                 _records(partition, epoch, offsets, timestamps, as_bytes), good, good + 1
             )
-            _tell_record(failure, record)
+            _attach_record(failure, record)
             offsets = offsets[:good]
     found = list(_records(partition, epoch, offsets, timestamps, columns))
     if position > header.base_offset:
@@ -105,7 +102,7 @@ def _records(
     timestamps: Sequence[int],
     columns: Columns,
 ) -> Iterator[ConsumerRecord]:
-    """A record for each of the offsets."""
+    """Return one record for each offset."""
     return map(
         ConsumerRecord,
         zip(
@@ -117,16 +114,16 @@ def _records(
             repeat(None) if columns.values is None else columns.values,
             repeat(_NO_HEADERS) if columns.headers is None else columns.headers,
             repeat(epoch),
-            strict=False,  # the repeats have no end, and the other columns may be longer
+            strict=False,  # The repeats are infinite, and the other columns may be longer.
         ),
     )
 
 
-def _tell_record(error: Exception, record: ConsumerRecord) -> None:
-    """Say in the application's own error which record it was."""
+def _attach_record(error: Exception, record: ConsumerRecord) -> None:
+    """Add the failed record to the exception that the application's deserializer raised."""
     place = f"{record.topic}-{record.partition} at offset {record.offset}"
-    error.add_note(f"deserializing {place}; seek past it to go on")
-    with suppress(AttributeError):  # a class without a dictionary
+    error.add_note(f"raised while deserializing {place}; seek past this record to continue")
+    with suppress(AttributeError):  # The exception has no __dict__.
         error.record = record  # type: ignore[attr-defined]
 
 
@@ -170,7 +167,7 @@ def decode_to_arrow(
     log_append_time: bool,
     check_crcs: bool,
 ) -> tuple[Any, int, int]:
-    """The same, with a ``pyarrow.RecordBatch``."""
+    """Like ``decode_columns``, but return a ``pyarrow.RecordBatch``."""
     header = _checked_header(batch, check_crcs)
     made = None
     if not header.is_control and header.next_offset > position and header.record_count:
@@ -214,10 +211,10 @@ def _checked_header(batch: bytes, check_crcs: bool) -> BatchHeader:
         verify_batch(batch, header)
     if header.is_kafka:  # brokers of this version convert it
         raise NewerBatchError(
-            f"unknown attribute bits in {header.attributes:#x}: update to read this"
+            f"unknown attribute bits in {header.attributes:#x}: upgrade to read this batch"
         )
     if header.last_offset_delta + 1 < header.record_count:
-        raise CorruptBatchError("more records than offsets")
+        raise CorruptBatchError("the batch has more records than offsets")
     return header
 
 
@@ -231,15 +228,15 @@ def _offsets(header: BatchHeader, columns: Columns) -> range | list[int]:
     deltas = columns.offset_deltas
     if deltas is None:
         if header.last_offset_delta + 1 != header.record_count:
-            raise CorruptRecordsError("offsets have gaps that no column explains")
+            raise CorruptRecordsError("the batch has offset gaps but no offsets column")
         return range(base, base + header.record_count)
     before = -1
     for delta in deltas:
         if delta <= before:
-            raise CorruptRecordsError("offsets do not ascend")
+            raise CorruptRecordsError("the batch's offsets are not in ascending order")
         before = delta
     if before > header.last_offset_delta:
-        raise CorruptRecordsError("an offset lies beyond the batch")
+        raise CorruptRecordsError("a record's offset is beyond the batch's last offset")
     return [base + delta for delta in deltas]
 
 

@@ -39,7 +39,7 @@ from millstream._fetch.session import FetchLimits, FetchSession, PartitionKey, p
 NEVER_MS = 1 << 62
 # Close a stream after it has been unused for this long. A short pause does not close it.
 IDLE_STREAM_MS_MAX = 10_000
-# Small batches are delivered together, up to this many records and this part of the window.
+# Small batches are delivered together, up to this many records and this fraction of the window.
 _CHUNK_RECORDS = 2_000
 _CHUNK_WINDOW_PART = 1 / 16
 
@@ -89,11 +89,11 @@ class Fetcher:
         return partition
 
     def set_topic_id(self, partition: Partition, topic_id: bytes) -> None:
-        """Set the topic id, when it becomes known or the topic was deleted and created again."""
+        """Set the topic id when it becomes known, or when the topic was recreated."""
         self._take_off_stream(partition)
         self._by_key.pop(partition.key, None)
         partition.topic_id = topic_id
-        # The committed offset was the old topic's.
+        # The committed offset belonged to the deleted topic.
         partition.committed = partition.generation = None
         self._by_key[partition.key] = partition
 
@@ -107,7 +107,7 @@ class Fetcher:
         partition.drop_buffer()
 
     def seek(self, partition: Partition, position: OffsetAndEpoch | None) -> None:
-        """Read from a position; None: it will be looked up."""
+        """Set a partition's position. With None, the position will be looked up."""
         self._take_off_stream(partition)
         partition.drop_buffer()
         partition.set_position(position)
@@ -212,7 +212,7 @@ class Fetcher:
         ]
 
     def broken(self, session: FetchSession, now_ms: int) -> None:
-        """A stream ended; its partitions are assigned to streams again after a pause."""
+        """Handle a failed stream. Its partitions are assigned to streams again after a backoff."""
         _, attempts = self._node_retry.get(session.node_id, (0, 0))
         delay_ms = self._delay_ms(attempts)
         self._node_retry[session.node_id] = (now_ms + delay_ms, attempts + 1)
@@ -233,7 +233,7 @@ class Fetcher:
         partition.attempts += 1
 
     def next_retry_ms(self) -> int | None:
-        """When to call ``assign_streams`` again even if nothing changes; None: not needed."""
+        """Return the time at which ``assign_streams`` must next be called, or None."""
         times = [
             partition.retry_at_ms
             for partition in self.partitions.values()
@@ -249,7 +249,7 @@ class Fetcher:
     # --- received batches ------------------------------------------------------------------------
 
     def received(self, session: FetchSession, response: Any, now_ms: int) -> None:
-        """A ``RawFetchResponse`` arrived on an open session."""
+        """Process a ``RawFetchResponse`` that arrived on an open session."""
         for entry in response.partitions:
             batches = entry.batches
             # Older brokers do not send the size.
@@ -322,7 +322,7 @@ class Fetcher:
                 self._ready.appendleft(partition)
 
     def next_chunk(self) -> Chunk | None:
-        """Records of the next partition, round-robin; None: nothing is ready."""
+        """Return the next ready records, visiting partitions round-robin, or None."""
         while self._ready:
             partition = self._ready.popleft()
             partition.queued = False
@@ -367,9 +367,11 @@ class Fetcher:
     def _add_following(
         self, partition: Partition, decoded: DecodedBatch, position: OffsetAndEpoch
     ) -> OffsetAndEpoch:
-        """Add the records of the next batches while there are few, because each delivery has its
-        cost; returns the position after them. A batch that cannot be read is left for later, and
-        so are all if the application deserializes them, which may take long."""
+        """Append the records of following batches to a small chunk, and return the next position.
+
+        This reduces the overhead per delivery. It stops at a batch that cannot be read. Nothing is
+        appended if the application has deserializers, which may be slow.
+        """
         records = decoded.records
         if self._deserializers != Deserializers() or not partition.buffer:
             return position
@@ -457,7 +459,7 @@ class Fetcher:
         return columns, position
 
     def _damaged(self, partition: Partition, error: Exception) -> None:
-        """The batch may have been damaged in transit: fetch it once more before failing."""
+        """Refetch a corrupt batch once before failing, in case it was corrupted in transit."""
         again = partition.damaged_at != _offset(partition)
         if again and not isinstance(error, NoCodec | TooNew):
             self._refetch(partition)
@@ -472,7 +474,7 @@ class Fetcher:
         self._refetch(partition)
         partition.fail(
             kind(
-                f"{name} at offset {_offset(partition)}: {error}; seek past it to go on",
+                f"{name} at offset {_offset(partition)}: {error}; seek past this batch to continue",
                 details={"partition": name, "offset": str(_offset(partition))},
             )
         )
@@ -495,7 +497,7 @@ class Fetcher:
         return taken
 
     def first_failure(self) -> Exception | None:
-        """The error of a failed partition that is not paused; None: there is none."""
+        """Return the error of a failed partition that is not paused, or None."""
         for partition in self.partitions.values():
             if partition.failure is not None and not partition.paused and not partition.revoked:
                 return partition.failure

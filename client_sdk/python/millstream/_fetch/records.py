@@ -1,7 +1,7 @@
-"""Fetched records as programs get them: single records, or the columns of a batch.
+"""The types in which applications receive records: single records, or the columns of a batch.
 
-A record is laid out as a tuple, so that ``map`` and ``zip`` make a whole batch of records without
-running Python code for each, and so that its attributes are the fast C getters of a named tuple.
+A record is a tuple, so ``map`` and ``zip`` can build a whole batch of records without running
+Python code for each. Its attributes are the fast C getters of a named tuple.
 """
 
 from collections.abc import Iterable
@@ -17,7 +17,7 @@ class _Fields(NamedTuple):
     partition: int
     offset: int
     timestamp_ms: int
-    # Bytes or None, or what a deserializer made of them.
+    # Bytes, None, or the result of a deserializer.
     key: Any
     value: Any
     headers: Headers
@@ -27,10 +27,10 @@ class _Fields(NamedTuple):
 if TYPE_CHECKING:
 
     class ConsumerRecord(_Fields):
-        """See the class below; type checkers do not understand its attributes."""
+        """A stub for type checkers, which do not understand the attributes of the class below."""
 
         def __new__(cls, fields: Iterable[object]) -> "ConsumerRecord":
-            """Make a record from its eight fields in order."""
+            """Create a record from its eight fields in order."""
 
         @property
         def timestamp(self) -> int:
@@ -39,12 +39,12 @@ if TYPE_CHECKING:
 else:
 
     class ConsumerRecord(tuple):
-        """A fetched record. Immutable; made from one iterable of the eight fields in order.
+        """A fetched record. It is immutable, and is created from an iterable of its eight fields.
 
-        ``topic``, ``partition``, ``offset``: its place in the log. ``timestamp_ms``: milliseconds
-        since 1970 UTC, set by the producer or at the append, depending on the topic. ``key``,
-        ``value``: bytes or None. ``headers``: (name, value) pairs in order. ``leader_epoch``: epoch
-        of the leader that appended it.
+        ``topic``, ``partition`` and ``offset`` identify the record. ``timestamp_ms`` is in
+        milliseconds since the Unix epoch, and is set by the producer or the broker, depending on
+        the topic. ``key`` and ``value`` are bytes or None. ``headers`` holds (name, value) pairs in
+        order. ``leader_epoch`` is the epoch of the leader that appended the record.
         """
 
         # A plain subclass of tuple and not a NamedTuple: `ConsumerRecord(fields)` then runs only C
@@ -79,38 +79,38 @@ class ConsumerBatch(NamedTuple):
     partition: int
     # Leader epoch of the records.
     leader_epoch: int
-    # Offsets; a range if there are no gaps.
+    # Offsets, as a range if there are no gaps.
     offsets: "range | list[int]"
-    # Timestamps, milliseconds since 1970 UTC.
+    # Timestamps in milliseconds since the Unix epoch.
     timestamps_ms: list[int]
-    # Keys; None if no record has one.
+    # Keys, or None if no record has a key.
     keys: list[bytes | None] | None
-    # Values; None if every value is null.
+    # Values, or None if every value is null.
     values: list[bytes | None] | None
-    # Headers; None if no record has any.
+    # Headers, or None if no record has any.
     headers: list[Headers] | None
 
     def __len__(self) -> int:
-        """Number of records."""
+        """Return the number of records."""
         return len(self.offsets)
 
     def to_arrow(self) -> Any:
-        """The records as a ``pyarrow.RecordBatch``. ``consume_arrow`` is faster."""
+        """Return the records as a ``pyarrow.RecordBatch``. ``consume_arrow`` is faster."""
         from millstream._fetch.arrow import as_arrow
 
         return as_arrow(self)
 
     def to_pandas(self) -> Any:
-        """The records as a ``pandas.DataFrame``."""
+        """Return the records as a ``pandas.DataFrame``."""
         return self.to_arrow().to_pandas()
 
     def to_polars(self) -> Any:
-        """The records as a ``polars.DataFrame``."""
+        """Return the records as a ``polars.DataFrame``."""
         import polars
 
         return polars.from_arrow(self.to_arrow())
 
 
-# Stored pickles refer to these classes by their released module.
+# Stored pickles refer to these classes by the module that they had in version 0.1.0.
 for _public in (ConsumerRecord, ConsumerBatch):
     _public.__module__ = "millstream._consumer.record"

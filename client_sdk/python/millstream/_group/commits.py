@@ -18,7 +18,7 @@ from millstream._errors import (
 from millstream._errors.base import MakeError
 from millstream.v1 import group_coordinator_service_pb2 as pb
 
-# Maximum waiting commits; beyond it the application commits faster than the group can store.
+# The maximum number of pending commits. It is reached if commits outpace the coordinator.
 COMMITS_WAITING_MAX = 10_000
 
 OffsetsToCommit = Mapping[TopicPartition, tuple[bytes, OffsetAndMetadata]]
@@ -34,8 +34,8 @@ class CommitTicket:
         self.deadline_ms = deadline_ms
         self.done = not offsets
         self.errors: dict[TopicPartition, MillstreamError] = {}
-        # How often each offset had been reset when reading began. Empty for members, whose epochs
-        # say enough.
+        # The reset generation of each offset when reading began. It is empty for group members,
+        # whose member epoch serves the same purpose.
         self.generations: dict[TopicPartition, int | None] = {}
         # Each is called once, when the commit is done.
         self.listeners: list[Callable[[CommitTicket], None]] = []
@@ -54,14 +54,14 @@ class CommitTicket:
         self.finish(dict.fromkeys(self.offsets, error))
 
     def first_error(self) -> MillstreamError | None:
-        """An error if an offset could not be committed or has no result yet, else None."""
+        """Return an error if any offset failed or has no result yet, and otherwise None."""
         if not self.done:
-            return TimedOutError("the commit was not answered in time")
+            return TimedOutError("the coordinator did not respond to the commit in time")
         return next(iter(self.errors.values()), None)
 
 
 def offset_messages(ticket: CommitTicket) -> list[pb.OffsetCommit]:
-    """The offsets as in the protocol."""
+    """Return the offsets as Protobuf messages."""
     return [
         pb.OffsetCommit(
             topic=name.topic,
@@ -79,11 +79,11 @@ def offset_messages(ticket: CommitTicket) -> list[pb.OffsetCommit]:
 def sort_results(
     offsets: OffsetsToCommit, results: Iterable[Any], make_error: MakeError
 ) -> tuple[dict[TopicPartition, MillstreamError], dict[TopicPartition, MillstreamError]]:
-    """(errors to retry, final errors) of a commit, by partition.
+    """Split a commit's errors into retriable and final errors, each by partition.
 
-    Partitions without a result have failed.
+    A partition without a result counts as failed.
     """
-    missing = make_error(1, "the coordinator did not answer for this partition")
+    missing = make_error(1, "the coordinator's response has no result for this partition")
     outcome: dict[TopicPartition, MillstreamError | None] = dict.fromkeys(offsets, missing)
     for name, result in zip(offsets, results, strict=False):
         outcome[name] = (
@@ -104,7 +104,7 @@ class CommitQueue:
     """Commits of one member, oldest first."""
 
     def __init__(self, backoff_ms: int, make_error: MakeError) -> None:
-        # When to send the failed commit again; None: there is none.
+        # The time at which to retry the failed commit, or None.
         self.retry_at_ms: int | None = None
         self._backoff_ms = backoff_ms
         self._make_error = make_error
@@ -122,13 +122,13 @@ class CommitQueue:
         """Queue a commit. It fails at its deadline (monotonic milliseconds)."""
         ticket = CommitTicket(offsets, deadline_ms)
         if len(self._waiting) >= COMMITS_WAITING_MAX:
-            ticket.fail(TimedOutError("too many commits are waiting", indeterminate=False))
+            ticket.fail(TimedOutError("too many commits are pending", indeterminate=False))
         if not ticket.done:
             self._waiting.append(ticket)
         return ticket
 
     def next_to_send(self, now_ms: int) -> CommitTicket | None:
-        """The commit to send now; None while one is unanswered."""
+        """Return the commit to send now, or None while another one is in flight."""
         if self._sent is not None or not self._waiting:
             return None
         if self.retry_at_ms is not None and now_ms < self.retry_at_ms:
@@ -143,7 +143,10 @@ class CommitQueue:
         self._sent_epoch = member_epoch
 
     def stream_ended(self) -> None:
-        """The stream broke: send the unanswered commit again first. Repeating one is harmless."""
+        """Retry the commit in flight first after the stream broke.
+
+        A duplicate commit is harmless.
+        """
         if self._sent is not None and not self._sent.done:
             self._waiting.appendleft(self._sent)
         self._sent = None
@@ -156,7 +159,7 @@ class CommitQueue:
         owned: Collection[TopicPartition],
         now_ms: int,
     ) -> None:
-        """The coordinator answered; offsets to retry go to the front of the queue."""
+        """Process the coordinator's response. Offsets to retry go to the front of the queue."""
         ticket = self._sent
         if ticket is None or correlation_id != self._sent_correlation_id:
             return
@@ -187,16 +190,16 @@ class CommitQueue:
             ticket.fail(error)
 
     def expire(self, now_ms: int) -> bool:
-        """Fail commits whose deadline has passed; True if the sent one is among them."""
+        """Fail commits whose deadline has passed. Returns True if one of them was in flight."""
         tickets = [*self._waiting, *([self._sent] if self._sent is not None else [])]
         overdue = [one for one in tickets if now_ms >= one.deadline_ms and not one.done]
         for ticket in overdue:
-            ticket.fail(TimedOutError("the commit was not answered in time"))
+            ticket.fail(TimedOutError("the coordinator did not respond to the commit in time"))
         self._waiting = deque(ticket for ticket in self._waiting if not ticket.done)
         return any(ticket is self._sent for ticket in overdue)
 
     def next_expiry_ms(self) -> int | None:
-        """When the next deadline passes; None: there is none."""
+        """Return the earliest deadline, or None if no commit is pending."""
         deadlines = [ticket.deadline_ms for ticket in self._waiting]
         if self._sent is not None and not self._sent.done:
             deadlines.append(self._sent.deadline_ms)

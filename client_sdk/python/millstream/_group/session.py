@@ -1,17 +1,19 @@
-"""A member of a consumer group as a state machine: joins, heartbeats, assignment, commits.
+"""The state machine of a consumer group member: joins, heartbeats, assignment and commits.
 
-A member with a subscription starts in FINDING_COORDINATOR. Then it opens a stream, sends a join and
-is JOINING; the response makes it JOINED. If the stream breaks it goes back to FINDING_COORDINATOR
-and keeps its partitions until the session ends by its own clock, counted from when the last
-answered heartbeat was *sent* (invariant 25). It loses all partitions when the session ends, when
-the coordinator fences it, or when the application has not polled for too long. In the last case it
-leaves the group and is in POLL_TIMED_OUT until the next poll.
+A member with a subscription starts in FINDING_COORDINATOR. It then opens a stream, sends a join and
+is JOINING. The response makes it JOINED. If the stream breaks, the member returns to
+FINDING_COORDINATOR and keeps its partitions until the session expires by its own clock. That time
+is counted from when the last acknowledged heartbeat was *sent* (invariant 25). The member loses all
+partitions when the session expires, when the coordinator fences it, or when the application has not
+polled for too long. In the last case it leaves the group, and is in POLL_TIMED_OUT until the next
+poll.
 
-A partition is given up in three steps: the assignment no longer has it (``Revoking``); the owner of
-this object lets the application finish, commits, and calls ``released``; then a heartbeat without
-the partition is sent immediately.
+A partition is revoked in three steps. First, it disappears from the assignment (``Revoking``). Then
+the owner of this object lets the application finish, commits, and calls ``released``. Finally, the
+member immediately sends a heartbeat without the partition.
 
-Pure: time is an argument, ``now_ms`` (monotonic milliseconds); ``take`` returns what to do.
+This module does no I/O. It receives the monotonic time as ``now_ms``, and ``take`` returns the
+effects to carry out.
 """
 
 from collections.abc import Iterable
@@ -50,7 +52,7 @@ _ACTIVE = (GroupState.FINDING_COORDINATOR, GroupState.JOINING, GroupState.JOINED
 
 
 class GroupSession:
-    """One member; see the module."""
+    """The state of one group member."""
 
     def __init__(self, config: GroupConfig, make_error: MakeError) -> None:
         self.config = config
@@ -85,7 +87,8 @@ class GroupSession:
         changed_pattern = pattern != self._pattern
         self._topics, self._pattern = frozenset(topics), pattern
         if self.state is GroupState.LEAVING:
-            # The coordinator got the leave; the new member need not wait for its response.
+            # The coordinator has received the leave, so the new member need not wait for its
+            # response.
             self._close_stream()
             self._go(GroupEvent.BROKEN)
         if self.state is GroupState.IDLE:
@@ -175,8 +178,8 @@ class GroupSession:
         elif self.state is GroupState.JOINING and kind == "joined":
             self._joined(response, now_ms)
         elif self.state is GroupState.LEAVING and kind == "joined":
-            # We left before the join was answered. Without this the member would keep partitions
-            # until its session timed out.
+            # The member left before the join response arrived. Without this, it would keep
+            # partitions until its session timed out.
             self._send_leave(response.joined.member_id)
         elif self.state is GroupState.JOINED:
             if kind == "heartbeat_ack":
@@ -194,7 +197,7 @@ class GroupSession:
                 self._send_commit(now_ms)
 
     def broken(self, stream_id: int, error: MillstreamError, now_ms: int) -> None:
-        """The stream ended."""
+        """Handle the failure of the stream."""
         if stream_id != self._outbox.stream_id or self.state not in (
             GroupState.JOINING,
             GroupState.JOINED,
@@ -216,7 +219,7 @@ class GroupSession:
     # --- time -------------------------------------------------------------------------------------
 
     def tick(self, now_ms: int) -> None:
-        """Do what is due."""
+        """Run the timers that are due."""
         self.check_session(now_ms)
         if self.state is GroupState.LEAVING:
             if self._retry_at_ms is not None and now_ms >= self._retry_at_ms:
@@ -241,7 +244,7 @@ class GroupSession:
             self._reconnect(now_ms)
 
     def check_session(self, now_ms: int) -> None:
-        """Lose all partitions if the session has ended by the member's own clock (invariant 25)."""
+        """Lose all partitions if the session has expired by the local clock (invariant 25)."""
         end_ms = self.session_end_ms
         if end_ms is not None and now_ms >= end_ms:
             self._lose(UnknownMemberError("the group session timed out"))
@@ -251,11 +254,11 @@ class GroupSession:
 
     @property
     def session_end_ms(self) -> int | None:
-        """When the session ends unless a heartbeat is answered; None: there is none."""
+        """Return when the session expires unless a heartbeat succeeds, or None."""
         return self._lease.end_ms
 
     def next_tick_ms(self) -> int | None:
-        """When to call ``tick`` next even if nothing happens; None: not needed."""
+        """Return the time at which ``tick`` must next be called, or None if no timer is needed."""
         times = [self.session_end_ms, self.commits.next_expiry_ms()]
         if self.state in (GroupState.FINDING_COORDINATOR, GroupState.LEAVING):
             times.append(self._retry_at_ms)
@@ -268,7 +271,7 @@ class GroupSession:
         return min((time for time in times if time is not None), default=None)
 
     def take(self) -> list[Output]:
-        """What to do, in order; everything since the last call."""
+        """Return the effects since the last call, in order."""
         return self._outbox.take()
 
     # --- inside -----------------------------------------------------------------------------------
@@ -289,7 +292,7 @@ class GroupSession:
         self._retry_later(None, now_ms)
 
     def _retry_later(self, error: MillstreamError | None, now_ms: int) -> None:
-        """Something failed: decide whether to retry, when, and with which member id."""
+        """After a failure, decide whether to retry, when, and with which member id."""
         self._lease.stream_ended()
         self.commits.stream_ended()
         if error is not None and error.code in FATAL_CODES:
@@ -321,8 +324,8 @@ class GroupSession:
     def _leave_unpolled(self) -> None:
         """Leave because the application does not poll, so that other members get its partitions."""
         error = UnknownMemberError(
-            f"no poll for {self.config.poll_interval_ms_max} ms (max.poll.interval.ms): "
-            "the member left its group; poll more often or raise the limit"
+            f"the consumer did not poll for {self.config.poll_interval_ms_max} ms "
+            "(max.poll.interval.ms) and has left its group; poll more often or raise the limit"
         )
         if self.state is GroupState.JOINED and self.member_id:
             self._outbox.send(leave=pb.Leave(member_id=self.member_id, poll_interval_exceeded=True))

@@ -25,14 +25,14 @@ from millstream._producer.record_input import check_many
 
 
 class AsyncProducer(UnsupportedProducerNames):
-    """Sends records in batches; delivers every record once and in order.
+    """Sends records in batches. By default, retries neither duplicate nor reorder records.
 
-    Use it as ``async with AsyncProducer(bootstrap_servers="…") as producer``, or call ``start``
-    and ``stop``. Call its methods only from the event loop that started it; ``send`` works in those
-    of other threads too while that one runs. Pass the keys of ``ProducerConfig`` as keywords or, in
-    Kafka's spelling, as a mapping.
+    Use it as ``async with AsyncProducer(bootstrap_servers="…") as producer``, or call ``start`` and
+    ``stop``. Call its methods only from the event loop that started it. The exception is ``send``,
+    which also works from the event loops of other threads while that loop is running.
 
-    The constructor raises InvalidConfigError and UnsupportedCodecError.
+    Pass the settings of ``ProducerConfig`` as keyword arguments, or as a mapping with Kafka's
+    dotted names. The constructor raises InvalidConfigError or UnsupportedCodecError.
     """
 
     def __init__(
@@ -55,22 +55,26 @@ class AsyncProducer(UnsupportedProducerNames):
         self._dispatcher = Dispatcher(self._core, client, self._done)
         self._accumulator.on_ready = self._schedule
         self._accumulator.on_full = self._on_full
-        # Where it was started. ``send`` only looks whether that event loop runs: to compare it with
-        # the caller's takes a system call, which costs more than all else in ``send``.
+        # The thread and event loop that started the producer. ``send`` only checks that this loop
+        # is running. Comparing it with the caller's loop would take a system call, which costs more
+        # than the rest of ``send``.
         self._thread = 0
         self._loop_runs: Callable[[], bool] = bool
-        # A batch is full: let the event loop send it before taking more records.
+        # Set when a batch is full, so that the event loop sends it before more records are added.
         self._yield_to_loop = False
 
     @classmethod
     def from_config(cls, config: Mapping[str, Any], **options: Unpack[ProducerOptions]) -> Self:
-        """Create a producer from a mapping with Kafka's keys (``{"bootstrap.servers": "…"}``)."""
+        """Create a producer from Kafka-style settings, such as ``{"bootstrap.servers": "…"}``."""
         return cls(config, **options)
 
     # ---- starting and stopping
 
     async def start(self) -> None:
-        """Connect. Raises UnavailableError or TimedOutError if no broker answers."""
+        """Connect to the cluster.
+
+        Raises UnavailableError or TimedOutError if no broker responds.
+        """
         if self._config.tune_malloc:
             tune_malloc()
         watch_exit(self)
@@ -83,9 +87,10 @@ class AsyncProducer(UnsupportedProducerNames):
         await self.close()
 
     async def close(self, timeout: float | None = None) -> None:
-        """Send all waiting records, for at most ``timeout`` seconds (None: no limit), then stop.
+        """Send all buffered records, and then disconnect.
 
-        Records that are still unacknowledged then fail with PurgedError. May be called twice.
+        Records that are still unacknowledged after ``timeout`` seconds fail with PurgedError. The
+        default is no time limit. It is safe to call this more than once.
         """
         if self._client.left_behind:
             self._dispatcher.leave()
@@ -93,13 +98,13 @@ class AsyncProducer(UnsupportedProducerNames):
             await self._dispatcher.close(timeout)
 
     def on_exit(self) -> None:
-        """The program ends without having closed the producer."""
+        """Report unsent records if the program exits without closing the producer."""
         left = sum(batch.size for batch in self._core.sender.pending())
         if left and not self._dispatcher.closed:
             give_up_the_last(left)
 
     async def __aenter__(self) -> Self:
-        """Start."""
+        """Connect to the cluster."""
         await self.start()
         return self
 
@@ -109,7 +114,7 @@ class AsyncProducer(UnsupportedProducerNames):
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        """Send all waiting records, then stop; on Ctrl-C and cancellation within a second."""
+        """Close the producer. After Ctrl-C or cancellation, this waits for one second at most."""
         await self.close(exit_timeout(error))
 
     # ---- sending
@@ -123,13 +128,15 @@ class AsyncProducer(UnsupportedProducerNames):
         partition: int | None = None,
         timestamp_ms: int | None = None,
     ) -> AsyncReceipt:
-        """Queue a record; returns its receipt before the record is delivered.
+        """Buffer a record and return its receipt. Await the receipt to wait for delivery.
 
-        Waits only for the topic's metadata on first use, and while ``buffer.memory`` is used up.
-        Await the receipt to wait for the delivery. Values and keys are bytes, text (sent as UTF-8)
-        or None; headers are a mapping or pairs. Raises RecordTooLargeError, UnknownTopicError,
-        UnknownPartitionError, ClientClosedError, and after max.block.ms BufferFullError or
-        TimedOutError; nothing was sent then.
+        This waits only for the topic's metadata on first use, and while ``buffer.memory`` is
+        exhausted. Values and keys are bytes, strings (sent as UTF-8) or None. Headers are a mapping
+        or a sequence of pairs.
+
+        Raises RecordTooLargeError, UnknownTopicError, UnknownPartitionError or ClientClosedError,
+        and BufferFullError or TimedOutError after max.block.ms. In all these cases the record is
+        not sent.
         """
         if not self._loop_runs():
             self._check()
@@ -152,11 +159,14 @@ class AsyncProducer(UnsupportedProducerNames):
         timestamp_ms: int | None = None,
         on_delivery: DeliveryCallback | None = None,
     ) -> AsyncReceipt:
-        """Like ``send``, but never waits: raises BufferFullError when ``buffer.memory`` is used up,
-        and UnknownTopicError for a topic that was not used yet (call ``partitions_for`` first).
+        """Like ``send``, but never wait.
 
-        ``on_delivery(error, metadata)`` is called on the event loop when the record was delivered
-        or has failed. Let the event loop run from time to time, or nothing is sent.
+        Raises BufferFullError if ``buffer.memory`` is exhausted, and UnknownTopicError for a topic
+        that the producer has not used yet. Call ``partitions_for`` first to load the topic's
+        metadata.
+
+        ``on_delivery(error, metadata)`` is called on the event loop when the record is acknowledged
+        or fails. Records are only sent while the event loop runs, so yield to it regularly.
         """
         if not self._loop_runs():
             self._check()
@@ -177,7 +187,10 @@ class AsyncProducer(UnsupportedProducerNames):
         partition: int | None = None,
         timestamp_ms: int | None = None,
     ) -> RecordMetadata:
-        """Send a record and wait until it is delivered. Raises like ``send``, or why it failed."""
+        """Send a record and wait until it is acknowledged.
+
+        Raises the errors of ``send``, or the delivery error.
+        """
         return await (await self.send(topic, value, key, headers, partition, timestamp_ms))
 
     async def send_many(
@@ -187,11 +200,11 @@ class AsyncProducer(UnsupportedProducerNames):
         keys: Sequence[Any] | None = None,
         partition: int | None = None,
     ) -> AsyncReceipts:
-        """Queue many records in one call, several times faster than one by one. Values and keys may
-        also be columns of Arrow, pandas, Polars or NumPy.
+        """Buffer many records in one call, and return one receipt for all of them.
 
-        Returns one receipt for all of them; raises like ``send``. If it raises, the first records
-        may already be queued (``flush`` waits for them).
+        This is several times faster than calling ``send`` for each record. Values and keys may also
+        be Arrow, pandas, Polars or NumPy columns. Raises the same errors as ``send``. The first
+        records may already be buffered by then, and ``flush`` waits for them.
         """
         values, keys = check_many(*self._core.serialize_many(values, keys))
         receipts = AsyncReceipts()
@@ -213,32 +226,33 @@ class AsyncProducer(UnsupportedProducerNames):
         return receipts
 
     async def partitions_for(self, topic: str) -> list[int]:
-        """The partition numbers of a topic. Raises UnknownTopicError or TimedOutError."""
+        """Return a topic's partition numbers. Raises UnknownTopicError or TimedOutError."""
         self._check()
         if topic not in self._accumulator.topics:
             await self._dispatcher.add_topic(topic, self._config.max_block_ms)
         return [p.partition for p in self._accumulator.topics[topic].info.partitions]
 
     async def flush(self, timeout: float | None = None) -> Flushed:
-        """Send everything queued so far without delay, and wait until all of it is delivered.
+        """Send all buffered records immediately, and wait until each is acknowledged or fails.
 
-        The result's ``failed`` is the number of records that failed since the last flush; receipts
-        say why. Raises TimedOutError after ``timeout`` seconds.
+        The result's ``failed`` attribute counts the records that failed since the previous flush.
+        Their receipts hold the errors. Raises TimedOutError after ``timeout`` seconds.
         """
         self._check()
         await self._dispatcher.flush(timeout)
         return self._core.flushed()
 
     def purge(self, *, in_queue: bool = True, in_flight: bool = True) -> None:
-        """Drop unacknowledged records; their receipts fail with PurgedError.
+        """Drop unacknowledged records. Their receipts fail with PurgedError.
 
-        Records in flight may still have been appended (``error.indeterminate``).
+        Records that were in flight may still be appended, and their errors have ``indeterminate``
+        set.
         """
         self._check()
         self._dispatcher.purge(in_queue=in_queue, in_flight=in_flight)
 
     def _check(self) -> None:
-        """Raise why the producer cannot be used here, if it cannot."""
+        """Raise an error if the producer is unusable or belongs to another event loop."""
         self._dispatcher.check()
         self._client.check_usable()
 

@@ -1,7 +1,7 @@
-"""Looks after producers that are still open when the program ends.
+"""Handles producers that are still open when the program exits.
 
-What is registered last is called first, so their event loops, whose module is imported here, still
-run.
+Exit handlers run in reverse order of registration. This module imports the loop thread's module
+first, so the producers' event loops are still running when its handler is called.
 """
 
 import atexit
@@ -13,27 +13,27 @@ import millstream._client.loop_thread  # noqa: F401
 from millstream._loggers import get_logger
 
 _log = get_logger("millstream")
-# How long the end of a program may wait without a record being delivered.
+# How long an exiting program waits while no record is being delivered.
 _STANDSTILL_S = 5.0
 
 
 class ExitAware(Protocol):
-    """Something that may have records to send."""
+    """An object that may have unsent records."""
 
     def on_exit(self) -> None:
-        """The program ends."""
+        """Handle the unsent records at program exit."""
 
 
 _producers: "weakref.WeakSet[ExitAware]" = weakref.WeakSet()
 
 
 def watch_exit(producer: ExitAware) -> None:
-    """Call ``producer.on_exit()`` at the end of the program, if the producer still exists."""
+    """Call ``producer.on_exit()`` at program exit, if the producer still exists."""
     _producers.add(producer)
 
 
 def forget_exit(producer: ExitAware) -> None:
-    """Its owner looks after it."""
+    """Undo ``watch_exit`` for a producer whose owner handles the exit itself."""
     _producers.discard(producer)
 
 
@@ -46,11 +46,13 @@ atexit.register(_at_exit)
 
 
 def send_the_last(left: int, flush: Callable[[float], int]) -> int:
-    """Send the records of a program that did not wait for them, and say so. Returns how many could
-    not be delivered."""
+    """Send the records that are still buffered at exit, and log a warning.
+
+    Returns the number of records that could not be delivered.
+    """
     _log.warning(
-        "the program ends with undelivered records (%d); sending them now. Close the producer, or"
-        " use it in a with statement",
+        "the program is exiting with undelivered records (%d); sending them now. Close the "
+        "producer, or use it in a with statement",
         left,
     )
     before = left + 1
@@ -62,9 +64,9 @@ def send_the_last(left: int, flush: Callable[[float], int]) -> int:
 
 
 def give_up_the_last(left: int) -> None:
-    """Say that nothing sends these records any more."""
+    """Log that these records can no longer be sent."""
     _log.error(
-        "the event loop ended with undelivered records (%d); close the producer, or use it in an"
-        " async with statement",
+        "the event loop stopped with undelivered records (%d); close the producer, or use it in "
+        "an async with statement",
         left,
     )

@@ -17,14 +17,14 @@ from millstream.record import compress, decode_records, decompress, encode_recor
 from millstream.record.batch import SEQUENCE_MODULUS
 from millstream.record.columns import TIMESTAMP_DELTA_MS_MAX, RecordHeaders
 
-# What a record takes besides its key and value: the end of each in the columns.
+# A record's overhead in bytes: the end positions of its key and value in the columns.
 RECORD_OVERHEAD_BYTES = 8
 _NO_HEADERS: RecordHeaders = ()
 T = TypeVar("T")
 
 
 class Durability(enum.IntEnum):
-    """How safely an acknowledged record is stored."""
+    """The durability guarantee of an acknowledged record."""
 
     UNSPECIFIED = 0
     LEADER_MEMORY = 1
@@ -34,7 +34,7 @@ class Durability(enum.IntEnum):
 
 
 class RecordMetadata(NamedTuple):
-    """Where a record was stored."""
+    """The topic, partition and offset at which a record was stored."""
 
     # Name of the topic.
     topic: str
@@ -42,7 +42,7 @@ class RecordMetadata(NamedTuple):
     partition: int
     # Offset of the record. None with acks=0, and for a duplicate whose offset is no longer known.
     offset: int | None
-    # Timestamp that consumers will see, milliseconds since 1970 UTC.
+    # Timestamp that consumers will see, in milliseconds since the Unix epoch.
     timestamp_ms: int
     # How safely the record is stored.
     durability: Durability = Durability.UNSPECIFIED
@@ -61,9 +61,9 @@ NO_BYTES = -1
 class Draft:
     """The records of a batch that may still grow.
 
-    One thread adds records, and another may end the draft at any moment. So the key of a record is
-    added last, and makes it complete; and who has added one looks afterwards whether it still
-    counts (``closed``, then ``end``).
+    One thread adds records, while another may close the draft at any moment. A record's key is
+    therefore added last, which makes the record complete. The appending thread then checks whether
+    the record was included (``closed``, then ``end``).
     """
 
     __slots__ = (
@@ -95,22 +95,27 @@ class Draft:
         self.next_timestamp_s = 0.0
         # Callback of the last record.
         self.callback: DeliveryCallback | None = None
-        # Bytes of buffer.memory that it got, and how many of them are unused.
+        # The bytes of buffer.memory granted to the draft, and how many of them are unused.
         self.granted = 0
         self.free_bytes = 0
-        # True if it has no room for the next record: there is nothing to wait for.
+        # True if the next record did not fit, so there is no reason to linger.
         self.full = False
         self.closed = False
         self._end: dict[str, tuple[int, int]] = {}
 
     def end(self) -> tuple[int, int]:
-        """Close it; returns the number of its records and its ``granted``, always the same."""
+        """Close the draft, and return its record count and ``granted``.
+
+        Every call returns the same.
+        """
         self.closed = True
         return self._end.setdefault("end", (len(self.keys), self.granted))
 
     def take_time(self, now_s: float) -> bool:
-        """Give the next records the current millisecond as their timestamp; False: it is too far
-        from that of the first record."""
+        """Use the current millisecond as the timestamp of the next records.
+
+        Returns False if it is too far from the timestamp of the first record.
+        """
         now_ms = int(now_s * 1000)
         if not self.fits_timestamp(now_ms):
             return False
@@ -143,7 +148,7 @@ def _columns(runs: list[tuple[int, T]], count: int) -> tuple[list[int], list[T]]
 
 
 class Batch:
-    """Records for one partition; see the module."""
+    """A batch of records for one partition, with its delivery state."""
 
     __slots__ = (
         "abandoned",
@@ -185,7 +190,7 @@ class Batch:
         self.partition = partition
         # Monotonic time of the first record; delivery.timeout.ms starts there.
         self.created_ms = created_ms
-        # Where records are added; None once there are no more.
+        # The draft to which records are added, or None once the batch is closed.
         self.draft: Draft | None = None
         # Set with the last record. Columns, until the batch is encoded:
         self.count = 0
@@ -208,7 +213,7 @@ class Batch:
         # Set when first sent; retries keep the sequence (invariant 23). -1: not sent yet.
         self.base_sequence = -1
         self.attempts = 0
-        # A request with this batch is unanswered.
+        # True while a request with this batch is in flight.
         self.outstanding = False
         # An attempt may have appended it without an acknowledgement.
         self.indeterminate = False
@@ -218,12 +223,12 @@ class Batch:
         self.needs_new_epoch = False
         # It was first sent before the cluster was restored from a backup or emptied.
         self.before_restore = False
-        # The application already got an error; the batch is kept until the broker answers.
+        # The application has received an error. The batch is kept until the broker responds.
         self.abandoned = False
         # The result of the delivery.
         self.done = False
         self.error: MillstreamError | None = None
-        # True once somebody has looked whether there is an error.
+        # True once the application has checked for an error.
         self.seen = False
         self.base_offset: int | None = None
         self.append_timestamp_ms: int | None = None
@@ -248,14 +253,14 @@ class Batch:
         return self.count if draft is None else len(draft.keys)
 
     def close(self) -> int:
-        """Take what the draft has; returns how many bytes of buffer.memory it does not need."""
+        """Take over the draft's records, and return the bytes of buffer.memory that are unused."""
         draft = self.draft
         if draft is None:
             return 0
         count, granted = draft.end()
         free_bytes, draft.free_bytes = draft.free_bytes, NO_BYTES
         self.bytes = granted - free_bytes
-        # Copies: an append that was interrupted may go on writing to the draft.
+        # Copy them, because an interrupted append may continue to write to the draft.
         self.values, self.keys = draft.values[:count], draft.keys[:count]
         self.headers = draft.headers
         self.timestamp_starts, self.timestamps_ms = _columns(draft.timestamps, count)
@@ -297,10 +302,10 @@ class Batch:
         return deltas
 
     def split(self) -> "tuple[Batch, Batch]":
-        """Split a sent batch of at least two records in two, because the broker calls it too large.
+        """Split a sent batch of at least two records, which the broker rejected as too large.
 
-        The records keep their sequences, so the retry stays idempotent. This batch is done when
-        both halves are.
+        The records keep their sequence numbers, so the retry stays idempotent. This batch is done
+        when both halves are.
         """
         columns = decode_records(decompress(self.attributes, self.payload), self.count)
         middle = self.count // 2
@@ -372,7 +377,7 @@ class Batch:
             waiter(self)
 
     def drop_waiter(self, waiter: "Callable[[Batch], object]") -> None:
-        """It does not wait any more. From any thread."""
+        """Remove a waiter. This is thread-safe."""
         with suppress(ValueError):
             self.waiters.remove(waiter)
 
@@ -383,7 +388,7 @@ class Batch:
         return self.timestamps_ms[bisect_right(self.timestamp_starts, index) - 1]
 
     def metadata(self, index: int) -> RecordMetadata:
-        """Where a record was stored; the offset is None unless the delivery succeeded."""
+        """Return a record's metadata. The offset is None unless the delivery succeeded."""
         for start, part in reversed(self.parts):
             if index >= start:
                 return part.metadata(index - start)
@@ -393,7 +398,7 @@ class Batch:
         )
 
     def error_of(self, index: int) -> MillstreamError | None:
-        """Why a record failed; None if it did not."""
+        """Return a record's delivery error, or None if it has not failed."""
         self.seen = True
         for start, part in reversed(self.parts):
             if index >= start:
@@ -401,7 +406,7 @@ class Batch:
         return self.error
 
     def result_of(self, index: int) -> RecordMetadata:
-        """Where a record of a done batch was stored. Raises the error if it failed."""
+        """Return the metadata of a record in a finished batch, or raise its delivery error."""
         error = self.error_of(index)
         if error is not None:
             # All records of the batch share the error: do not let tracebacks pile up on it.

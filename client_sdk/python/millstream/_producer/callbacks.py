@@ -1,4 +1,4 @@
-"""Calls the delivery callbacks of a batch, without running Python code of ours per record."""
+"""Calls the delivery callbacks of a batch, without running the SDK's Python code per record."""
 
 from collections import deque
 from collections.abc import Iterable, Iterator
@@ -43,17 +43,18 @@ def _metadata(batch: Batch, begin: int, end: int) -> Iterator[RecordMetadata]:
 
 
 class DueCallbacks:
-    """The callbacks of a done batch that were not called yet, one per record that has one.
+    """The pending callbacks of a finished batch, one for each record that has a callback.
 
-    If an exception such as Ctrl-C ends ``run``, the next ``run`` goes on after that callback.
+    If an exception such as Ctrl-C interrupts ``run``, the next ``run`` continues with the next
+    callback.
     """
 
     def __init__(self, batch: Batch) -> None:
         self.batch = batch
         batch.seen = True
-        # The thread that calls them; 0: none.
+        # The thread that is calling the callbacks, or 0.
         self.running = 0
-        # Their first arguments, which also tell how many are left.
+        # The callbacks' first arguments, whose count is the number of callbacks that remain.
         self._errors: list[Iterator[MillstreamError | None]] = []
         calls = []
         ends = [*batch.callback_starts[1:], batch.count]
@@ -75,16 +76,16 @@ class DueCallbacks:
 
     @property
     def left(self) -> int:
-        """How many are left."""
+        """The number of callbacks that have not been called yet."""
         return sum(map(length_hint, self._errors))
 
     def run(self) -> int:
-        """Call them; returns how many. What they raise is logged."""
+        """Call the callbacks and return their count. Their exceptions are logged."""
         count = self.left
         while True:
             try:
                 deque(self._calls, maxlen=0)
             except Exception:  # noqa: BLE001 - whatever the application raises
-                _log.exception("a delivery callback failed")
+                _log.exception("a delivery callback raised an exception")
             else:
                 return count

@@ -44,8 +44,7 @@ class ProducerCore:
         self._failed_before = 0
         self.acks = int(_WIRE_ACKS[config.acks])
         self.codec = CODEC_NUMBERS[config.compression_type]
-        # The broker gives up a little earlier than the client, so that the client learns the
-        # reason.
+        # The broker times out slightly before the client, so that the client learns the reason.
         self.wait_ms = max(1, config.request_timeout_ms * 9 // 10)
         # How often to check timeouts while records wait.
         shortest_ms = min(config.delivery_timeout_ms, config.request_timeout_ms)
@@ -61,7 +60,10 @@ class ProducerCore:
                 return
 
     def _appender(self, intake: Intake) -> Append:
-        """The function that appends a record; without serialisers the intake's own method."""
+        """Return the function that appends a record.
+
+        Without serializers, it is the intake's method.
+        """
         append = intake.append
         for_key, for_value = self.config.key_serializer, self.config.value_serializer
         if for_key is None and for_value is None:
@@ -98,13 +100,13 @@ class ProducerCore:
         return values, keys
 
     def flushed(self) -> Flushed:
-        """What a flush returns now."""
+        """Return the current result of a flush."""
         failed, self._failed_before = self.sender.failed - self._failed_before, self.sender.failed
         return Flushed(sum(batch.size for batch in self.sender.pending()), failed)
 
     def buffer_full(self) -> BufferFullError:
-        """The error of a send when buffer.memory is used up."""
+        """Return the error that a send raises when buffer.memory is exhausted."""
         return BufferFullError(
-            f"{self.accumulator.buffered} bytes wait for acknowledgement,"
-            f" buffer.memory is {self.config.buffer_memory}"
+            f"the buffer is full: {self.accumulator.buffered} bytes are unacknowledged, and "
+            f"buffer.memory is {self.config.buffer_memory}"
         )

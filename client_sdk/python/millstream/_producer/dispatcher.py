@@ -1,7 +1,7 @@
-"""Sends what a producer has appended, over a stream to each leader, and waits on its behalf.
+"""Sends a producer's batches over one stream per leader, and does the producer's waiting.
 
-Runs on one event loop. The blocking producer appends from other threads, and neither waits for the
-other.
+It runs on one event loop. The blocking producer appends records from other threads, and neither
+side waits for the other.
 """
 
 import asyncio
@@ -32,8 +32,11 @@ _RESTORED = "the cluster was restored from a backup or emptied"
 
 
 class Dispatcher:
-    """See the module. ``on_done`` gets every batch that was delivered or has failed; its records
-    use buffer.memory until ``release`` is called."""
+    """The producer's I/O.
+
+    ``on_done`` receives every batch that was delivered or has failed. The batch's records count
+    towards buffer.memory until ``release`` is called.
+    """
 
     def __init__(
         self, core: ProducerCore, client: AsyncClient, on_done: Callable[[Batch], None]
@@ -45,7 +48,7 @@ class Dispatcher:
         self._sender.on_done = on_done
         self._streams: dict[int, ProduceStream] = {}
         self._allocating: asyncio.Task[None] | None = None
-        # Look-ups of topics whose records wait after a restore, by name.
+        # Lookups, by name, of the topics that have pending records after a restore.
         self._confirming: dict[str, asyncio.Task[None]] = {}
         # True while ``send_due`` is about to run.
         self.scheduled = False
@@ -56,14 +59,16 @@ class Dispatcher:
         watch_forks(self)
 
     async def start(self) -> None:
-        """Connect. Raises UnavailableError or TimedOutError if no broker answers."""
+        """Connect to the cluster.
+
+        Raises UnavailableError or TimedOutError if no broker responds.
+        """
         self.loop = asyncio.get_running_loop()
         await self._client.start()
         self._client.cluster.subscribe(self._on_cluster_change)
 
     async def close(self, timeout: float | None) -> None:
-        """Send all waiting records, for at most ``timeout`` seconds (None: no limit), then fail the
-        rest and disconnect."""
+        """Send all buffered records within ``timeout`` seconds, fail the rest, and disconnect."""
         if self.closed:
             return
         self.closed = True
@@ -89,7 +94,7 @@ class Dispatcher:
             await self._client.close()
 
     def leave(self) -> None:
-        """The event loop is closed: what was not sent fails."""
+        """Fail all unsent records, because the event loop is closed."""
         if not self.closed:
             self.closed = True
             self._accumulator.refuse(lambda: ClientClosedError("the producer is closed"))
@@ -102,7 +107,7 @@ class Dispatcher:
         self._accumulator.refuse(lambda: fork_error("producer"))
 
     def check(self) -> None:
-        """Raise the reason why nothing can be sent any more, if there is one."""
+        """Raise an error if the producer can no longer send."""
         if self._sender.fatal is not None:
             raise self._sender.fatal
         if self.closed:
@@ -111,20 +116,26 @@ class Dispatcher:
 
     @property
     def connection_error(self) -> MillstreamError | None:
-        """Why the metadata watch last failed, or None while it works."""
+        """The last error of the metadata watch, or None while the watch works."""
         return self._client.watch.error
 
     # ---- on behalf of the application
 
     async def add_topic(self, topic: str, timeout_ms: int) -> None:
-        """Wait for the metadata of a topic and make its queues. Raises UnknownTopicError or
-        TimedOutError."""
+        """Wait for a topic's metadata and create its queues.
+
+        Raises UnknownTopicError or TimedOutError.
+        """
         info = await self._client.topic(topic, timeout_ms=max(0, timeout_ms), create=True)
         self._accumulator.add_topic(info)
 
     async def make_ready(self, topic: str, deadline_ms: int, returned: int) -> None:
-        """Wait for what an append lacked: the topic's metadata, or free buffer.memory, of which
-        ``returned`` bytes had come back before. Raises TimedOutError or BufferFullError."""
+        """Wait until a failed append can be retried: for the topic's metadata, or for buffer
+        memory.
+
+        ``returned`` is the count of released bytes before the append. Raises TimedOutError or
+        BufferFullError.
+        """
         self.check()
         left_ms = deadline_ms - self._client.now_ms()
         if topic not in self._accumulator.topics:
@@ -166,19 +177,19 @@ class Dispatcher:
         self.schedule()
 
     def memory_freed(self) -> None:
-        """Let those go on who wait for buffer.memory."""
+        """Wake the calls that wait for buffer.memory."""
         self._memory_freed.set()
 
     # ---- sending
 
     def schedule(self) -> None:
-        """Send what is due in the loop's next turn."""
+        """Send the batches that are due in the next event loop iteration."""
         if not self.scheduled:
             self.scheduled = True
             self.loop.call_soon(self.send_due)
 
     def send_due(self) -> None:
-        """Send what is due, and set the timers for what is due later."""
+        """Send the batches that are due, and set timers for the others."""
         self.scheduled = False
         sender = self._sender
         now_ms = self._client.now_ms()
@@ -207,7 +218,7 @@ class Dispatcher:
         late = self._sender.expire(now_ms)
         active = bool(self._accumulator.active)
         self._client.forget_topics(unused)
-        self._end_streams(late, TimedOutError, "no answer within request.timeout.ms")
+        self._end_streams(late, TimedOutError, "no response within request.timeout.ms")
         if self._sender.waits_since(now_ms - OVERDUE_MS):
             self._client.watch.response_overdue()
             self._leave_deposed_leaders()

@@ -1,9 +1,9 @@
-"""Maps keys to partitions like the Kafka clients, so that keys keep their partition when a topic is
-migrated from Kafka.
+"""Maps keys to partitions as Kafka's clients do, so keys keep their partition after a migration.
 
-``consistent_random`` is librdkafka's default, CRC-32 of the key. ``murmur2_random`` is the Java
-client's, murmur2 of the key. Records with a null key, with ``consistent_random`` also those with an
-empty one, can go to any partition: they fill a batch of one, then a batch of another.
+``consistent_random`` is librdkafka's default, and uses the key's CRC-32. ``murmur2_random`` is the
+Java client's default, and uses murmur2. Records with a null key can go to any partition. They fill
+a batch for one partition, and then move on to another. ``consistent_random`` treats empty keys in
+the same way.
 """
 
 import zlib
@@ -47,12 +47,14 @@ def murmur2_random(key: bytes, count: int) -> int | None:
 
 
 def partitioner_of(name: str, topic: TopicInfo) -> Partitioner:
-    """The partitioner for a topic. By default it is the one that all producers of the topic use.
-    Raises UnsupportedError if this version does not have it."""
+    """Return the partitioner for a topic. The default is the one that the topic specifies.
+
+    Raises UnsupportedError if this version does not implement it.
+    """
     if name == "consistent_random" and topic.key_partitioner not in _AS_CONSISTENT_RANDOM:
         raise UnsupportedError(
-            f"this version does not know how the topic {topic.name!r} maps keys to partitions:"
-            " update the client, or pass the partition of each record"
+            f"this version does not know how the topic {topic.name!r} maps keys to partitions: "
+            "upgrade the client, or pass the partition of each record"
         )
     return PARTITIONERS[name]
 

@@ -1,7 +1,7 @@
-"""Delivery receipts: ``send`` returns them at once, and they have the result later.
+"""Delivery receipts, which ``send`` returns immediately and which later hold the result.
 
-A receipt is only a tuple of a batch and an index in it, to keep the cost per record low. What is
-needed for waiting is created when somebody waits.
+To keep the cost per record low, a receipt is only a tuple of a batch and an index into it. The
+objects needed for waiting are created only when a caller waits.
 """
 
 import asyncio
@@ -26,13 +26,13 @@ R = TypeVar("R")
 
 
 class Flushed(int):
-    """What ``flush`` returns: the number of records that are still unacknowledged."""
+    """The result of ``flush``: the number of records that are still unacknowledged."""
 
-    # How many records failed since the flush before.
+    # The number of records that failed since the previous flush.
     failed: int
 
     def __new__(cls, unacknowledged: int, failed: int) -> "Flushed":
-        """Make one."""
+        """Create the result from both counts."""
         made = super().__new__(cls, unacknowledged)
         made.failed = failed
         return made
@@ -50,7 +50,7 @@ class _Fields(NamedTuple):
 
 
 class _Place(tuple[Batch, int]):
-    """``_Fields`` without its constructor in Python, which would cost more than all else here."""
+    """Like ``_Fields``, but without the slow Python-level constructor of a named tuple."""
 
     __slots__ = ()
     _fields = _Fields._fields
@@ -59,7 +59,7 @@ class _Place(tuple[Batch, int]):
 
 
 class _DoneCallback(Generic[R]):
-    """A function that gets a receipt once that is done. Waiters of a batch are such objects."""
+    """A batch waiter that passes a receipt to a callback when the batch is done."""
 
     def __init__(
         self,
@@ -72,7 +72,7 @@ class _DoneCallback(Generic[R]):
 
     def __call__(self, _: Batch) -> None:
         call, self._call = self._call, None
-        if call is not None:  # it is called once
+        if call is not None:  # Call the function at most once.
             call(*self.key)
 
 
@@ -82,30 +82,32 @@ class Receipt(_Place):
     __slots__ = ()
 
     def done(self) -> bool:
-        """True once the record is acknowledged or has failed."""
+        """Return True if the record has been acknowledged or has failed."""
         return self.batch.done
 
     def result(self, timeout: float | None = None) -> RecordMetadata:
-        """Wait up to ``timeout`` seconds (None: no limit) and return where the record was stored.
+        """Wait for delivery and return the record's metadata.
 
-        Raises the error if the delivery failed, or TimedOutError if it is not finished in time; it
-        goes on then. Ctrl-C ends the wait immediately.
+        Raises the delivery error, or TimedOutError after ``timeout`` seconds. The default is no
+        time limit. A timeout does not cancel the delivery. Ctrl-C interrupts the wait immediately.
         """
         wait_for((self.batch,), timeout)
         return self.batch.result_of(self.place)
 
     def exception(self, timeout: float | None = None) -> MillstreamError | None:
-        """Wait like ``result``; return the error of the delivery, or None if it succeeded."""
+        """Wait like ``result``, and return the delivery error, or None on success."""
         wait_for((self.batch,), timeout)
         return self.batch.error_of(self.place)
 
     def add_done_callback(self, function: "Callable[[Receipt], object]") -> None:
-        """Call ``function(receipt)`` once the record is acknowledged or has failed. It is called in
-        a thread of the client and must not wait; what it raises is logged."""
+        """Call ``function(receipt)`` when the record is acknowledged or fails.
+
+        The function runs in a thread of the client and must not block. Its exceptions are logged.
+        """
         self.batch.add_waiter(_DoneCallback(function, self, _call_and_log))
 
     def future(self) -> "Future[RecordMetadata]":
-        """The same result as a future, for the functions of ``concurrent.futures``."""
+        """Return the result as a future, for use with ``concurrent.futures``."""
         made: Future[RecordMetadata] = Future()
         made.set_running_or_notify_cancel()
 
@@ -119,53 +121,54 @@ class Receipt(_Place):
         self.add_done_callback(settle)
         return made
 
-    _condition = UnsupportedName("receipt.future() is one for concurrent.futures")
+    _condition = UnsupportedName("pass receipt.future() to the functions of concurrent.futures")
 
 
 class AsyncReceipt(_Place):
-    """The delivery of one record sent by ``AsyncProducer``: await it for the record's metadata."""
+    """The delivery of one record sent by ``AsyncProducer``. Await it for the record's metadata."""
 
     __slots__ = ()
 
     def done(self) -> bool:
-        """True once the record is acknowledged or has failed."""
+        """Return True if the record has been acknowledged or has failed."""
         return self.batch.done
 
     def result(self) -> RecordMetadata:
-        """Where the record was stored, without waiting; await the receipt to wait.
+        """Return the record's metadata without waiting. To wait, await the receipt.
 
-        Raises the error if the delivery failed, or asyncio.InvalidStateError if it is not done.
+        Raises the delivery error, or asyncio.InvalidStateError if delivery is still in progress.
         """
         if not self.batch.done:
             raise asyncio.InvalidStateError("the record is not delivered yet; await the receipt")
         return self.batch.result_of(self.place)
 
     def exception(self) -> MillstreamError | None:
-        """The error of the delivery, or None if it succeeded, without waiting. Raises
-        asyncio.InvalidStateError if it is not done."""
+        """Return the delivery error, or None on success, without waiting.
+
+        Raises asyncio.InvalidStateError if delivery is still in progress.
+        """
         if not self.batch.done:
             raise asyncio.InvalidStateError("the record is not delivered yet; await the receipt")
         return self.batch.error_of(self.place)
 
     def cancel(self, msg: object = None) -> bool:
-        """Always False: a record that was sent cannot be called back."""
+        """Return False, because a send cannot be cancelled."""
         return False
 
     def cancelled(self) -> bool:
-        """Always False."""
+        """Return False, because a send cannot be cancelled."""
         return False
 
     def add_done_callback(
         self, function: "Callable[[AsyncReceipt], object]", *, context: Context | None = None
     ) -> None:
-        """Call ``function(receipt)`` on the event loop once the record is acknowledged or has
-        failed, as ``asyncio.Future`` does."""
+        """Call ``function(receipt)`` on the event loop when the record is acknowledged or fails."""
         loop = asyncio.get_running_loop()
         call = partial(loop.call_soon, context=context)
         self.batch.add_waiter(_DoneCallback(function, self, call))
 
     def remove_done_callback(self, function: "Callable[[AsyncReceipt], object]") -> int:
-        """Do not call the function; returns how often it had been added."""
+        """Remove a callback, and return how many times it had been added."""
         waiters = self.batch.waiters
         found = [one for one in waiters if getattr(one, "key", None) == (function, self)]
         for one in found:
@@ -180,8 +183,11 @@ class AsyncReceipt(_Place):
 
 
 class _ManyPlaces:
-    """The deliveries of one ``send_many``, as runs of (batch, first index in it, positions in the
-    call)."""
+    """The deliveries of one ``send_many`` call.
+
+    Each run is a tuple of a batch, the first index in that batch, and the records' positions in the
+    call's arguments.
+    """
 
     __slots__ = ("count", "runs")
 
@@ -190,11 +196,11 @@ class _ManyPlaces:
         self.count = 0
 
     def __len__(self) -> int:
-        """Number of records."""
+        """Return the number of records."""
         return self.count
 
     def done(self) -> bool:
-        """True once every record is acknowledged or has failed."""
+        """Return True if every record has been acknowledged or has failed."""
         return all(batch.done for batch, _, _ in self.runs)
 
     def _results(self) -> list[RecordMetadata]:
@@ -206,7 +212,7 @@ class _ManyPlaces:
         return out
 
     def errors(self) -> Iterator[tuple[int, MillstreamError]]:
-        """(position in the call, error) for every record that has failed so far."""
+        """Yield (index in the call's values, error) for every record that has failed so far."""
         for batch, index, positions in self.runs:
             if batch.done and (batch.error is not None or batch.parts):
                 for position in positions:
@@ -222,17 +228,17 @@ class Receipts(_ManyPlaces):
     __slots__ = ()
 
     def result(self, timeout: float | None = None) -> list[RecordMetadata]:
-        """Wait for all records; returns where each was stored, in the order of the call.
+        """Wait for all records, and return their metadata in the order in which they were given.
 
-        Raises the error of the first record that failed (``errors`` has all of them), or
-        TimedOutError after ``timeout`` seconds.
+        Raises the error of the first record that failed, or TimedOutError after ``timeout``
+        seconds. ``errors`` returns all failures.
         """
         wait_for([batch for batch, _, _ in self.runs], timeout)
         return self._results()
 
 
 class AsyncReceipts(_ManyPlaces):
-    """The deliveries of one ``AsyncProducer.send_many``: await it for the records' metadata."""
+    """The deliveries of one ``AsyncProducer.send_many``. Await it for the records' metadata."""
 
     __slots__ = ()
 
@@ -249,9 +255,9 @@ def wait_for(batches: Sequence[Batch], timeout: float | None) -> None:
     pending = [batch for batch in batches if not batch.done]
     if not pending:
         return
-    if sys.is_finalizing():  # as in a ``__del__`` method: the producer's thread never runs again
+    if sys.is_finalizing():  # The producer's thread will never run again.
         raise unsettled("the record cannot be sent because Python is exiting", pending)
-    # No lock: a signal handler may send and wait while this thread holds it.
+    # Use no lock, because a signal handler may send and wait while this thread holds it.
     settled_batches: SimpleQueue[Batch] = SimpleQueue()
     for batch in pending:
         batch.add_waiter(settled_batches.put)
@@ -271,11 +277,11 @@ def _call_and_log(function: Callable[[Receipt], object], receipt: Receipt) -> No
     try:
         function(receipt)
     except Exception:  # noqa: BLE001 - whatever the application raises
-        _log.exception("a callback of a receipt failed")
+        _log.exception("a receipt's done callback raised an exception")
 
 
 def unsettled(text: str, batches: Sequence[Batch]) -> TimedOutError:
-    """The error for a wait that timed out: ``text``, and why the last attempt failed, if it did."""
+    """Return the error for a wait that timed out, with the cause of the last failed attempt."""
     failures = [batch.last_failure for batch in batches if not batch.done and batch.last_failure]
     if not failures:
         return TimedOutError(text)
@@ -284,7 +290,7 @@ def unsettled(text: str, batches: Sequence[Batch]) -> TimedOutError:
 
 
 def settled(batch: Batch) -> "asyncio.Future[None]":
-    """A future of the running event loop that completes when the batch is done."""
+    """Return a future of the running event loop that completes when the batch is done."""
     loop = asyncio.get_running_loop()
     future: asyncio.Future[None] = loop.create_future()
     waits_in = get_ident()
@@ -297,7 +303,7 @@ def settled(batch: Batch) -> "asyncio.Future[None]":
         if get_ident() == waits_in:
             finish()
         else:
-            with suppress(RuntimeError):  # that event loop is closed: nobody waits any more
+            with suppress(RuntimeError):  # The event loop is closed, so no task is waiting.
                 loop.call_soon_threadsafe(finish)
 
     def forget(_: object) -> None:

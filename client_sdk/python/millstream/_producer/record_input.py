@@ -15,22 +15,22 @@ def check_timestamp(timestamp_ms: int) -> None:
     """Raise InvalidRequestError if this is not a valid timestamp."""
     if not isinstance(timestamp_ms, int) or not 0 <= timestamp_ms <= _TIMESTAMP_MS_MAX:
         raise InvalidRequestError(
-            f"timestamp_ms must be milliseconds since 1970 UTC, not {timestamp_ms!r}"
+            f"timestamp_ms must be milliseconds since the Unix epoch, not {timestamp_ms!r}"
         )
 
 
 def as_bytes(item: Any, name: str) -> bytes:
-    """A key or value as bytes: text becomes UTF-8, buffers are copied.
+    """Convert a key or value to bytes. Strings are encoded as UTF-8, and buffers are copied.
 
-    Raises InvalidRequestError for anything else.
+    Raises InvalidRequestError for any other type.
     """
     if isinstance(item, str):
         return item.encode()
     if isinstance(item, bytes | bytearray | memoryview):
         return bytes(item)
     raise InvalidRequestError(
-        f"the {name} must be bytes, text or None, not {type(item).__name__};"
-        f" set {name}_serializer to send other objects"
+        f"the {name} must be bytes, str or None, not {type(item).__name__}; set {name}_serializer "
+        "to send other objects"
     )
 
 
@@ -41,7 +41,7 @@ def as_headers(headers: Mapping[str, Any] | Iterable[tuple[str, Any]]) -> Record
     try:
         for name, value in pairs:
             if not isinstance(name, str):
-                raise InvalidRequestError(f"a header's name must be text, not {name!r}")
+                raise InvalidRequestError(f"a header's name must be a string, not {name!r}")
             out.append((name, None if value is None else as_bytes(value, "header")))
     except (TypeError, ValueError):
         raise InvalidRequestError(
@@ -77,7 +77,7 @@ def sized(value: Any, key: Any) -> tuple[bytes | None, bytes | None, int]:
 
 
 def _listed(items: Any) -> Any:
-    """The column of a data library as a list, by the method that it has for that."""
+    """Convert a column of a data frame library to a list, using the library's own method."""
     if hasattr(items, "cast") and str(getattr(items, "type", "")) in ("string", "large_string"):
         items = items.cast("binary" if str(items.type) == "string" else "large_binary")
     for method in ("to_pylist", "to_list", "tolist"):  # Arrow; Polars and pandas; NumPy
@@ -91,7 +91,7 @@ def check_many(
 ) -> tuple[list[bytes | None], list[bytes | None] | None]:
     """Convert the values and keys of a ``send_many`` to bytes. Raises InvalidRequestError."""
     if keys is not None and len(keys) != len(values):
-        raise InvalidRequestError(f"{len(keys)} keys for {len(values)} values")
+        raise InvalidRequestError(f"got {len(keys)} keys for {len(values)} values")
     return _column(values, "value"), None if keys is None else _column(keys, "key")
 
 

@@ -1,9 +1,9 @@
-"""Decides what the producer sends, what it sends again, and when it gives up.
+"""Decides what the producer sends, what it retries, and when a batch fails.
 
 The owner gets requests from ``collect``, and passes responses to ``on_response`` and broken streams
 to ``on_broken``. Per partition:
 
-- at most ``max.in.flight`` batches are unanswered; a batch keeps its sequence across retries
+- at most ``max.in.flight`` batches are in flight; a batch keeps its sequence across retries
   (invariant 23), and nothing new is sent while a batch has to be sent again, so the order is kept;
 - when a batch was certainly not appended and leaves a gap in the sequences, or a partition no
   longer knows this producer, a new producer epoch is needed. It begins only when the result of
@@ -41,7 +41,7 @@ from millstream.v1 import broker_service_pb2, errors_pb2
 
 # Requests of about this size give the highest throughput.
 _REQUEST_BYTES_TARGET = 256 * 1024
-# Sequences of forgotten topics that are kept; beyond it a new epoch lets all begin anew.
+# How many sequences of forgotten topics to keep. Beyond this, a new epoch resets all sequences.
 _SEQUENCES_MAX = 10_000
 _OK = errors_pb2.ERROR_REASON_UNSPECIFIED
 _DUPLICATE = errors_pb2.ERROR_REASON_DUPLICATE_SEQUENCE
@@ -63,7 +63,7 @@ class Sender:
         self._random = random
         self._in_flight_max = config.max_in_flight_requests_per_connection
         self._last_correlation_id = 0
-        # Unanswered requests by correlation id, oldest first.
+        # Requests in flight by correlation id, oldest first.
         self._calls: dict[int, ProduceCall] = {}
         self.identity = ProducerIdentity()
         # A new producer epoch is needed; see the module.
@@ -77,7 +77,7 @@ class Sender:
         self.failed = 0
         # Number of running flushes. While there are any, open batches are sent without delay.
         self.flushing = 0
-        # When to call `collect` again even if nothing else happens; None: not needed.
+        # The time at which `collect` must next be called, or None if no timer is needed.
         self.wake_at_ms: int | None = None
 
     # ---- sending
@@ -148,9 +148,12 @@ class Sender:
         return queue.sealed.popleft() if queue.sealed else None
 
     def _linger_ms(self, queue: PartitionQueue) -> float:
-        """As in Nagle's algorithm (RFC 896), a batch waits for more records while an earlier one is
-        unanswered: many small batches in flight would queue up on a busy machine. The wait is
-        limited, because on a slow network a round trip takes too long."""
+        """Return how long a batch waits for more records.
+
+        As in Nagle's algorithm (RFC 896), a batch waits while an earlier one is in flight, because
+        many small batches would queue up on a busy machine. The wait is limited, because a round
+        trip takes too long on a slow network.
+        """
         if not queue.in_flight:
             return self._config.linger_ms
         return max(self._config.linger_ms, self._config.linger_in_flight_ms)
@@ -233,7 +236,7 @@ class Sender:
                 self._attempt_failed(queue, batch, error, now_ms)
 
     def on_broken(self, node_id: int, error: MillstreamError, now_ms: int) -> None:
-        """The stream to a node broke: its unanswered batches may or may not have been appended."""
+        """Handle a broken stream. Its batches in flight may or may not have been appended."""
         for call in [call for call in self._calls.values() if call.node_id == node_id]:
             del self._calls[call.correlation_id]
             for queue, batch in call.waiting.values():
@@ -329,8 +332,10 @@ class Sender:
     # ---- limits
 
     def forget_unused(self, now_ms: int) -> list[str]:
-        """Drop topics that were not used for a while; returns their names. Their sequences go on
-        later: otherwise brokers would take new records for repeats."""
+        """Drop topics that have not been used for a while, and return their names.
+
+        Their sequence numbers are kept, or brokers would mistake new records for duplicates.
+        """
         names = self._accumulator.forget_unused(now_ms)
         if len(self._accumulator.sequences) > _SEQUENCES_MAX:
             self._accumulator.sequences.clear()
@@ -338,9 +343,11 @@ class Sender:
         return names
 
     def expire(self, now_ms: int) -> list[int]:
-        """Fail batches older than delivery.timeout.ms; returns the nodes that answer too late.
+        """Fail batches older than delivery.timeout.ms, and return the nodes whose responses are
+        late.
 
-        The owner must break the streams to those nodes. Call this regularly while records wait.
+        The owner must close the streams to those nodes. Call this regularly while records are
+        pending.
         """
         limit_ms = now_ms - self._config.delivery_timeout_ms
         for queue in list(self._accumulator.active):
@@ -374,8 +381,11 @@ class Sender:
         return sorted(deposed)
 
     def abandon(self, queue: PartitionQueue, batch: Batch, error: MillstreamError) -> None:
-        """Report a batch as failed to the application. A batch with an unanswered request stays in
-        its queue: only the response tells whether its sequence was used."""
+        """Report a batch as failed to the application.
+
+        A batch in flight stays in its queue, because only the response shows whether its sequence
+        number was used.
+        """
         if batch.draft is not None:
             self._accumulator.close_drafts(queue)
         if batch in queue.sealed:
@@ -392,13 +402,17 @@ class Sender:
     def abandon_all(
         self, *, queued: bool = True, in_flight: bool = True, wanted: bool = False
     ) -> None:
-        """Drop unacknowledged batches. ``wanted``: it need not be told."""
+        """Drop unacknowledged batches. With ``wanted``, the failures need not be logged."""
         for queue in list(self._accumulator.active):
             for batch in queue.batches():
                 sent = batch in queue.in_flight
                 if in_flight if sent else queued:
                     batch.seen = wanted
-                    self.abandon(queue, batch, PurgedError("dropped before it was acknowledged"))
+                    self.abandon(
+                        queue,
+                        batch,
+                        PurgedError("the record was dropped before it was acknowledged"),
+                    )
 
     def fail_all(self, error: MillstreamError) -> None:
         """The producer cannot continue: fail all waiting batches, and every send from now on."""
@@ -409,9 +423,9 @@ class Sender:
             self.fail_queue(queue, error)
 
     def fail_unanswered(self) -> None:
-        """No answer will come any more: end what ``abandon_all`` left to them."""
+        """Finish the batches that ``abandon_all`` left in flight, as no response will arrive."""
         for queue in list(self._accumulator.active):
-            self.fail_queue(queue, PurgedError("dropped before it was acknowledged"))
+            self.fail_queue(queue, PurgedError("the record was dropped before it was acknowledged"))
 
     def fail_queue(self, queue: PartitionQueue, error: MillstreamError) -> None:
         """Fail all batches of a partition for the same reason, each with its own error object."""
@@ -429,10 +443,13 @@ class Sender:
         queue.retrying = False
 
     def pending(self) -> list[Batch]:
-        """All batches that are not done for the application. From any thread."""
+        """Return all batches whose result the application does not have yet.
+
+        This is thread-safe.
+        """
         found: dict[Batch, None] = {}
         for queue in tuple(self._accumulator.active):
-            # Batches move from left to right meanwhile.
+            # Batches may concurrently move from an earlier collection in this list to a later one.
             found.update(dict.fromkeys((*queue.drafts, *queue.sealed, *queue.in_flight)))
         return [batch for batch in found if not batch.done]
 
@@ -512,9 +529,11 @@ def _lost_partition(queue: PartitionQueue) -> MillstreamError:
 
 
 def _expired(batch: Batch) -> MillstreamError:
-    """The error for a batch that reached delivery.timeout.ms. If the broker refused every attempt,
-    its reason is more helpful than a timeout."""
-    text, last = "not acknowledged within delivery.timeout.ms", batch.last_failure
+    """Return the error for a batch that reached delivery.timeout.ms.
+
+    If the broker rejected every attempt, its reason is more helpful than a timeout.
+    """
+    text, last = "the record was not acknowledged within delivery.timeout.ms", batch.last_failure
     if last is None:
         return TimedOutError(text)
     if batch.indeterminate:

@@ -42,7 +42,7 @@ class ProduceStream:
         self._reading = asyncio.create_task(self._read(address), name=f"millstream-read-{address}")
 
     def put(self, call: ProduceCall) -> None:
-        """Send a request after those put before it."""
+        """Queue a request, to be sent after all earlier ones."""
         self._queue.append(call)
         self._queued.set()
 
@@ -52,7 +52,7 @@ class ProduceStream:
         self._stream.cancel()
 
     async def close(self) -> None:
-        """End the stream and its tasks without calling ``on_broken``."""
+        """Close the stream and stop its tasks without calling ``on_broken``."""
         self._on_broken = lambda stream, error: None
         self.end(ClientClosedError("the producer is closed"))
         self._writing.cancel()
@@ -70,7 +70,7 @@ class ProduceStream:
                 await self._queued.wait()
 
     async def _read(self, address: str) -> None:
-        error: MillstreamError = UnavailableError(f"{address} ended the stream")
+        error: MillstreamError = UnavailableError(f"{address} closed the produce stream")
         try:
             while True:
                 data = await self._stream.read()
@@ -95,6 +95,8 @@ class ProduceStream:
 
 
 def _retriable(error: MillstreamError) -> MillstreamError:
-    """The next request opens a new stream, whatever ended this one; whether the requests on it were
-    appended is unknown."""
+    """Make a stream's error retriable, because the next request opens a new stream.
+
+    It is unknown whether the requests in flight were appended.
+    """
     return UnavailableError(str(error))

@@ -32,14 +32,13 @@ from millstream._producer.record_input import check_many
 
 
 class Producer(UnsupportedProducerNames):
-    """Sends records in batches; delivers every record once and in order.
+    """Sends records in batches. By default, retries neither duplicate nor reorder records.
 
-    The constructor connects; use the producer in a ``with`` statement, or ``close`` it.
-    Thread-safe. Pass the keys of ``ProducerConfig`` as keywords or, in Kafka's spelling, as a
-    mapping.
+    The producer is thread-safe. Use it in a ``with`` statement, or call ``close``. Pass the
+    settings of ``ProducerConfig`` as keyword arguments, or as a mapping with Kafka's dotted names.
 
-    The constructor raises InvalidConfigError and UnsupportedCodecError, and UnavailableError or
-    TimedOutError if no broker answers within default.api.timeout.ms.
+    The constructor connects to the cluster. It raises InvalidConfigError or UnsupportedCodecError,
+    and UnavailableError or TimedOutError if no broker responds within default.api.timeout.ms.
     """
 
     def __init__(
@@ -59,53 +58,53 @@ class Producer(UnsupportedProducerNames):
         self._core = ProducerCore(self._config, client.cluster, client.clock, client.random)
         self._accumulator = self._core.accumulator
         self._now_ms = client.now_ms
-        # Callbacks of finished batches. These keep their part of buffer.memory, so that a program
-        # that never polls is stopped by that limit.
+        # The pending callbacks of finished batches. These batches still count towards
+        # buffer.memory, which limits the memory of a program that never polls.
         self._due: deque[DueCallbacks] = deque()
-        # Gets an item for each of them, and one at the end. Not a condition: a signal handler may
-        # wait while the thread that it interrupts holds its lock.
+        # Receives one item per finished batch, and one on close. A condition variable could
+        # deadlock, because a signal handler may wait while the interrupted thread holds the lock.
         self._news: SimpleQueue[None] = SimpleQueue()
         self._dispatcher = Dispatcher(self._core, client, self._done)
         self._accumulator.on_ready = self._accumulator.on_full = self._wake
         self._thread = thread or LoopThread()
         if thread is None:
             self._thread.begin(self._dispatcher.start())
-        else:  # its owner may try again
+        else:  # The thread's owner may retry, so a failure must not stop the thread.
             thread.run(self._dispatcher.start())
         watch_forks(self)
         watch_exit(self)
 
     @classmethod
     def from_config(cls, config: Mapping[str, Any], **options: Unpack[ProducerOptions]) -> Self:
-        """Create a producer from a mapping with Kafka's keys (``{"bootstrap.servers": "…"}``)."""
+        """Create a producer from Kafka-style settings, such as ``{"bootstrap.servers": "…"}``."""
         return cls(config, **options)
 
     # ---- closing
 
     def close(self, timeout: float | None = None) -> None:
-        """Send all waiting records, for at most ``timeout`` seconds (None: no limit), then stop.
+        """Send all buffered records, disconnect, and call all pending callbacks.
 
-        Records that are still unacknowledged then fail with PurgedError. Calls all pending
-        callbacks. May be called twice.
+        Records that are still unacknowledged after ``timeout`` seconds fail with PurgedError. The
+        default is no time limit. It is safe to call this more than once.
         """
         self._thread.end(self._dispatcher.close(timeout))
         self._news.put(None)
         self._run_callbacks()
 
     def on_fork(self) -> None:
-        """The process forked: the parent calls the callbacks."""
+        """Drop the pending callbacks in a forked child, because the parent calls them."""
         self._due.clear()
 
     def on_exit(self) -> None:
-        """The program ends without having closed the producer."""
-        with suppress(MillstreamError):  # it cannot be used any more
+        """Send the buffered records if the program exits without closing the producer."""
+        with suppress(MillstreamError):  # The producer is no longer usable.
             self._dispatcher.check()
             left = _records(self._core.sender.pending())
             if left:
                 self._thread.may_rest = not send_the_last(left, self.flush)
 
     def __enter__(self) -> Self:
-        """The producer itself."""
+        """Return the producer, which is already connected."""
         return self
 
     def __exit__(
@@ -114,7 +113,7 @@ class Producer(UnsupportedProducerNames):
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        """Send all waiting records, then stop; on Ctrl-C within a second."""
+        """Close the producer. After Ctrl-C, this waits for one second at most."""
         self.close(exit_timeout(error))
 
     # ---- sending
@@ -128,12 +127,15 @@ class Producer(UnsupportedProducerNames):
         partition: int | None = None,
         timestamp_ms: int | None = None,
     ) -> Receipt:
-        """Queue a record; returns its receipt before the record is delivered.
+        """Buffer a record and return its receipt, without waiting for delivery.
 
-        Waits only for the topic's metadata on first use, and while ``buffer.memory`` is used up.
-        Values and keys are bytes, text (sent as UTF-8) or None; headers are a mapping or pairs.
-        Raises RecordTooLargeError, UnknownTopicError, UnknownPartitionError, ClientClosedError,
-        ForkedError, and after max.block.ms BufferFullError or TimedOutError; nothing was sent then.
+        This blocks only for the topic's metadata on first use, and while ``buffer.memory`` is
+        exhausted. Values and keys are bytes, strings (sent as UTF-8) or None. Headers are a mapping
+        or a sequence of pairs.
+
+        Raises RecordTooLargeError, UnknownTopicError, UnknownPartitionError, ClientClosedError or
+        ForkedError, and BufferFullError or TimedOutError after max.block.ms. In all these cases the
+        record is not sent.
         """
         place = self._core.append(topic, value, key, headers, partition, timestamp_ms)
         if place is None:
@@ -149,7 +151,10 @@ class Producer(UnsupportedProducerNames):
         partition: int | None = None,
         timestamp_ms: int | None = None,
     ) -> RecordMetadata:
-        """Send a record and wait until it is delivered. Raises like ``send``, or why it failed."""
+        """Send a record and wait until it is acknowledged.
+
+        Raises the errors of ``send``, or the delivery error.
+        """
         return self.send(topic, value, key, headers, partition, timestamp_ms).result()
 
     def produce(
@@ -163,13 +168,14 @@ class Producer(UnsupportedProducerNames):
         headers: HeadersInput = None,
         callback: DeliveryCallback | None = None,
     ) -> None:
-        """Queue a record, like confluent-kafka's ``produce``: ``poll``, ``flush`` and ``close``
-        call ``on_delivery(error, metadata)`` once the record was delivered or has failed.
-        ``callback`` is another name for ``on_delivery``.
+        """Buffer a record, like confluent-kafka's ``produce``.
 
-        ``timestamp``: milliseconds since 1970 UTC. Does not wait when ``buffer.memory`` is used up,
-        but raises BufferFullError (a BufferError): ``poll``, then try again. Otherwise raises like
-        ``send``.
+        After the record is acknowledged or fails, ``poll``, ``flush`` or ``close`` calls
+        ``on_delivery(error, metadata)``. ``callback`` is an alias of ``on_delivery``. ``timestamp``
+        is in milliseconds since the Unix epoch.
+
+        If ``buffer.memory`` is exhausted, this raises BufferFullError (a BufferError) instead of
+        blocking. Call ``poll``, and then retry. The other errors are the same as for ``send``.
         """
         on_delivery = on_delivery or callback
         place = self._core.append(topic, value, key, headers, partition, timestamp, on_delivery)
@@ -188,11 +194,11 @@ class Producer(UnsupportedProducerNames):
         keys: Sequence[Any] | None = None,
         partition: int | None = None,
     ) -> Receipts:
-        """Queue many records in one call, several times faster than one by one. Values and keys may
-        also be columns of Arrow, pandas, Polars or NumPy.
+        """Buffer many records in one call, and return one receipt for all of them.
 
-        Returns one receipt for all of them; raises like ``send``. If it raises, the first records
-        may already be queued (``flush`` waits for them).
+        This is several times faster than calling ``send`` for each record. Values and keys may also
+        be Arrow, pandas, Polars or NumPy columns. Raises the same errors as ``send``. The first
+        records may already be buffered by then, and ``flush`` waits for them.
         """
         values, keys = check_many(*self._core.serialize_many(values, keys))
         receipts = Receipts()
@@ -213,16 +219,16 @@ class Producer(UnsupportedProducerNames):
         return receipts
 
     def partitions_for(self, topic: str) -> list[int]:
-        """The partition numbers of a topic. Raises UnknownTopicError or TimedOutError."""
+        """Return a topic's partition numbers. Raises UnknownTopicError or TimedOutError."""
         self._dispatcher.check()
         if topic not in self._accumulator.topics:
             self._thread.run(self._dispatcher.add_topic(topic, self._config.max_block_ms))
         return [p.partition for p in self._accumulator.topics[topic].info.partitions]
 
     def poll(self, timeout: float = 0.0) -> int:
-        """Call all pending callbacks; waits up to ``timeout`` seconds for the first one.
+        """Call all pending delivery callbacks, and return how many were called.
 
-        Returns how many were called.
+        If none is pending, this waits up to ``timeout`` seconds for the first one.
         """
         deadline = Real.monotonic() + timeout
         woken = False
@@ -234,16 +240,15 @@ class Producer(UnsupportedProducerNames):
                 self._news.get(timeout=left)
                 woken = True
         if woken and self._dispatcher.closed:
-            self._news.put(None)  # for other threads that poll
+            self._news.put(None)  # Wake the next thread that is polling.
         return self._run_callbacks()
 
     def flush(self, timeout: float | None = None) -> Flushed:
-        """Send everything queued so far without delay, wait until all of it is delivered, and call
-        all pending callbacks.
+        """Send all buffered records immediately, wait for them, and call all pending callbacks.
 
-        Returns how many records are still unacknowledged: more than zero only after ``timeout``
-        seconds. Its attribute ``failed`` is the number of records that failed since the last flush;
-        receipts and callbacks say why.
+        Returns the number of records that are still unacknowledged, which is zero unless
+        ``timeout`` seconds have passed. The result's ``failed`` attribute counts the records that
+        failed since the previous flush. Their receipts and callbacks receive the errors.
         """
         self._dispatcher.check()
         try:
@@ -254,19 +259,20 @@ class Producer(UnsupportedProducerNames):
         return self._core.flushed()
 
     def purge(self, *, in_queue: bool = True, in_flight: bool = True) -> None:
-        """Drop unacknowledged records; they fail with PurgedError.
+        """Drop unacknowledged records. They fail with PurgedError.
 
-        Records in flight may still have been appended (``error.indeterminate``).
+        Records that were in flight may still be appended, and their errors have ``indeterminate``
+        set.
         """
         self._dispatcher.check()
         self._thread.call(lambda: self._dispatcher.purge(in_queue=in_queue, in_flight=in_flight))
 
     def __len__(self) -> int:
-        """Number of records that are unacknowledged, or whose callback was not called yet."""
+        """Return the number of records that are unacknowledged or have a pending callback."""
         return _records(self._core.sender.pending()) + sum(due.left for due in tuple(self._due))
 
     def __bool__(self) -> bool:
-        """Always True; without this an empty producer would be false, because it has a length."""
+        """Return True. Otherwise ``__len__`` would make an idle producer false."""
         return True
 
     # ---- waiting
@@ -281,7 +287,7 @@ class Producer(UnsupportedProducerNames):
             self._thread.run(self._dispatcher.make_ready(topic, deadline_ms, returned))
 
     def _run_callbacks(self) -> int:
-        """Call all pending callbacks in this thread; returns how many."""
+        """Call all pending callbacks in this thread, and return how many were called."""
         count = 0
         while waiting := [due for due in tuple(self._due) if not _is_called(due)]:
             count += sum(map(self._call, waiting))
@@ -295,7 +301,7 @@ class Producer(UnsupportedProducerNames):
             count = due.run()
         finally:
             due.running = 0
-        self._accumulator.release(due.batch)  # first: an interrupt may come
+        self._accumulator.release(due.batch)  # Do this first, in case an interrupt arrives.
         with suppress(ValueError, Empty):
             self._due.remove(due)
             self._news.get_nowait()
@@ -303,11 +309,11 @@ class Producer(UnsupportedProducerNames):
         return count
 
     def _wake(self) -> None:
-        """There is something to send. Called by the thread that appends."""
+        """Wake the dispatcher to send a batch. This runs in the thread that appends."""
         self._thread.call_soon(self._dispatcher.schedule)
 
     def _done(self, batch: Batch) -> None:
-        """A batch was delivered or has failed. Called on the loop."""
+        """Handle a batch that was acknowledged or has failed. This runs on the loop thread."""
         if batch.callbacks:
             self._due.append(DueCallbacks(batch))
             self._news.put(None)
@@ -317,8 +323,10 @@ class Producer(UnsupportedProducerNames):
 
 
 def _is_called(due: DueCallbacks) -> bool:
-    """True if another thread calls these, or one of them polls. What an interrupted call has left
-    does not count."""
+    """Return True if these callbacks are running in another thread or further up this stack.
+
+    The latter happens when a callback polls. A marker left by an interrupted call is ignored.
+    """
     if due.running != get_ident():
         return due.running != 0
     return is_running(_CALL, sys._getframe(2))
@@ -332,5 +340,5 @@ def _records(batches: list[Batch]) -> int:
 
 
 def connection_error(producer: Producer) -> MillstreamError | None:
-    """Why a producer cannot reach the cluster, or None. It sends nothing until it can."""
+    """Return the error that keeps a producer from reaching the cluster, or None."""
     return producer._dispatcher.connection_error

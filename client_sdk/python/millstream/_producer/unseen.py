@@ -1,4 +1,4 @@
-"""Says in the log which records failed without anybody looking at their receipts."""
+"""Logs failed records whose receipts the application never checked."""
 
 import atexit
 from threading import Lock
@@ -7,28 +7,31 @@ from millstream._client.clock import Real
 from millstream._loggers import get_logger
 
 _log = get_logger("millstream")
-# How often it is said for the same topic and reason.
+# The minimum interval between messages for the same topic and reason.
 _AGAIN_S = 30.0
 
 
 class UnseenFailures:
-    """Counts them, and logs the first one at once and the others together. From any thread."""
+    """Counts such failures, and logs the first immediately and later ones in summaries.
+
+    It is thread-safe.
+    """
 
     def __init__(self) -> None:
         self._lock = Lock()
-        # By topic and error: records since the last message, and when the next one may come.
+        # For each topic and error, the records since the last message and the time of the next one.
         self._known: dict[tuple[str, str], tuple[int, float]] = {}
 
     def tell_rest(self) -> None:
-        """The program ends: log what was not told yet."""
+        """Log the failures that have not been reported yet, at program exit."""
         known, self._known = self._known, {}
         for (topic, code), (count, _) in known.items():
             if count:
                 _log.error("more records for %s were not delivered (%d): %s", topic, count, code)
 
     def add(self, topic: str, reason: str, code: str, count: int) -> None:
-        """These records failed."""
-        if not self._lock.acquire(blocking=False):  # this very log sends its records to a producer
+        """Count records that have failed."""
+        if not self._lock.acquire(blocking=False):  # This log may itself be shipped by a producer.
             return
         try:
             before, next_s = self._known.get((topic, code), (0, 0.0))
@@ -40,7 +43,8 @@ class UnseenFailures:
         finally:
             self._lock.release()
         _log.error(
-            "records for %s were not delivered (%d), and nothing looked at their receipts: %s",
+            "records for %s were not delivered (%d), and the application did not check their "
+            "receipts: %s",
             topic,
             before + count,
             reason,

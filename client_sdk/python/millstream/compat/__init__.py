@@ -1,1 +1,1 @@
-"""The interfaces of other Kafka clients on top of Millstream's, to move programs step by step."""
+"""The APIs of other Kafka clients, implemented with Millstream's SDK for gradual migration."""

@@ -1,13 +1,13 @@
-"""confluent-kafka's producer, consumer and admin client on top of Millstream's.
+"""confluent-kafka's producer, consumer and admin client, implemented with Millstream's SDK.
 
 ::
 
     # from confluent_kafka import Consumer, Producer
     from millstream.compat.confluent import Consumer, Producer
 
-Messages have methods (``msg.value()``), errors are values (``msg.error()``), and clients take a
-mapping of Kafka's keys. Errors of a call are raised as ``KafkaException``. What is not here has no
-counterpart: transactions, SASL, statistics.
+As in confluent-kafka, messages have accessor methods (``msg.value()``), errors are values
+(``msg.error()``), and clients take a mapping of Kafka settings. A failed call raises
+``KafkaException``. Transactions, SASL and statistics are not supported.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -25,7 +25,7 @@ _Place = millstream.TopicPartition
 
 
 class KafkaError:
-    """Why something failed. ``error.cause`` is Millstream's own error."""
+    """The reason for a failure. ``error.cause`` is the underlying Millstream error."""
 
     _MSG_TIMED_OUT = -192
     _PARTITION_EOF = -191
@@ -45,19 +45,19 @@ class KafkaError:
         self.cause = cause
 
     def code(self) -> int:
-        """Kafka's number for the error; UNKNOWN if Kafka has none."""
+        """Return Kafka's error code, or UNKNOWN if Kafka has no equivalent."""
         return _CODES.get(self.cause.code, self.UNKNOWN)
 
     def name(self) -> str:
-        """Millstream's name for the error."""
+        """Return Millstream's name for the error."""
         return self.cause.code
 
     def retriable(self) -> bool:
-        """True if the same call may succeed later."""
+        """Return True if the same call may succeed later."""
         return self.cause.retriable
 
     def fatal(self) -> bool:
-        """True if the client can no longer be used."""
+        """Return True if the client can no longer be used."""
         return self.cause.fatal
 
     def __str__(self) -> str:
@@ -73,7 +73,7 @@ class KafkaError:
         return self.code()
 
     def str(self) -> "str":
-        """What happened."""
+        """Return the error message."""
         return self.cause.message
 
 
@@ -93,7 +93,7 @@ _CODES = {
 
 
 class KafkaException(Exception):
-    """A call failed; its first argument is the ``KafkaError``."""
+    """Raised when a call fails. Its first argument is the ``KafkaError``."""
 
 
 @contextmanager
@@ -107,7 +107,7 @@ def _as_kafka() -> Iterator[None]:
 
 
 class TopicPartition:
-    """A partition, with an offset where there is one."""
+    """A partition of a topic, with an optional offset."""
 
     def __init__(
         self,
@@ -124,7 +124,7 @@ class TopicPartition:
 
     @property
     def place(self) -> _Place:
-        """Millstream's own name of the partition."""
+        """The partition as a ``millstream.TopicPartition``."""
         return _Place(self.topic, self.partition)
 
     def __repr__(self) -> str:
@@ -138,46 +138,46 @@ class TopicPartition:
 
 
 class Message:
-    """A record that was read or sent, or an error."""
+    """A record that was consumed or produced, or an error."""
 
     def __init__(self, record: Any, error: KafkaError | None = None) -> None:
         self._record = record
         self._error = error
 
     def error(self) -> KafkaError | None:
-        """Why there is no record; None if there is one."""
+        """Return the error, or None if the message is a valid record."""
         return self._error
 
     def value(self) -> Any:
-        """The value."""
+        """Return the record's value."""
         return self._field("value")
 
     def key(self) -> Any:
-        """The key."""
+        """Return the record's key."""
         return self._field("key")
 
     def headers(self) -> list[tuple[str, bytes | None]] | None:
-        """The headers; None if there are none."""
+        """Return the record's headers, or None if it has none."""
         return list(self._field("headers") or ()) or None
 
     def topic(self) -> Any:
-        """Name of the topic."""
+        """Return the name of the topic."""
         return self._field("topic")
 
     def partition(self) -> Any:
-        """Number of the partition."""
+        """Return the partition number."""
         return self._field("partition")
 
     def offset(self) -> Any:
-        """Offset in the partition."""
+        """Return the record's offset."""
         return self._field("offset")
 
     def leader_epoch(self) -> Any:
-        """Epoch of the leader that appended it."""
+        """Return the epoch of the leader that appended the record."""
         return self._field("leader_epoch")
 
     def timestamp(self) -> tuple[int, int]:
-        """(kind, milliseconds since 1970 UTC)."""
+        """Return (timestamp type, milliseconds since the Unix epoch)."""
         found = self._field("timestamp_ms")
         return (TIMESTAMP_NOT_AVAILABLE, 0) if found is None else (TIMESTAMP_CREATE_TIME, found)
 
@@ -189,7 +189,7 @@ class Message:
 
 
 class _Sent:
-    """A record as it was given to ``produce``, with the place that it got."""
+    """A record that was passed to ``produce``, with its partition and offset."""
 
     def __init__(self, value: Any, key: Any, headers: Any, place: Any) -> None:
         self.value = value.encode() if isinstance(value, str) else value
@@ -203,7 +203,7 @@ OnDelivery = Callable[[KafkaError | None, Message], object]
 
 
 class Producer:
-    """See ``confluent_kafka.Producer``."""
+    """A producer with the API of ``confluent_kafka.Producer``."""
 
     def __init__(self, config: Mapping[str, Any] | None = None, /, **more: Any) -> None:
         self._settings = {**(config or {}), **more}
@@ -222,7 +222,7 @@ class Producer:
         headers: Any = None,
         on_delivery: OnDelivery | None = None,
     ) -> None:
-        """Queue a record; ``poll`` and ``flush`` call ``on_delivery(error, message)``."""
+        """Buffer a record. ``poll`` and ``flush`` call ``on_delivery(error, message)``."""
         tell = on_delivery or callback or self._on_delivery
 
         def delivered(error: MillstreamError | None, place: Any) -> None:
@@ -242,25 +242,25 @@ class Producer:
             )
 
     def poll(self, timeout: float = 0.0) -> int:
-        """Call what is due; returns how many. A negative time-out waits without limit."""
+        """Call the pending callbacks and return their count. A negative timeout means no limit."""
         return self._client.poll(timeout if timeout >= 0 else 1e9)
 
     def flush(self, timeout: float = -1) -> int:
-        """Wait until everything is delivered; returns how many records are left."""
+        """Wait until all records are delivered, and return how many are still pending."""
         with _as_kafka():
             return int(self._client.flush(_s(timeout)))
 
     def purge(self, in_queue: bool = True, in_flight: bool = True, blocking: bool = True) -> None:
-        """Drop what is not delivered."""
+        """Drop the records that have not been acknowledged."""
         with _as_kafka():
             self._client.purge(in_queue=in_queue, in_flight=in_flight)
 
     def list_topics(self, topic: str | None = None, timeout: float = -1) -> "ClusterMetadata":
-        """The topics and their partitions."""
+        """Return the topics and their partitions."""
         return AdminClient(self._settings).list_topics(topic, timeout)
 
     def close(self, timeout: float = -1) -> None:
-        """Deliver everything, then disconnect."""
+        """Deliver all buffered records, and then disconnect."""
         self._client.close(_s(timeout))
 
     def __len__(self) -> int:
@@ -280,7 +280,7 @@ OnRebalance = Callable[["Consumer", list[TopicPartition]], object]
 
 
 class _Listener:
-    """Passes rebalances on as confluent-kafka does."""
+    """Forwards rebalance events to confluent-kafka-style callbacks."""
 
     def __init__(self, consumer: "Consumer", functions: Mapping[str, OnRebalance]) -> None:
         self._consumer = consumer
@@ -292,25 +292,25 @@ class _Listener:
             function(self._consumer, [TopicPartition(*place) for place in places])
 
     def on_assign(self, places: Sequence[_Place]) -> None:
-        """See ``RebalanceListener``."""
+        """Call the application's ``on_assign`` callback."""
         self._tell("on_assign", places)
 
     def on_revoke(self, places: Sequence[_Place]) -> None:
-        """See ``RebalanceListener``."""
+        """Call the application's ``on_revoke`` callback."""
         self._tell("on_revoke", places)
 
     def on_lost(self, places: Sequence[_Place]) -> None:
-        """See ``RebalanceListener``."""
+        """Report lost partitions to the application."""
         self._tell("on_lost" if "on_lost" in self._functions else "on_revoke", places)
 
 
 class Consumer:
-    """See ``confluent_kafka.Consumer``."""
+    """A consumer with the API of ``confluent_kafka.Consumer``."""
 
     def __init__(self, config: Mapping[str, Any] | None = None, /, **more: Any) -> None:
         self._settings = {**(config or {}), **more}
         own = dict(self._settings)
-        # Without it, only what `store_offsets` was given is committed.
+        # If this is false, only the offsets passed to `store_offsets` are committed.
         store = str(own.pop("enable.auto.offset.store", True)).lower() != "false"
         self._stored: dict[_Place, int] | None = None if store else {}
         if not store:
@@ -325,7 +325,7 @@ class Consumer:
         on_revoke: OnRebalance | None = None,
         on_lost: OnRebalance | None = None,
     ) -> None:
-        """Read topics; a name that begins with ^ is a regular expression."""
+        """Subscribe to topics. A name that begins with ^ is a regular expression."""
         given = {"on_assign": on_assign, "on_revoke": on_revoke, "on_lost": on_lost}
         functions = {name: one for name, one in given.items() if one is not None}
         patterns = [f"{name[1:]}.*" for name in topics if name.startswith("^")]
@@ -337,12 +337,12 @@ class Consumer:
             )
 
     def unsubscribe(self) -> None:
-        """Stop reading."""
+        """Remove the subscription."""
         with _as_kafka():
             self._client.unsubscribe()
 
     def assign(self, partitions: Sequence[TopicPartition]) -> None:
-        """Read exactly these partitions, from their offsets if they have some."""
+        """Read exactly these partitions, starting at their offsets if those are set."""
         with _as_kafka():
             self._client.assign([one.place for one in partitions])
         for one in partitions:
@@ -350,15 +350,15 @@ class Consumer:
                 self.seek(one)
 
     def unassign(self) -> None:
-        """Stop reading."""
+        """Remove the manual assignment."""
         self.unsubscribe()
 
     def assignment(self) -> list[TopicPartition]:
-        """The partitions that the consumer has."""
+        """Return the partitions that are assigned to the consumer."""
         return [TopicPartition(*place) for place in sorted(self._client.assignment())]
 
     def poll(self, timeout: float | None = None) -> Message | None:
-        """The next record, or an error; None if there is none within ``timeout`` seconds."""
+        """Return the next record or error, or None after ``timeout`` seconds."""
         try:
             record = self._client.poll(None if timeout is None else _s(timeout))
         except MillstreamError as error:
@@ -366,14 +366,14 @@ class Consumer:
         return None if record is None else Message(record)
 
     def consume(self, num_messages: int = 1, timeout: float = -1) -> list[Message]:
-        """Up to ``num_messages`` records."""
+        """Return up to ``num_messages`` records."""
         with _as_kafka():
             return [Message(one) for one in self._client.consume(num_messages, _s(timeout))]
 
     def store_offsets(
         self, message: Message | None = None, offsets: Sequence[TopicPartition] | None = None
     ) -> None:
-        """What the next ``commit`` commits. Needs enable.auto.offset.store=false."""
+        """Store offsets for the next ``commit``. Requires enable.auto.offset.store=false."""
         if self._stored is None:
             text = "store_offsets() needs enable.auto.offset.store=false"
             raise KafkaException(KafkaError(millstream.InvalidRequestError(text)))
@@ -400,7 +400,7 @@ class Consumer:
     def committed(
         self, partitions: Sequence[TopicPartition], timeout: float = -1
     ) -> list[TopicPartition]:
-        """The committed offsets."""
+        """Return the committed offsets."""
         places = [one.place for one in partitions]
         with _as_kafka():
             found = self._client.committed_offsets(places, timeout_ms=_ms(timeout))
@@ -412,14 +412,14 @@ class Consumer:
         ]
 
     def position(self, partitions: Sequence[TopicPartition]) -> list[TopicPartition]:
-        """The offsets of the next records."""
+        """Return the offset of the next record to be read from each partition."""
         with _as_kafka():
             return [
                 TopicPartition(*one.place, self._client.position(one.place)) for one in partitions
             ]
 
     def seek(self, partition: TopicPartition) -> None:
-        """Go on at the offset of ``partition``."""
+        """Continue reading at the offset of ``partition``."""
         client, place = self._client, partition.place
         with _as_kafka():
             if partition.offset == OFFSET_BEGINNING:
@@ -432,19 +432,19 @@ class Consumer:
                 client.seek(place, partition.offset)
 
     def pause(self, partitions: Sequence[TopicPartition]) -> None:
-        """Return no records of these partitions."""
+        """Stop returning records from these partitions."""
         with _as_kafka():
             self._client.pause(*(one.place for one in partitions))
 
     def resume(self, partitions: Sequence[TopicPartition]) -> None:
-        """Return their records again."""
+        """Resume returning records from these partitions."""
         with _as_kafka():
             self._client.resume(*(one.place for one in partitions))
 
     def get_watermark_offsets(
         self, partition: TopicPartition, timeout: float = -1, cached: bool = False
     ) -> tuple[int, int]:
-        """(first offset, end) of a partition."""
+        """Return a partition's log start offset and high watermark."""
         place, limit = partition.place, _ms(timeout)
         with _as_kafka():
             first = self._client.beginning_offsets([place], timeout_ms=limit)[place]
@@ -453,7 +453,7 @@ class Consumer:
     def offsets_for_times(
         self, partitions: Sequence[TopicPartition], timeout: float = -1
     ) -> list[TopicPartition]:
-        """The offsets of the first records at or after times, which stand in ``offset``."""
+        """Look up offsets by timestamp. Pass each timestamp in the partition's ``offset``."""
         times = {one.place: one.offset for one in partitions}
         with _as_kafka():
             found = self._client.offsets_for_times(times, timeout_ms=_ms(timeout))
@@ -463,11 +463,11 @@ class Consumer:
         ]
 
     def list_topics(self, topic: str | None = None, timeout: float = -1) -> "ClusterMetadata":
-        """The topics and their partitions."""
+        """Return the topics and their partitions."""
         return AdminClient(self._settings).list_topics(topic, timeout)
 
     def close(self) -> None:
-        """Commit, leave the group, disconnect."""
+        """Commit, leave the group, and disconnect."""
         self._client.close()
 
     def __enter__(self) -> Self:
@@ -521,7 +521,7 @@ class BrokerMetadata:
 
 
 class ClusterMetadata:
-    """What ``list_topics`` returns."""
+    """The result of ``list_topics``."""
 
     def __init__(
         self, cluster: millstream.ClusterDescription, topics: Iterable[millstream.TopicInfo]
@@ -549,13 +549,15 @@ class NewTopic:
 
 
 class AdminClient:
-    """See ``confluent_kafka.admin.AdminClient``: topics, and what ``list_topics`` tells. For the
-    rest use ``millstream.Admin``."""
+    """An admin client with the topic methods of ``confluent_kafka.admin.AdminClient``.
+
+    For all other operations, use ``millstream.Admin``.
+    """
 
     def __init__(self, config: Mapping[str, Any] | None = None, /, **more: Any) -> None:
         known = {field.name for field in fields(millstream.AdminConfig)}
         given = {**(config or {}), **more}
-        # The settings of a producer or consumer do as well.
+        # The settings of a producer or consumer are accepted too.
         self._config = {
             name: value for name, value in given.items() if name.replace(".", "_") in known
         }
@@ -567,7 +569,7 @@ class AdminClient:
             yield admin
 
     def list_topics(self, topic: str | None = None, timeout: float = -1) -> ClusterMetadata:
-        """The topics and their partitions."""
+        """Return the topics and their partitions."""
         with self._admin(timeout) as admin:
             topics = admin.list_topics() if topic is None else admin.describe_topics([topic])
             return ClusterMetadata(admin.describe_cluster(), topics)
@@ -575,7 +577,7 @@ class AdminClient:
     def create_topics(
         self, new_topics: Sequence[NewTopic], *, validate_only: bool = False, **_: Any
     ) -> "dict[str, Future[None]]":
-        """Create topics; returns a finished future for each."""
+        """Create topics, and return a completed future for each."""
 
         def create(admin: millstream.Admin, one: NewTopic) -> None:
             partitions, replicas = max(0, one.num_partitions), max(0, one.replication_factor)
@@ -585,7 +587,7 @@ class AdminClient:
         return self._each({one.topic: one for one in new_topics}, create)
 
     def delete_topics(self, topics: Sequence[str], **_: Any) -> "dict[str, Future[None]]":
-        """Delete topics; returns a finished future for each."""
+        """Delete topics, and return a completed future for each."""
         return self._each(
             {name: name for name in topics}, lambda admin, name: admin.delete_topics([name])
         )

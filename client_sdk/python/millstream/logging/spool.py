@@ -157,7 +157,10 @@ class Spool:
         is_old = time.time() - _last_write_ns(path) / 1e9 > _STRANDED_S
         if is_old and path not in self._stranded and file_sizes(path) and not is_in_use(path):
             self._stranded.add(path)
-            self._trouble.note("stranded", f"{path} waits for a handler for {destination}")
+            self._trouble.note(
+                "stranded",
+                f"the lines in {path} are kept until a handler for {destination} is started",
+            )
         return False
 
     def _adopt_next(self) -> SpoolFolder | None:

@@ -30,7 +30,7 @@ FRAME_TAG = 0x7A
 CODEC_MASK = 0x07
 ATTRIBUTE_TRANSACTIONAL = 0x10
 ATTRIBUTE_CONTROL = 0x20
-# The payload is a batch of Kafka's. Only in logs and between brokers: clients refuse it.
+# The payload is a Kafka batch. This occurs only in logs and between brokers. Clients reject it.
 ATTRIBUTE_KAFKA = 0x80
 _KNOWN_ATTRIBUTES = CODEC_MASK | ATTRIBUTE_TRANSACTIONAL | ATTRIBUTE_CONTROL | ATTRIBUTE_KAFKA
 
@@ -103,7 +103,7 @@ class BatchHeader(NamedTuple):
 
     @property
     def is_kafka(self) -> bool:
-        """True if the payload is a batch of Kafka's instead of columns."""
+        """True if the payload is a Kafka batch instead of columns."""
         return bool(self.attributes & ATTRIBUTE_KAFKA)
 
 
@@ -122,7 +122,9 @@ def parse_header(data: bytes | memoryview, start: int = 0, end: int | None = Non
     values = fields[1::2]
     if values[6] & ~_KNOWN_ATTRIBUTES:
         if google_crc32c.value(bytes(data[start + BROKER_BYTES : end])) == values[5]:
-            raise NewerBatchError(f"unknown attribute bits in {values[6]:#x}: update to read this")
+            raise NewerBatchError(
+                f"unknown attribute bits in {values[6]:#x}: upgrade to read this batch"
+            )
         raise CorruptBatchError(f"unknown attribute bits in {values[6]:#x}")
     if data[start + HEADER_BYTES] != FRAME_TAG:
         raise CorruptBatchError("batch payload is not in canonical form")
@@ -229,8 +231,10 @@ def frame_prefix(batch_bytes: int) -> bytes:
 
 
 class Frame(NamedTuple):
-    """The place of a framed batch in a buffer: [start, end) with tag and length, [batch_start, end)
-    without."""
+    """The position of a framed batch in a buffer.
+
+    [start, end) includes the tag and length, and [batch_start, end) excludes them.
+    """
 
     start: int
     batch_start: int
@@ -238,7 +242,7 @@ class Frame(NamedTuple):
 
 
 def read_frame(data: bytes | memoryview, start: int, end: int) -> Frame:
-    """Read the frame at ``start``. Raises CorruptBatchError if it is malformed or cut off."""
+    """Read the frame at ``start``. Raises CorruptBatchError if it is malformed or truncated."""
     if start >= end or data[start] != FRAME_TAG:
         raise CorruptBatchError("no batch begins here")
     try:
@@ -246,7 +250,7 @@ def read_frame(data: bytes | memoryview, start: int, end: int) -> Frame:
     except ValueError as error:
         raise CorruptBatchError(f"batch length: {error}") from None
     if batch_start + length > end:
-        raise CorruptBatchError("batch is cut off")
+        raise CorruptBatchError("batch is truncated")
     return Frame(start, batch_start, batch_start + length)
 
 

@@ -1,7 +1,7 @@
-"""The payload of a batch: its records as columns.
+"""The payload of a batch, which stores its records as columns.
 
-The keys of a batch are joined into one byte string, and so are the values; their ends are a column
-of little-endian numbers. This way no Protobuf object per record is needed.
+The keys of a batch are joined into one byte string, and so are the values. Their end positions form
+a column of little-endian numbers. This avoids a Protobuf object per record.
 """
 
 from array import array
@@ -25,7 +25,7 @@ _VALUE_ENDS = record_pb2.Records.VALUE_ENDS_FIELD_NUMBER
 _TIMESTAMP_DELTAS_MS = record_pb2.Records.TIMESTAMP_DELTAS_MS_FIELD_NUMBER
 _HEADERS = record_pb2.Records.HEADERS_FIELD_NUMBER
 _OFFSET_DELTAS = record_pb2.Records.OFFSET_DELTAS_FIELD_NUMBER
-# The byte before each field: its number, and that bytes of a given length follow.
+# The tag before each field: its number and the length-delimited wire type.
 _TAGS = [bytes((number << 3 | 2,)) for number in range(_OFFSET_DELTAS + 1)]
 
 
@@ -68,8 +68,7 @@ def _add_field(parts: list[bytes], number: int, data: bytes) -> None:
 
 
 def _add_column(parts: list[bytes], ends_number: int, items: Sequence[bytes | None]) -> None:
-    """Add the fields for the ends of the items, the items, and the indexes of those that are null.
-    Their numbers follow each other."""
+    """Add three consecutive fields: the items' end positions, the items, and the null indexes."""
     nulls: list[int] = []
     try:
         data = b"".join(items)  # type: ignore[arg-type]
@@ -135,7 +134,7 @@ def parse_records(payload: bytes, count: int) -> Any:
     for name in ("null_keys", "null_values"):
         nulls = getattr(records, name)
         if len(nulls) % 4 or len(nulls) > width:
-            raise CorruptRecordsError(f"{name} does not fit {count} records")
+            raise CorruptRecordsError(f"{name} does not match a batch of {count} records")
     for name in ("timestamp_deltas_ms", "offset_deltas"):
         if len(getattr(records, name)) not in (0, width):
             raise CorruptRecordsError(f"{name} does not have {count} entries")
@@ -158,27 +157,29 @@ def _misses_something(records: Any, payload: bytes) -> bool:
 def _check_ends(name: str, ends: bytes, data: bytes, width: int) -> None:
     if not ends:
         if data:
-            raise CorruptRecordsError(f"{name}s without their ends")
+            raise CorruptRecordsError(f"the {name}s have no end positions")
         return
     if len(ends) != width:
-        raise CorruptRecordsError(f"{len(ends) // 4} {name} ends for {width // 4} records")
+        raise CorruptRecordsError(f"{len(ends) // 4} {name} end positions for {width // 4} records")
     if int.from_bytes(ends[-4:], "little") != len(data):
-        raise CorruptRecordsError(f"{name} ends do not fit a buffer of {len(data)} bytes")
+        raise CorruptRecordsError(
+            f"{name} end positions do not match a buffer of {len(data)} bytes"
+        )
 
 
 def _check_headers(headers: Any, width: int) -> None:
     if len(headers.record_ends) != width:
-        raise CorruptRecordsError("header counts do not fit the number of records")
+        raise CorruptRecordsError("header counts do not match the number of records")
     total = 4 * int.from_bytes(headers.record_ends[-4:], "little")
     if total == 0 and (headers.name_ends or headers.value_ends or headers.names or headers.values):
-        raise CorruptRecordsError("headers beyond the counts")
+        raise CorruptRecordsError("there are more headers than the header counts declare")
     if total:
         for name, data in (("name", headers.names), ("value", headers.values)):
             ends = getattr(headers, f"{name}_ends")
             if len(ends) != total or int.from_bytes(ends[-4:], "little") != len(data):
-                raise CorruptRecordsError(f"header {name}s do not fit their ends")
+                raise CorruptRecordsError(f"header {name}s do not match their end positions")
     if len(headers.null_values) % 4 or len(headers.null_values) > total:
-        raise CorruptRecordsError("null headers do not fit the headers")
+        raise CorruptRecordsError("null header values do not match the headers")
 
 
 def decode_records(payload: bytes, count: int, *, name_errors: str = "replace") -> Columns:
@@ -221,7 +222,7 @@ def _slices(ends_column: bytes, data: bytes, make: Callable[[bytes], Any]) -> It
     begin = 0
     for end in ends:
         if end < begin:
-            raise CorruptRecordsError("ends do not ascend")
+            raise CorruptRecordsError("end positions are not in ascending order")
         out.append(data[begin:end])
         begin = end
     return out if make is bytes else map(make, out)
@@ -230,7 +231,7 @@ def _slices(ends_column: bytes, data: bytes, make: Callable[[bytes], Any]) -> It
 def _set_nulls(items: list[bytes | None], nulls: bytes) -> None:
     for index in memoryview(nulls).cast("I").tolist() if nulls else ():
         if index >= len(items) or items[index]:
-            raise CorruptRecordsError("a null is out of range or has a length")
+            raise CorruptRecordsError("a null index is out of range, or its entry is not empty")
         items[index] = None
 
 
@@ -244,7 +245,7 @@ def _take_headers(headers: Any, name_errors: str) -> list[tuple[tuple[str, bytes
     begin = 0
     for end in memoryview(headers.record_ends).cast("I").tolist():
         if end < begin or end > len(names):
-            raise CorruptRecordsError("header counts do not ascend")
+            raise CorruptRecordsError("header counts are not in ascending order")
         out.append(
             tuple(zip(names[begin:end], values[begin:end], strict=True))
             if end > begin

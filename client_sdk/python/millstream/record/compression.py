@@ -51,7 +51,7 @@ def _cramjam(codec: str) -> Any:
         import cramjam
     except ImportError:
         raise UnsupportedCodecError(
-            f"{codec} needs: pip install 'millstream[compression]'"
+            f"{codec} needs an extra package: pip install 'millstream[compression]'"
         ) from None
     return getattr(cramjam, codec)
 
@@ -63,7 +63,9 @@ def _zstd() -> Any:
         else:
             from backports import zstd
     except ImportError:
-        raise UnsupportedCodecError("zstd needs: pip install 'millstream[compression]'") from None
+        raise UnsupportedCodecError(
+            "zstd needs an extra package: pip install 'millstream[compression]'"
+        ) from None
     return zstd
 
 
@@ -137,7 +139,7 @@ def _lz4_frames(data: bytes) -> Iterator[bytes]:
     except (StructError, IndexError):
         position = len(data) + 1
     if position != len(data) or not data:
-        raise DecompressionError("lz4: the payload is cut off")
+        raise DecompressionError("lz4: the payload is truncated")
 
 
 def _decompress_lz4(data: bytes, bytes_max: int) -> bytes:
@@ -186,7 +188,7 @@ def _decompress_gzip(data: bytes, bytes_max: int) -> bytes:
             while not decompressor.eof:
                 step = data[position : position + _GZIP_STEP_BYTES]
                 if not step:
-                    raise DecompressionError("gzip: the payload is cut off")
+                    raise DecompressionError("gzip: the payload is truncated")
                 # 0 would mean: without a limit.
                 out += decompressor.decompress(step, bytes_max - len(out) + 1)
                 if len(out) > bytes_max:
@@ -210,5 +212,5 @@ def _decompress_zstd(data: bytes, bytes_max: int) -> bytes:
     if len(out) > bytes_max:
         raise PayloadTooLargeError(f"zstd: larger than {bytes_max} bytes")
     if not decompressor.eof or decompressor.unused_data:
-        raise DecompressionError("zstd: cut off, or followed by other data")
+        raise DecompressionError("zstd: the payload is truncated, or is followed by other data")
     return out

@@ -68,9 +68,9 @@ def encode_varint(value: int) -> bytes:
 
 
 def decode_varint(data: bytes | memoryview, position: int, end: int) -> tuple[int, int]:
-    """Read a varint of at most 5 bytes; returns (value, position after it).
+    """Read a varint of at most 5 bytes, and return its value and the position after it.
 
-    Raises ValueError if it is cut off, longer than 5 bytes or not the shortest form.
+    Raises ValueError if it is truncated, longer than 5 bytes or not in its shortest form.
     """
     value = shift = 0
     for index in range(position, min(end, position + 5)):
@@ -81,4 +81,4 @@ def decode_varint(data: bytes | memoryview, position: int, end: int) -> tuple[in
                 raise ValueError("varint is not in its shortest form")
             return value, index + 1
         shift += 7
-    raise ValueError("varint is cut off or too long")
+    raise ValueError("varint is truncated or too long")

@@ -1,4 +1,4 @@
-"""Real clusters inside the process of a test, for programs that use Millstream.
+"""In-process clusters for testing programs that use Millstream.
 
 ::
 
@@ -7,8 +7,8 @@
     with Cluster() as cluster:
         ...  # clients with bootstrap_servers=cluster.bootstrap_servers
 
-pytest has the fixture ``millstream_cluster``; ``@pytest.mark.millstream(brokers=3)`` passes
-arguments. Needs ``pip install 'millstream[server]'``.
+With pytest, use the ``millstream_cluster`` fixture, and pass arguments to it with
+``@pytest.mark.millstream(brokers=3)``. Requires ``pip install 'millstream[server]'``.
 """
 
 from typing import TYPE_CHECKING, Any

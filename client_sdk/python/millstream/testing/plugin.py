@@ -1,4 +1,4 @@
-"""The plugin of pytest: the fixture ``millstream_cluster``."""
+"""The pytest plugin that provides the ``millstream_cluster`` fixture."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -14,7 +14,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.fixture
 def millstream_cluster(request: pytest.FixtureRequest) -> Iterator[Any]:
-    """A new ``millstream.testing.Cluster`` for the test."""
+    """Start a new ``millstream.testing.Cluster`` for the test."""
     from millstream.testing import Cluster
 
     marker = request.node.get_closest_marker("millstream")

@@ -60,7 +60,7 @@ def test_text_becomes_the_keys_type(key: str, value: object, want: object) -> No
     [
         ("lingerms", 1, "did you mean linger.ms"),
         ("bootstrap.server", "a:1", "did you mean bootstrap.servers"),
-        ("quite.unlike", 1, "unknown configuration key"),
+        ("quite.unlike", 1, "unknown setting"),
         ("sasl.mechanism", "PLAIN", "there is no SASL"),
         ("transactional.id", "t", "no transactions"),
         ("transaction.timeout.ms", 1, "no transactions"),
@@ -68,8 +68,8 @@ def test_text_becomes_the_keys_type(key: str, value: object, want: object) -> No
         ("ssl.truststore.location", "x", "PEM"),
         ("statistics.interval.ms", 1, "not supported"),
         ("linger.ms", "soon", "must be a number"),
-        ("batch.size", 1.5, "whole number"),
-        ("batch.size", True, "whole number"),
+        ("batch.size", 1.5, "an integer"),
+        ("batch.size", True, "an integer"),
         ("batch.size", 0, "at least 1"),
         ("linger.ms", "inf", "at least"),
         ("linger.ms", "nan", "at least"),
@@ -81,7 +81,7 @@ def test_text_becomes_the_keys_type(key: str, value: object, want: object) -> No
         ("bootstrap.servers", "http://127.0.0.1:9092", "leave out the scheme http://"),
         ("bootstrap.servers", "::1:9092", "write IPv6 as"),
         ("bootstrap.servers", "", "at least one"),
-        ("client.id", 5, "must be text"),
+        ("client.id", 5, "must be a string"),
         ("key.serializer", "utf-8", "callable"),
         ("ssl.ca.location", "x.pem", "security.protocol=SSL"),
         ("acks", 1, None),
@@ -121,8 +121,8 @@ def test_another_clients_key_is_left_out_of_a_mapping_but_refused_as_keyword(
 ) -> None:
     with caplog.at_level(logging.WARNING, "millstream"):
         ProducerConfig.resolve({"group.id": "g"})
-    assert "ignoring group.id: it is a key of the consumer" in caplog.text
-    with pytest.raises(InvalidConfigError, match="is a key of the consumer"):
+    assert "ignoring group.id: it is a setting of the consumer" in caplog.text
+    with pytest.raises(InvalidConfigError, match="is a setting of the consumer"):
         ProducerConfig.resolve(group_id="g")
 
 

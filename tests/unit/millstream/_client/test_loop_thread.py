@@ -112,7 +112,7 @@ def test_the_loop_does_not_wait_for_itself(loop: LoopThread) -> None:
         assert loop.call(lambda: "at once") == "at once"
         return loop.run(name_of_thread())
 
-    with pytest.raises(InvalidRequestError, match="cannot wait in its own"):
+    with pytest.raises(InvalidRequestError, match="cannot be called from its own"):
         loop.run(misuse())
 
 
@@ -168,7 +168,7 @@ def test_a_function_may_use_what_belongs_to_the_loop_while_that_stands_still(
 
     def use() -> str:
         assert loop.call(lambda: threading.current_thread().name) == main
-        with pytest.raises(InvalidRequestError, match="cannot wait"):
+        with pytest.raises(InvalidRequestError, match="cannot be called from"):
             loop.run(name_of_thread())
         return threading.current_thread().name
 

@@ -104,5 +104,5 @@ async def test_numbers_are_no_values() -> None:
     numpy = pytest.importorskip("numpy")
     with Cluster() as cluster:
         async with AsyncProducer(bootstrap_servers=cluster.bootstrap_servers) as producer:
-            with pytest.raises(InvalidRequestError, match="must be bytes, text or None"):
+            with pytest.raises(InvalidRequestError, match="must be bytes, str or None"):
                 await producer.send_many("logs", numpy.array([1, 2]))

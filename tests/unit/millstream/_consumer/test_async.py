@@ -261,7 +261,7 @@ async def test_a_batch_of_a_newer_version_is_no_damage_but_stops_the_reader() ->
         values = [b"v"] * (following - base)
         log.batches[1] = (base, following, stored_batch(values, base_offset=base, attributes=0x40))
         assert [record.offset for record in await read(reader, 5)] == [0, 1, 2, 3, 4]
-        with pytest.raises(UnsupportedError, match="update to read this"):
+        with pytest.raises(UnsupportedError, match="upgrade to read this"):
             await reader.getone()
 
 

@@ -140,7 +140,7 @@ def test_headers_nulls_text_and_buffers_arrive_as_they_were_meant() -> None:
         ({"key": 5}, "key_serializer"),
         ({"headers": [("a",)]}, "headers"),
         ({"headers": 5}, "headers"),
-        ({"headers": {5: b""}}, "must be text"),
+        ({"headers": {5: b""}}, "must be a string"),
         ({"headers": {"a": 5}}, "header"),
     ],
 )

@@ -58,6 +58,6 @@ def test_by_default_keys_go_where_all_writers_of_the_topic_put_them() -> None:
 def test_a_key_is_not_put_anywhere_when_the_way_of_the_topic_is_not_known() -> None:
     newer = topic_from_proto(pb.Topic.FromString(b"\x0a\x04logs\x30\x63"))
     assert newer.key_partitioner == 99
-    with pytest.raises(UnsupportedError, match=r"'logs'.*update the client"):
+    with pytest.raises(UnsupportedError, match=r"'logs'.*upgrade the client"):
         partitioner_of("consistent_random", newer)
     assert partitioner_of("murmur2_random", newer) is murmur2_random

@@ -133,7 +133,7 @@ def test_old_lines_for_another_destination_are_reported(tmp_path, capsys):
     trouble = Trouble()
     assert _drain(tmp_path, trouble=trouble) == []
     trouble.report()
-    assert "waits for a handler for topic 'audit' at b:9092" in capsys.readouterr().err
+    assert "kept until a handler for topic 'audit' at b:9092" in capsys.readouterr().err
 
 
 def test_lines_of_a_running_process_are_not_adopted_and_delivered_ones_are_not_repeated(tmp_path):

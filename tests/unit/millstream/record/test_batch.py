@@ -152,7 +152,7 @@ def test_varints(value: int) -> None:
     data = encode_varint(value)
     assert decode_varint(data + b"\xff", 0, len(data) + 1) == (value, len(data))
     assert frame_prefix(value) == b"\x7a" + data
-    with pytest.raises(ValueError, match="cut off"):
+    with pytest.raises(ValueError, match="truncated"):
         decode_varint(data, 0, len(data) - 1)
 
 

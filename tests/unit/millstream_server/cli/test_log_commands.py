@@ -120,7 +120,7 @@ def test_verify_reports_where_the_damage_is(tmp_path: Path, capsys: pytest.Captu
     assert main(["log", "verify", str(path)]) == 1
     captured = capsys.readouterr()
     position = len(segment()) - len(stored(3, [b"d", b"\xff"]))
-    assert f"at byte {position}: batch is cut off" in captured.err
+    assert f"at byte {position}: batch is truncated" in captured.err
     assert "1 of 1 files are damaged" in captured.err
 
 
