@@ -13,6 +13,8 @@ from millstream_server.coordinator.groups.handlers.added_partitions import (
 from millstream_server.coordinator.groups.handlers.classic_membership import ClassicMembership
 from millstream_server.coordinator.groups.handlers.classic_rebalancing import ClassicRebalancer
 from millstream_server.coordinator.groups.handlers.group_requests import GroupRequests
+from millstream_server.coordinator.groups.handlers.kafka_descriptions import KafkaDescriptions
+from millstream_server.coordinator.groups.handlers.kafka_requests import KafkaRequests
 from millstream_server.coordinator.groups.handlers.membership import Membership
 from millstream_server.coordinator.groups.handlers.offset_requests import OffsetRequests
 from millstream_server.coordinator.groups.handlers.polling_membership import PollingMembership
@@ -74,6 +76,15 @@ class GroupShard:
         )
         self.offsets = OffsetRequests(self.state, self.membership, self._rebalancer, config)
         self.groups = GroupRequests(self.state, self._rebalancer)
+        self.kafka = KafkaRequests(
+            self.state,
+            self._rebalancer,
+            classic=self.classic,
+            polling=self.polling,
+            offsets=self.offsets,
+            groups=self.groups,
+        )
+        self.kafka_descriptions = KafkaDescriptions(self.groups, self._rebalancer)
 
     @property
     def topics(self) -> TopicIndex:

@@ -118,8 +118,9 @@ class ShardRuntime:
         try:
             result = handler(self.core, self._now())
         except ServiceError as error:
-            failure = error.with_traceback(None)
-            self._outbox.put(Result(None), lambda lost: done(None, lost or failure))
+            # The error may depend on earlier records, so it waits for them like a reply.
+            self._outbox.put(Result(None), partial(_reject, error.with_traceback(None), done))
+            self._arm()
             return
         except Exception as bug:  # noqa: BLE001 - the state cannot be trusted any more
             done(None, ServiceError(Reason.INTERNAL, f"{type(bug).__name__}: {bug}"))
@@ -311,8 +312,8 @@ class ShardRuntime:
         for push in result.pushes:
             self._deliver(push)
         for ticket, reply in result.answers:
-            if ticket in self._held:
-                self._held[ticket](reply, None)
+            if (held := self._held.get(ticket)) is not None:
+                held(reply, reply if isinstance(reply, ServiceError) else None)
 
     def _deliver(self, push: Push) -> None:
         stream = self.streams.get(push.stream)
@@ -350,6 +351,10 @@ class ShardRuntime:
             self._fail(bug)
             return
         self._arm()
+
+
+def _reject(error: ServiceError, done: Done, write_error: ServiceError | None) -> None:
+    done(None, write_error or error)
 
 
 def _settle(future: asyncio.Future[T], reply: T, error: ServiceError | None) -> None:

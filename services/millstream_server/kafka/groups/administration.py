@@ -1,20 +1,17 @@
-"""ListGroups, DescribeGroups, ConsumerGroupDescribe and DeleteGroups."""
-
-from functools import partial
+"""Translates ListGroups, DescribeGroups, ConsumerGroupDescribe and DeleteGroups."""
 
 from millstream.v1 import group_coordinator_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.coordinator.groups.group_shard import GroupShard
-from millstream_server.coordinator.groups.handlers.group_requests import GroupSummary, classic_type
-from millstream_server.coordinator.groups.state.changes import Moment, Result
+from millstream_server.coordinator.groups.handlers.group_requests import GroupSummary
+from millstream_server.coordinator.groups.handlers.kafka_descriptions import (
+    ClassicGroupDescription,
+    ConsumerGroupDescription,
+    TopicAssignment,
+)
 from millstream_server.coordinator.groups.state.consumer_protocol import (
     CONSUMER,
-    encode_assignment,
-    encode_subscription,
 )
-from millstream_server.coordinator.groups.state.group import Group, GroupState
-from millstream_server.coordinator.groups.state.records import Partitions, by_topic
-from millstream_server.coordinator.groups.state.topics import TopicIndex
+from millstream_server.coordinator.groups.state.group import GroupState
 from millstream_server.kafka.groups.errors import code_for
 from millstream_server.kafka.groups.local_groups import LocalGroups, each
 from millstream_server.kafka.protocol.messages import consumer_group_describe as consumer
@@ -36,7 +33,7 @@ _CLASSIC_STATES = _STATES | {
     GroupState.ASSIGNING: "PreparingRebalance",
     GroupState.RECONCILING: "CompletingRebalance",
 }
-# Bits of Kafka's READ, DELETE and DESCRIBE: whoever can connect may do all of it.
+# The bits of Kafka's READ, DELETE and DESCRIBE operations, which every client may perform.
 _OPERATIONS = 1 << 3 | 1 << 6 | 1 << 8
 _CONSUMER_MEMBER = 1
 
@@ -44,11 +41,11 @@ _CONSUMER_MEMBER = 1
 async def list_groups(
     groups: LocalGroups, request: ListGroupsRequest, call: Call
 ) -> ListGroupsResponse:
-    """The groups of this node; clients ask all nodes."""
+    """List the groups of this node. Clients send the request to every node."""
     try:
         summaries = await groups.summaries()
-    except ServiceError as refusal:
-        return ListGroupsResponse(error_code=code_for(refusal))
+    except ServiceError as error:
+        return ListGroupsResponse(error_code=code_for(error))
     states = {name.strip().lower() for name in request.states_filter}
     types = {name.strip().lower() for name in request.types_filter}
     return ListGroupsResponse(
@@ -74,19 +71,21 @@ def _listed(group: GroupSummary) -> ListedGroup:
 async def describe(
     groups: LocalGroups, request: classic.DescribeGroupsRequest, call: Call
 ) -> classic.DescribeGroupsResponse:
-    """Kafka describes only classic groups here. Many tools know no other request, so the other
-    groups are shown as if they were classic ones."""
+    """Describe groups of either type in the terms of the classic protocol."""
 
     async def answer(group_id: str) -> classic.DescribedGroup:
         try:
-            found = await groups.call(
-                group_id, partial(_as_classic_group, group_id), allow_empty_id=True
+            group = await groups.call(
+                group_id,
+                lambda core, _: core.kafka_descriptions.classic_group(group_id),
+                allow_empty_id=True,
             )
-        except ServiceError as refusal:
-            unknown = refusal.reason == Reason.UNKNOWN_GROUP
+            found = _classic_group(group_id, group)
+        except ServiceError as error:
+            unknown = error.reason == Reason.UNKNOWN_GROUP
             found = classic.DescribedGroup(group_id=group_id, group_state="Dead" if unknown else "")
             if not unknown or call.version >= 6:
-                found.error_code, found.error_message = code_for(refusal), refusal.message
+                found.error_code, found.error_message = code_for(error), error.message
         if request.include_authorized_operations and not found.error_code:
             found.authorized_operations = _OPERATIONS
         return found
@@ -94,62 +93,41 @@ async def describe(
     return classic.DescribeGroupsResponse(groups=await each(answer, dict.fromkeys(request.groups)))
 
 
-def _as_classic_group(
-    group_id: str, core: GroupShard, now: Moment
-) -> Result[classic.DescribedGroup]:
-    group = core.groups.known(group_id)
-    protocol_type = classic_type(group)
-    return Result(
-        classic.DescribedGroup(
-            group_id=group_id,
-            group_state=_CLASSIC_STATES[group.state],
-            protocol_type=CONSUMER if protocol_type is None else protocol_type,
-            protocol_data=group.assignor if group.state is GroupState.STABLE else "",
-            members=[
-                _as_classic_member(group, member_id, core.topics)
-                for member_id in sorted((*group.members, *group.classic_members))
-            ],
-        )
-    )
-
-
-def _as_classic_member(
-    group: Group, member_id: str, topics: TopicIndex
-) -> classic.DescribedGroupMember:
-    subscription = assignment = b""
-    if member := group.classic_members.get(member_id):
-        metadata = member.metadata
-        if group.state is GroupState.STABLE:
-            subscription = member.offer(group.assignor)
-            assignment = group.classic_assignments.get(member_id, b"")
-    else:
-        metadata = group.members[member_id]
-        matched = (topics.by_id[one].name for one in topics.subscribed(metadata))
-        subscription = encode_subscription(sorted({*metadata.topics, *matched}))
-        owned = _assignment(group.current(member_id).assigned, topics).topic_partitions
-        assignment = encode_assignment({one.topic_name: one.partitions for one in owned})
-    return classic.DescribedGroupMember(
-        member_id=member_id,
-        group_instance_id=metadata.instance_id or None,
-        client_id=metadata.client_id,
-        client_host=f"/{metadata.client_host}",
-        member_metadata=subscription,
-        member_assignment=assignment,
+def _classic_group(group_id: str, group: ClassicGroupDescription) -> classic.DescribedGroup:
+    return classic.DescribedGroup(
+        group_id=group_id,
+        group_state=_CLASSIC_STATES[group.state],
+        protocol_type=group.protocol_type,
+        protocol_data=group.protocol,
+        members=[
+            classic.DescribedGroupMember(
+                member_id=member.member_id,
+                group_instance_id=member.metadata.instance_id or None,
+                client_id=member.metadata.client_id,
+                client_host=f"/{member.metadata.client_host}",
+                member_metadata=member.subscription,
+                member_assignment=member.assignment,
+            )
+            for member in group.members
+        ],
     )
 
 
 async def describe_consumers(
     groups: LocalGroups, request: consumer.ConsumerGroupDescribeRequest, call: Call
 ) -> consumer.ConsumerGroupDescribeResponse:
-    """A classic group is not found here, which makes clients ask with DescribeGroups."""
+    """Describe consumer groups in the terms of KIP-848."""
 
     async def answer(group_id: str) -> consumer.DescribedGroup:
         try:
-            found = await groups.call(group_id, partial(_consumer_group, group_id))
-        except ServiceError as refusal:
-            return consumer.DescribedGroup(
-                group_id=group_id, error_code=code_for(refusal), error_message=refusal.message
+            group = await groups.call(
+                group_id, lambda core, _: core.kafka_descriptions.consumer_group(group_id)
             )
+        except ServiceError as error:
+            return consumer.DescribedGroup(
+                group_id=group_id, error_code=code_for(error), error_message=error.message
+            )
+        found = _consumer_group(group_id, group)
         if request.include_authorized_operations:
             found.authorized_operations = _OPERATIONS
         return found
@@ -158,48 +136,39 @@ async def describe_consumers(
     return consumer.ConsumerGroupDescribeResponse(groups=described)
 
 
-def _consumer_group(
-    group_id: str, core: GroupShard, now: Moment
-) -> Result[consumer.DescribedGroup]:
-    group = core.groups.known(group_id)
-    if classic_type(group) is not None:
-        raise ServiceError(Reason.UNKNOWN_GROUP, f"group {group_id!r} is a classic group")
-    members = [
-        consumer.Member(
-            member_id=member_id,
-            instance_id=member.instance_id or None,
-            rack_id=member.rack or None,
-            member_epoch=-2
-            if group.current(member_id).away
-            else group.current(member_id).member_epoch,
-            client_id=member.client_id,
-            client_host=f"/{member.client_host}",
-            subscribed_topic_names=member.topics,
-            subscribed_topic_regex=member.topic_pattern or None,
-            assignment=_assignment(group.current(member_id).assigned, core.topics),
-            target_assignment=_assignment(group.target(member_id), core.topics),
-            member_type=_CONSUMER_MEMBER,
-        )
-        for member_id, member in sorted(group.members.items())
-    ]
-    return Result(
-        consumer.DescribedGroup(
-            group_id=group_id,
-            group_state=_STATES[group.state],
-            group_epoch=group.group_epoch,
-            assignment_epoch=group.target_epoch,
-            assignor_name=group.assignor,
-            members=members,
-        )
+def _consumer_group(group_id: str, group: ConsumerGroupDescription) -> consumer.DescribedGroup:
+    return consumer.DescribedGroup(
+        group_id=group_id,
+        group_state=_STATES[group.state],
+        group_epoch=group.group_epoch,
+        assignment_epoch=group.target_epoch,
+        assignor_name=group.assignor,
+        members=[
+            consumer.Member(
+                member_id=member.member_id,
+                instance_id=member.metadata.instance_id or None,
+                rack_id=member.metadata.rack or None,
+                member_epoch=member.member_epoch,
+                client_id=member.metadata.client_id,
+                client_host=f"/{member.metadata.client_host}",
+                subscribed_topic_names=member.metadata.topics,
+                subscribed_topic_regex=member.metadata.topic_pattern or None,
+                assignment=_assignment(member.assigned),
+                target_assignment=_assignment(member.target),
+                member_type=_CONSUMER_MEMBER,
+            )
+            for member in group.members
+        ],
     )
 
 
-def _assignment(partitions: Partitions, topics: TopicIndex) -> consumer.Assignment:
+def _assignment(partitions: TopicAssignment) -> consumer.Assignment:
     return consumer.Assignment(
         topic_partitions=[
-            consumer.TopicPartitions(topic_id=topic_id, topic_name=topic.name, partitions=numbers)
-            for topic_id, numbers in by_topic(partitions).items()
-            if (topic := topics.by_id.get(topic_id))
+            consumer.TopicPartitions(
+                topic_id=topic.topic_id, topic_name=topic.name, partitions=numbers
+            )
+            for topic, numbers in partitions
         ]
     )
 
@@ -220,8 +189,8 @@ async def delete(
                 call,
                 allow_empty_id=True,
             )
-        except ServiceError as refusal:
-            return DeletableGroupResult(group_id=group_id, error_code=code_for(refusal))
+        except ServiceError as error:
+            return DeletableGroupResult(group_id=group_id, error_code=code_for(error))
         return DeletableGroupResult(group_id=group_id)
 
     return DeleteGroupsResponse(results=await each(answer, dict.fromkeys(request.groups_names)))

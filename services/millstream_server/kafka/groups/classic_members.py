@@ -1,15 +1,13 @@
-"""JoinGroup, SyncGroup, Heartbeat and LeaveGroup."""
+"""Translates JoinGroup, SyncGroup, Heartbeat and LeaveGroup."""
 
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.kafka_error_codes import ErrorCode
-from millstream_server.coordinator.groups.group_shard import GroupShard
 from millstream_server.coordinator.groups.handlers.classic_membership import (
     ClassicJoin,
     IdGiven,
     Sender,
 )
 from millstream_server.coordinator.groups.handlers.classic_rebalancing import Joined, Synced
-from millstream_server.coordinator.groups.state.changes import AssignmentReason, Moment, Result
 from millstream_server.coordinator.groups.state.records import ClassicMember, MemberMetadata
 from millstream_server.kafka.groups.errors import code_for
 from millstream_server.kafka.groups.local_groups import LocalGroups, each
@@ -28,12 +26,12 @@ from millstream_server.kafka.protocol.messages.leave_group import (
 from millstream_server.kafka.protocol.messages.sync_group import SyncGroupRequest, SyncGroupResponse
 from millstream_server.kafka.protocol.route import Call
 
-# What a response that names several members says beside each; anything else is about them all.
+# The codes that LeaveGroup reports per member. Any other code also fails the whole request.
 _ABOUT_ONE_MEMBER = (ErrorCode.NONE, ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.FENCED_INSTANCE_ID)
 
 
 async def join(groups: LocalGroups, request: JoinGroupRequest, call: Call) -> JoinGroupResponse:
-    """Answered when the next generation has begun."""
+    """Add a member to a group, and respond when the next generation has begun."""
     member = ClassicMember(
         MemberMetadata(
             instance_id=request.group_instance_id or "",
@@ -57,9 +55,9 @@ async def join(groups: LocalGroups, request: JoinGroupRequest, call: Call) -> Jo
             request.group_id,
             lambda ticket: lambda core, now: core.classic.join(checked, ticket, now),
         )
-    except ServiceError as refusal:
-        groups.refusals.tell(refusal, request.group_id, call)
-        return _not_joined(code_for(refusal), request.member_id, call)
+    except ServiceError as error:
+        groups.rejections.report(error, request.group_id, call)
+        return _not_joined(code_for(error), request.member_id, call)
     if isinstance(reply, IdGiven):
         return _not_joined(ErrorCode.MEMBER_ID_REQUIRED, reply.member_id, call)
     return JoinGroupResponse(
@@ -79,7 +77,7 @@ async def join(groups: LocalGroups, request: JoinGroupRequest, call: Call) -> Jo
 
 
 async def sync(groups: LocalGroups, request: SyncGroupRequest, call: Call) -> SyncGroupResponse:
-    """Answered when the leader's assignments are stored."""
+    """Return a member's assignment once the leader's assignments are stored."""
     assignments = {one.member_id: bytes(one.assignment) for one in request.assignments}
     try:
         reply: Synced = await groups.hold(
@@ -95,9 +93,9 @@ async def sync(groups: LocalGroups, request: SyncGroupRequest, call: Call) -> Sy
                 )
             ),
         )
-    except ServiceError as refusal:
-        groups.refusals.tell(refusal, request.group_id, call)
-        return SyncGroupResponse(error_code=_code_without_loading(refusal))
+    except ServiceError as error:
+        groups.rejections.report(error, request.group_id, call)
+        return SyncGroupResponse(error_code=_code_without_loading(error))
     return SyncGroupResponse(
         protocol_type=reply.protocol_type, protocol_name=reply.protocol, assignment=reply.assignment
     )
@@ -106,37 +104,33 @@ async def sync(groups: LocalGroups, request: SyncGroupRequest, call: Call) -> Sy
 async def heartbeat(
     groups: LocalGroups, request: HeartbeatRequest, call: Call
 ) -> HeartbeatResponse:
-    """This is how members learn of a rebalance."""
+    """Renew a member's session. The error code notifies the member of a rebalance."""
     try:
         must_join = await groups.call(
             request.group_id,
             lambda core, now: core.classic.heartbeat(_sender(request), now),
             essential=True,
         )
-    except ServiceError as refusal:
-        return HeartbeatResponse(error_code=_code_without_loading(refusal))
+    except ServiceError as error:
+        return HeartbeatResponse(error_code=_code_without_loading(error))
     return HeartbeatResponse(error_code=ErrorCode.REBALANCE_IN_PROGRESS if must_join else 0)
 
 
 async def leave(groups: LocalGroups, request: LeaveGroupRequest, call: Call) -> LeaveGroupResponse:
-    """Tools remove members this way too, also from groups that are not classic ones."""
+    """Remove members from a group of either type."""
 
     async def remove(member: MemberIdentity) -> MemberResponse:
         who = request.group_id, member.member_id, member.group_instance_id or ""
-
-        def handler(core: GroupShard, now: Moment) -> Result[None]:
-            group = core.state.group(request.group_id)
-            if group is not None and group.members:
-                return core.polling.leave(*who, now, temporary=False)
-            return core.classic.leave(*who, now, _reason_to_leave(member))
-
+        reason = member.reason or ""
         answer = MemberResponse(
             member_id=member.member_id, group_instance_id=member.group_instance_id
         )
         try:
-            await groups.call(request.group_id, handler)
-        except ServiceError as refusal:
-            answer.error_code = code_for(refusal)
+            await groups.call(
+                request.group_id, lambda core, now: core.kafka.leave(*who, reason, now)
+            )
+        except ServiceError as error:
+            answer.error_code = code_for(error)
         return answer
 
     if call.version < 3:
@@ -145,14 +139,6 @@ async def leave(groups: LocalGroups, request: LeaveGroupRequest, call: Call) -> 
     members = await each(remove, request.members)
     failures = (one.error_code for one in members if one.error_code not in _ABOUT_ONE_MEMBER)
     return LeaveGroupResponse(error_code=next(failures, 0), members=members)
-
-
-def _reason_to_leave(member: MemberIdentity) -> AssignmentReason:
-    """Since KIP-800 a client may give its reason as free text. Java's is "consumer poll timeout has
-    expired."."""
-    text = (member.reason or "").lower()
-    overdue = "poll timeout" in text or "max.poll.interval" in text
-    return AssignmentReason.POLL_INTERVAL_EXCEEDED if overdue else AssignmentReason.MEMBER_LEFT
 
 
 def _not_joined(code: ErrorCode, member_id: str, call: Call) -> JoinGroupResponse:
@@ -165,8 +151,9 @@ def _sender(request: SyncGroupRequest | HeartbeatRequest) -> Sender:
     return Sender(request.group_id, request.member_id, request.generation_id, instance_id)
 
 
-def _code_without_loading(refusal: ServiceError) -> ErrorCode:
-    """Kafka never tells syncs and heartbeats that it is loading, and clients take that as fatal."""
-    code = code_for(refusal)
+def _code_without_loading(error: ServiceError) -> ErrorCode:
+    """Avoid COORDINATOR_LOAD_IN_PROGRESS. Kafka never returns it for SyncGroup and Heartbeat,
+    so clients treat it as fatal."""
+    code = code_for(error)
     loading = code is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
     return ErrorCode.COORDINATOR_NOT_AVAILABLE if loading else code

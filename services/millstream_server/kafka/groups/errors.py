@@ -1,4 +1,4 @@
-"""The error codes of requests about groups, and the log of what clients are not told in words."""
+"""Maps the coordinator's errors to Kafka's error codes, and logs rejected members."""
 
 import asyncio
 
@@ -12,11 +12,11 @@ from millstream_server.kafka.protocol.route import Call
 _log = structlog.get_logger()
 
 _CODES = {
-    # Members give up after the codes that producers get for these.
+    # Consumers treat the default codes of these reasons as fatal.
     Reason.THROTTLED: ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,
     Reason.UNAVAILABLE: ErrorCode.NOT_COORDINATOR,
 }
-# Refusals that do not pass by themselves.
+# Errors that a retry does not resolve.
 _LASTING = frozenset(
     {
         Reason.GROUP_FULL,
@@ -32,30 +32,30 @@ _QUIET_S = 60
 _LINES_MAX = 100
 
 
-def code_for(refusal: ServiceError) -> ErrorCode:
-    """The code with which a refusal is answered."""
-    return _CODES.get(refusal.reason) or refusal.reason.kafka_code
+def code_for(error: ServiceError) -> ErrorCode:
+    """Return the error code for the response to a group request."""
+    return _CODES.get(error.reason) or error.reason.kafka_code
 
 
-class RefusalLog:
-    """Refused members keep trying, so each reason is told once a minute for a group."""
+class RejectionLog:
+    """Logs each reason at most once a minute per group, because rejected members keep retrying."""
 
     def __init__(self) -> None:
-        self._told: set[tuple[str, str]] = set()
+        self._logged: set[tuple[str, str]] = set()
         self._until_s = 0.0
 
-    def tell(self, refusal: ServiceError, group_id: str, call: Call) -> None:
-        """Say why a member was refused, if somebody has to do something about it."""
+    def report(self, error: ServiceError, group_id: str, call: Call) -> None:
+        """Log why a member was rejected, if the error needs the attention of an operator."""
         now_s = asyncio.get_running_loop().time()
         if now_s >= self._until_s:
-            self._told, self._until_s = set(), now_s + _QUIET_S
-        line = shortened(group_id), refusal.reason
-        if refusal.reason not in _LASTING or line in self._told or len(self._told) >= _LINES_MAX:
+            self._logged, self._until_s = set(), now_s + _QUIET_S
+        line = shortened(group_id), error.reason
+        if error.reason not in _LASTING or line in self._logged or len(self._logged) >= _LINES_MAX:
             return
-        self._told.add(line)
+        self._logged.add(line)
         _log.warning(
             "refused a Kafka client as member of a group",
-            reason=refusal.message,
+            reason=error.message,
             group=shortened(group_id),
             client_id=shortened(call.client_id),
             host=call.host,

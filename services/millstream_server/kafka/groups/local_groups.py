@@ -1,6 +1,7 @@
-"""Runs handlers on the shard of a group, and waits a little for a shard that is being taken over.
+"""Runs handlers on the shard of a group, and waits briefly for a shard that is loading.
 
-Kafka's clients pause for up to seconds after an error, while a take-over needs a fraction of one.
+Kafka's clients back off for up to several seconds after an error, while a failover takes a fraction
+of a second.
 """
 
 import asyncio
@@ -15,20 +16,19 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.cluster.topic_lookup import NamedPartitions
 from millstream_server.coordinator.app import CoordinatorApp
-from millstream_server.coordinator.groups.group_shard import GroupShard
 from millstream_server.coordinator.groups.handlers.admission import Admission
 from millstream_server.coordinator.groups.handlers.group_requests import GroupSummary
-from millstream_server.coordinator.groups.state.changes import Moment, Result
 from millstream_server.coordinator.shards.runtime import Handler, ShardRuntime
-from millstream_server.kafka.groups.errors import RefusalLog
+from millstream_server.kafka.groups.errors import RejectionLog
 from millstream_server.kafka.protocol.route import Call
 from millstream_server.runtime.rpc.audit import audited
 
 T = TypeVar("T")
 Item = TypeVar("Item")
 
-# How long a request waits after each of the errors that say that nothing was changed. The node that
-# named this one as coordinator may have had a newer image.
+# How long a request is retried after each error that guarantees that nothing was changed. Only the
+# shard runtime returns these errors, never a handler. NOT_COORDINATOR is retried because the node
+# that answered FindCoordinator may have had a newer image than this node.
 _WAIT_S = {Reason.COORDINATOR_LOADING: 2.0, Reason.NOT_COORDINATOR: 0.05}
 _POLL_S = 0.02
 _AT_ONCE = 200
@@ -38,7 +38,7 @@ class LocalGroups:
     """The groups of this node's coordinator, if it has one. All methods raise ServiceError."""
 
     def __init__(self, plane: MetadataPlane, coordinator: CoordinatorApp | None) -> None:
-        self.refusals = RefusalLog()
+        self.rejections = RejectionLog()
         self._plane = plane
         self._coordinator = coordinator
 
@@ -61,17 +61,14 @@ class LocalGroups:
     ) -> T:
         """Run a handler on the group's shard, and wait until its records are stored."""
         self.admission.check_group_id(group_id, allow_empty=allow_empty_id)
-        replying = partial(_refusal_as_reply, handler)
-        return await _outcome(lambda: self._shard(group_id).call(replying, essential=essential))
+        return await _retry_while_loading(
+            lambda: self._shard(group_id).call(handler, essential=essential)
+        )
 
     async def hold(self, group_id: str, handler_for: Callable[[int], Handler[Any]]) -> Any:
         """Run a handler whose reply may have to wait for other members of the group."""
         self.admission.check_group_id(group_id)
-        return await _outcome(
-            lambda: self._shard(group_id).hold(
-                lambda ticket: partial(_refusal_as_reply, handler_for(ticket))
-            )
-        )
+        return await _retry_while_loading(lambda: self._shard(group_id).hold(handler_for))
 
     async def call_audited(
         self,
@@ -85,7 +82,7 @@ class LocalGroups:
     ) -> T:
         """Like ``call``, with the line in the audit log that the gRPC request ``twin`` gets."""
         self.admission.check_group_id(group_id, allow_empty=allow_empty_id)
-        return await _outcome(
+        return await _retry_while_loading(
             lambda: audited(
                 method,
                 twin,
@@ -97,10 +94,10 @@ class LocalGroups:
         )
 
     async def summaries(self) -> list[GroupSummary]:
-        """All groups of this node, by id."""
+        """Return all groups of this node, sorted by id."""
         if self._coordinator is None:
             return []
-        return await _outcome(partial(self._coordinator.shards.list_groups, ()))
+        return await _retry_while_loading(partial(self._coordinator.shards.list_groups, ()))
 
     def _own_coordinator(self) -> CoordinatorApp:
         if self._coordinator is None:
@@ -108,13 +105,13 @@ class LocalGroups:
         return self._coordinator
 
     def _shard(self, group_id: str) -> ShardRuntime:
-        if not self._plane.image.shards:  # looking for the coordinator creates them
+        if not self._plane.image.shards:  # FindCoordinator creates them
             raise ServiceError(Reason.NOT_COORDINATOR, "no group has been used in this cluster yet")
         return self._own_coordinator().shards.of_group(group_id)
 
 
 async def each(answer: Callable[[Item], Coroutine[Any, Any, T]], items: Iterable[Item]) -> list[T]:
-    """Answer the entries of a request, in portions that share writes and let other requests run."""
+    """Handle the entries of a request in chunks, which share writes and let other requests run."""
     entries = list(items)
     answers: list[T] = []
     for start in range(0, len(entries), _AT_ONCE):
@@ -123,25 +120,13 @@ async def each(answer: Callable[[Item], Coroutine[Any, Any, T]], items: Iterable
     return answers
 
 
-def _refusal_as_reply(handler: Handler[T], core: GroupShard, now: Moment) -> Result[Any]:
-    """The shard would make a ServiceError of a refusal, which cannot have Kafka's own reasons."""
-    try:
-        return handler(core, now)
-    except ServiceError as refusal:
-        return Result(refusal)
-
-
-async def _outcome(attempt: Callable[[], Awaitable[T]]) -> T:
+async def _retry_while_loading(attempt: Callable[[], Awaitable[T]]) -> T:
     now_s = asyncio.get_running_loop().time
     start_s = now_s()
     while True:
         try:
-            reply = await attempt()
+            return await attempt()
         except ServiceError as error:
             if now_s() - start_s >= _WAIT_S.get(error.reason, 0):
                 raise
             await asyncio.sleep(_POLL_S)
-        else:
-            if isinstance(reply, ServiceError):
-                raise reply
-            return reply

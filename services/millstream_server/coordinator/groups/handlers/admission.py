@@ -5,12 +5,13 @@ from dataclasses import replace
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.groups.handlers.assignors import ASSIGNORS, DEFAULT_ASSIGNOR
 from millstream_server.coordinator.groups.handlers.membership import JoinRequest
+from millstream_server.coordinator.groups.handlers.polling_membership import Poll
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.records import ClassicMember, MemberMetadata
 from millstream_server.coordinator.groups.state.topic_pattern import PatternError, TopicPattern
 
 
-def may_name_topic(name: str) -> bool:
+def _may_name_topic(name: str) -> bool:
     """False if no topic can have a name of this length."""
     return 0 < len(name) <= 249
 
@@ -71,6 +72,35 @@ class Admission:
             ),
         )
 
+    def check_poll(self, poll: Poll) -> Poll:
+        """Return the heartbeat of a Kafka member with its subscription normalized.
+
+        As in Kafka, an invalid topic name is ignored, so that the member can still read its other
+        topics. Raises ServiceError INVALID_REGULAR_EXPRESSION.
+        """
+        if poll.topic_pattern is not None:
+            try:
+                self.check_pattern(poll.topic_pattern)
+            except ServiceError as error:
+                raise ServiceError(Reason.INVALID_REGULAR_EXPRESSION, error.message) from None
+        if poll.topics is None:
+            return poll
+        return replace(poll, topics=self.check_topics(tuple(filter(_may_name_topic, poll.topics))))
+
+    def check_polling_join(self, poll: Poll, client: MemberMetadata) -> JoinRequest:
+        """Return the join request for a Kafka member's first heartbeat. ``client`` has the fields
+        that ``poll`` lacks. Raises the errors of ``check_poll`` and ``check_join``."""
+        poll = self.check_poll(poll)
+        metadata = replace(
+            client,
+            instance_id=poll.instance_id,
+            topics=poll.topics or (),
+            topic_pattern=poll.topic_pattern or "",
+        )
+        request = JoinRequest(poll.group_id, poll.member_id, poll.member_epoch, metadata)
+        # A client that matches a pattern itself may not have found a topic yet.
+        return self.check_join(request, needs_topics=False)
+
     def check_classic_member(self, protocol_type: str, member: ClassicMember) -> ClassicMember:
         """The member with its default rebalance timeout filled in. Its session timeout cannot be
         adjusted, because the response has no field for it.
@@ -102,7 +132,7 @@ class Admission:
 
     def check_topics(self, topics: tuple[str, ...]) -> tuple[str, ...]:
         """The topic names, sorted and without duplicates. Raises ServiceError INVALID_REQUEST."""
-        if not all(map(may_name_topic, topics)):
+        if not all(map(_may_name_topic, topics)):
             raise ServiceError(Reason.INVALID_REQUEST, "topics: a name is empty or too long")
         return tuple(sorted(set(topics)))
 

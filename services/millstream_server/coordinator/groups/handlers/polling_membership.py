@@ -24,6 +24,10 @@ from millstream_server.coordinator.groups.state.records import NO_PARTITIONS, Pa
 from millstream_server.coordinator.groups.state.sessions import MemberSession, Sessions
 from millstream_server.coordinator.groups.state.shard_state import ShardState
 
+# The member epochs with which a heartbeat joins or leaves a group.
+JOIN_EPOCH = 0
+LEAVE_EPOCH = -1
+LEAVE_TEMPORARILY_EPOCH = -2
 # No real stream has this number.
 _REQUEST = -1
 # A large group asks less often, so that it sends some 200 heartbeats a second while it is stable.
@@ -37,7 +41,7 @@ _SMALL_GROUP = 32
 
 @dataclass(frozen=True, slots=True)
 class Poll:
-    """A heartbeat. None: unchanged since the last one."""
+    """A heartbeat. A field that is None has not changed since the previous heartbeat."""
 
     group_id: str
     member_id: str
@@ -46,6 +50,26 @@ class Poll:
     owned: Partitions | None = None
     topics: tuple[str, ...] | None = None
     topic_pattern: str | None = None
+
+    def validate(self, *, client_chooses_id: bool) -> None:
+        """Raise ServiceError INVALID_REQUEST if the fields contradict one another.
+
+        Unless ``client_chooses_id`` is set (KIP-1082), a member may join without a member id.
+        """
+        epoch = self.member_epoch
+        if not self.member_id and (client_chooses_id or epoch != JOIN_EPOCH):
+            raise ServiceError(Reason.INVALID_REQUEST, "member_id: must not be empty")
+        if epoch < LEAVE_TEMPORARILY_EPOCH:
+            raise ServiceError(Reason.INVALID_REQUEST, f"member_epoch: {epoch} has no meaning")
+        if epoch == JOIN_EPOCH:
+            if self.topics is None and self.topic_pattern is None:
+                raise ServiceError(
+                    Reason.INVALID_REQUEST, "a member that joins must say what it subscribes to"
+                )
+            if self.owned:
+                raise ServiceError(
+                    Reason.INVALID_REQUEST, "a member that joins cannot own partitions yet"
+                )
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +85,7 @@ class PollReply:
 
 
 class PollingMembership:
-    """The handlers of one shard. They raise the refusals of ``Membership``."""
+    """The handlers of one shard. They raise the errors of ``Membership``."""
 
     def __init__(
         self,

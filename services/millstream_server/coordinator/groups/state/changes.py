@@ -15,6 +15,7 @@ from millstream_server.coordinator.groups.state.records import Partitions, Recor
 from millstream_server.coordinator.groups.state.shard_state import ShardState
 
 T = TypeVar("T")
+U = TypeVar("U")
 
 
 class AssignmentReason(Enum):
@@ -87,6 +88,12 @@ class Result(Generic[T]):
     membership_of: str = ""
     # (ticket, reply or ServiceError) for requests that were held, see ``ShardRuntime.hold``.
     answers: Sequence[tuple[int, object]] = ()
+
+    def with_reply(self, reply: U) -> "Result[U]":
+        """Return the same result with a different reply."""
+        return Result(
+            reply, self.records, self.pushes, self.divisible, self.membership_of, self.answers
+        )
 
 
 class Changes:

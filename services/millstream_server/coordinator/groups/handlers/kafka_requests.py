@@ -1,0 +1,138 @@
+"""Handlers for the Kafka requests that apply to both classic groups and consumer groups.
+
+These requests do not say which protocol the group uses, and they identify topics by name. The
+response of an offset request has no entry for a partition that does not exist.
+"""
+
+from collections.abc import Iterable, Mapping
+
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.coordinator.groups.handlers.classic_membership import (
+    ClassicMembership,
+    Sender,
+)
+from millstream_server.coordinator.groups.handlers.group_requests import GroupRequests, classic_type
+from millstream_server.coordinator.groups.handlers.offset_requests import OffsetRequests
+from millstream_server.coordinator.groups.handlers.polling_membership import PollingMembership
+from millstream_server.coordinator.groups.handlers.rebalancing import Rebalancer
+from millstream_server.coordinator.groups.state.changes import AssignmentReason, Moment, Result
+from millstream_server.coordinator.groups.state.committed_offsets import OffsetCommit
+from millstream_server.coordinator.groups.state.consumer_protocol import CONSUMER
+from millstream_server.coordinator.groups.state.records import CommittedOffset, Partition
+from millstream_server.coordinator.groups.state.shard_state import ShardState
+
+# (topic name, partition number)
+TopicPartition = tuple[str, int]
+# (offset, leader epoch, metadata)
+OffsetAndMetadata = tuple[int, int | None, str]
+# The error of each partition, or None if the request succeeded for it.
+PartitionErrors = Mapping[TopicPartition, ServiceError | None]
+
+
+class KafkaRequests:
+    """Handles LeaveGroup, OffsetCommit, OffsetFetch and OffsetDelete for one shard."""
+
+    def __init__(
+        self,
+        state: ShardState,
+        rebalancer: Rebalancer,
+        *,
+        classic: ClassicMembership,
+        polling: PollingMembership,
+        offsets: OffsetRequests,
+        groups: GroupRequests,
+    ) -> None:
+        self._state = state
+        self._rebalancer = rebalancer
+        self._classic = classic
+        self._polling = polling
+        self._offsets = offsets
+        self._groups = groups
+
+    def leave(
+        self, group_id: str, member_id: str, instance_id: str, reason: str, now: Moment
+    ) -> Result[None]:
+        """Remove a member. Admin tools send this request for consumer groups too.
+
+        ``reason`` is the free text that the client gave (KIP-800).
+        """
+        group = self._state.group(group_id)
+        if group is not None and group.members:
+            return self._polling.leave(group_id, member_id, instance_id, now, temporary=False)
+        return self._classic.leave(group_id, member_id, instance_id, now, _leave_reason(reason))
+
+    def commit_offsets(
+        self, sender: Sender, offsets: Mapping[TopicPartition, OffsetAndMetadata], now: Moment
+    ) -> Result[PartitionErrors]:
+        """Commit offsets for a member, or for a group without members.
+
+        In a consumer group, ``sender.generation`` is the member epoch. A client that is not a
+        member sends a negative generation. Raises ServiceError if the sender may not commit.
+        """
+        group_id, member_id, epoch = sender.group_id, sender.member_id, sender.generation
+        group = self._state.group(group_id)
+        by_member = epoch >= 0 or bool(member_id and group and group.member_count)
+        if by_member:
+            if group is not None and group.members:
+                self._polling.check_commit(group_id, member_id, sender.instance_id, epoch)
+            else:
+                self._classic.check_commit(sender, now)
+        existing = self._existing(offsets)
+        commits = [OffsetCommit(*partition, *offsets[name]) for name, partition in existing.items()]
+        result = self._offsets.overwrite(group_id, commits, now, by_member=by_member)
+        return result.with_reply(dict(zip(existing, result.reply, strict=True)))
+
+    def fetch_offsets(
+        self, group_id: str, partitions: Iterable[TopicPartition] | None
+    ) -> Result[Mapping[TopicPartition, CommittedOffset]]:
+        """Return the committed offsets of these partitions, or of all partitions for None. The
+        caller does not have to be a member."""
+        wanted = None if partitions is None else self._existing(partitions).values()
+        result = self._offsets.fetch_with_added(group_id, wanted, provisional=False)
+        topics = self._rebalancer.topics.by_id
+        return result.with_reply(
+            {
+                (topic.name, number): committed
+                for (topic_id, number), committed in result.reply
+                if (topic := topics.get(topic_id))
+            }
+        )
+
+    def delete_offsets(
+        self, group_id: str, partitions: Iterable[TopicPartition]
+    ) -> Result[PartitionErrors]:
+        """Delete committed offsets, except in topics to which a member subscribes.
+
+        Raises ServiceError UNKNOWN_GROUP, or GROUP_NOT_EMPTY if the members are not consumers.
+        """
+        group = self._groups.known(group_id)
+        if group.classic_members and classic_type(group) != CONSUMER:
+            raise ServiceError(
+                Reason.GROUP_NOT_EMPTY, "the group has members that may use any offset"
+            )
+        existing = self._existing(partitions)
+        result = self._offsets.delete_unused(group, existing.values())
+        in_use = ServiceError(
+            Reason.GROUP_NOT_EMPTY, "a member of the group subscribes to the topic"
+        )
+        return result.with_reply(
+            {
+                name: in_use if topic_id in result.reply else None
+                for name, (topic_id, _) in existing.items()
+            }
+        )
+
+    def _existing(self, partitions: Iterable[TopicPartition]) -> dict[TopicPartition, Partition]:
+        topics = self._rebalancer.topics.by_name
+        return {
+            (name, number): (topic.topic_id, number)
+            for name, number in partitions
+            if (topic := topics.get(name)) and 0 <= number < topic.partition_count
+        }
+
+
+def _leave_reason(text: str) -> AssignmentReason:
+    """Classify a client's reason. Java's consumer sends "consumer poll timeout has expired."."""
+    text = text.lower()
+    overdue = "poll timeout" in text or "max.poll.interval" in text
+    return AssignmentReason.POLL_INTERVAL_EXCEEDED if overdue else AssignmentReason.MEMBER_LEFT
