@@ -1,7 +1,6 @@
-"""`ListOffsets` and `DeleteRecords`: answered here for what this broker leads, else forwarded."""
+"""`ListOffsets` and `DeleteRecords`: served here or forwarded to the leader of each partition."""
 
 import asyncio
-from collections.abc import Callable
 from functools import partial
 from typing import Any
 
@@ -14,8 +13,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.admin.deletions import until_deleted
 from millstream_server.broker.forwarding.peers import Peers, unless_fenced
 from millstream_server.broker.forwarding.routing import Routing
-from millstream_server.broker.replicas.context import BrokerContext
-from millstream_server.broker.replicas.jobs import run_job
+from millstream_server.broker.replicas.reader import Reader
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.runtime.rpc.errors import add_advice, error_of
@@ -32,6 +30,7 @@ class Offsets:
     def __init__(self, replicas: Replicas, routing: Routing, peers: Peers) -> None:
         self._replicas = replicas
         self._context = replicas.context
+        self._reader = replicas.reader
         self._routing = routing
         self._peers = peers
 
@@ -90,8 +89,8 @@ class Offsets:
 
     async def _look_up(self, topic: TopicState, query: pb.OffsetQuery) -> pb.OffsetAnswer:
         replica = self._replicas.find(topic.topic_id, query.partition)
-        end_offset = replica.end_offset_for_clients()
-        offset, time = await resolve(self._context, replica, query.position, end_offset)
+        end_offset = self._reader.latest_offset(replica)
+        offset, time = await resolve(self._reader, replica, query.position, end_offset)
         self._context.check_session()
         return pb.OffsetAnswer(
             topic=topic.name,
@@ -154,11 +153,11 @@ class Offsets:
                 raise error_of(error) from None
             return response.results[0]
         replica = self._replicas.find(topic.topic_id, deletion.partition)
-        mark = replica.end_offset_for_clients()
-        before = deletion.before_offset if deletion.HasField("before_offset") else mark
-        if before > mark:
+        latest = self._reader.latest_offset(replica)
+        before = deletion.before_offset if deletion.HasField("before_offset") else latest
+        if before > latest:
             raise ServiceError(
-                Reason.OFFSET_OUT_OF_RANGE, f"offset {before} is beyond the high watermark {mark}"
+                Reason.OFFSET_OUT_OF_RANGE, f"offset {before} is beyond the high watermark {latest}"
             )
         epoch = replica.state.leader_epoch
         start = await self._delete_before(replica, before)
@@ -172,9 +171,9 @@ class Offsets:
 
         def done(start: int | None, error: StorageError | None) -> None:
             if error is not None:
-                refusal = replica.note_failure(error)
+                failure = replica.note_failure(error)
                 if not future.done():
-                    future.set_exception(refusal)
+                    future.set_exception(failure)
                 return
             replica.deliver([])
             if not future.done():
@@ -205,7 +204,7 @@ def settle_position(position: pb.Position, now_ms: int) -> None:
 
 
 async def resolve(
-    context: BrokerContext, replica: Replica, position: pb.Position, end_offset: int
+    reader: Reader, replica: Replica, position: pb.Position, end_offset: int
 ) -> tuple[int | None, int | None]:
     """(offset, timestamp) of a position in a log that may be read up to ``end_offset``.
 
@@ -223,11 +222,7 @@ async def resolve(
         return position.offset, None
     if kind is None:
         raise ServiceError(Reason.INVALID_REQUEST, "position: none is given")
-    find: Callable[[], Any] = partial(replica.log.find_offset, position.timestamp_ms, end_offset)
-    try:
-        found = await run_job(context.reads, find)
-    except StorageError as error:
-        raise replica.read_refusal(error) from None
+    found = await reader.find_by_timestamp(replica, position.timestamp_ms, end_offset)
     return (None, None) if found is None else (found.offset, found.timestamp_ms)
 
 

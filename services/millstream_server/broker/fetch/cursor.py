@@ -1,68 +1,61 @@
-"""One partition as one `Fetch` stream reads it."""
+"""The position of one `Fetch` stream in one partition."""
 
 from typing import Protocol
 
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_protocol.errors import ServiceError
 from millstream_server.broker.fetch.fetch_wire import encode_entry, progress_header
-from millstream_server.broker.replicas.conversions import Conversions
 from millstream_server.broker.replicas.push_queue import PushedPartition
+from millstream_server.broker.replicas.reader import NO_STOP, Reader
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.runs import Run
 
-_NO_STOP = (1 << 63) - 1
-
 
 class CursorOwner(Protocol):
-    """The stream that reads."""
+    """The stream that a cursor belongs to."""
 
     def notify(self, cursor: "Cursor") -> None:
         """The partition's high watermark or log start moved."""
 
-    def fail(self, cursor: "Cursor", refusal: ServiceError) -> None:
-        """The partition cannot be read here any more."""
+    def fail(self, cursor: "Cursor", error: ServiceError) -> None:
+        """The partition can no longer be read on this broker."""
 
 
 class Cursor(PushedPartition):
-    """A position, and where to stop."""
+    """The next offset to push, and the offset at which to stop."""
 
-    __slots__ = ("_conversions", "nearest_replica_id", "offset", "owner", "stop_offset", "token")
+    __slots__ = ("_reader", "nearest_replica_id", "offset", "owner", "stop_offset", "token")
 
     def __init__(
         self,
         replica: Replica,
         position: pb.FetchPosition,
         owner: CursorOwner,
-        conversions: Conversions,
+        reader: Reader,
         nearest_replica_id: int | None = None,
     ) -> None:
         """``nearest_replica_id``: another replica that the client may read from, sent with the
         first push."""
         super().__init__((position.topic_id, position.partition), replica)
         self.owner = owner
-        self._conversions = conversions
+        self._reader = reader
         self.token = position.token
         self.offset = position.offset
-        self.stop_offset = position.stop_offset if position.HasField("stop_offset") else _NO_STOP
+        self.stop_offset = position.stop_offset if position.HasField("stop_offset") else NO_STOP
         self.nearest_replica_id = nearest_replica_id
 
     def moved(self) -> None:
-        """See ``Reader``."""
+        """Notify the stream that the partition's offsets changed."""
         self.owner.notify(self)
 
-    def lost(self, refusal: ServiceError) -> None:
-        """See ``Reader``."""
-        self.owner.fail(self, refusal)
-
-    @property
-    def end_offset(self) -> int:
-        """Offset at which reading must end for now: high watermark, or stop."""
-        return min(self.replica.state.high_watermark, self.stop_offset)
+    def lost(self, error: ServiceError) -> None:
+        """Notify the stream that the partition can no longer be read."""
+        self.owner.fail(self, error)
 
     @property
     def has_records(self) -> bool:
         """True if there is something to read now."""
-        return self.offset < self.end_offset
+        return self.offset < min(self._reader.end_offset(self.replica), self.stop_offset)
 
     @property
     def pushed(self) -> bool:
@@ -76,36 +69,33 @@ class Cursor(PushedPartition):
 
     @property
     def read_offset(self) -> int:
-        """See ``PushedPartition``."""
+        """The offset of the next read."""
         return self.offset
 
     def read(self, offset: int, bytes_max: int) -> Run:
-        """See ``PushedPartition``."""
-        return self._columnar(self._stored(offset, bytes_max), bytes_max)
+        """Read batches, and convert those of Kafka producers. Any thread."""
+        reader, replica, stop_offset = self._reader, self.replica, self.stop_offset
+        run = reader.read(replica, offset, bytes_max, stop_offset, verified=not self.trusted)
+        return reader.to_columnar(replica, run, bytes_max, stop_offset) if run.has_kafka else run
 
     def read_at_once(self, offset: int, bytes_max: int) -> Run | None:
-        """See ``PushedPartition``."""
-        run = self._stored(offset, bytes_max)
-        if run.has_kafka and not self._conversions.is_quick(self.replica, run):
-            return None
-        return self._columnar(run, bytes_max)
-
-    def _columnar(self, run: Run, bytes_max: int) -> Run:
+        """Like ``read``, but return None if the conversion is too slow for the event loop."""
+        reader, replica, stop_offset = self._reader, self.replica, self.stop_offset
+        run = reader.read(replica, offset, bytes_max, stop_offset, verified=not self.trusted)
         if not run.has_kafka:
             return run
-        return self._conversions.for_grpc(self.replica, run, bytes_max, self.stop_offset)
-
-    def _stored(self, offset: int, bytes_max: int) -> Run:
-        return self.replica.read(offset, bytes_max, self.stop_offset, verified=not self.trusted)
+        if not reader.converts_quickly(replica, run):
+            return None
+        return reader.to_columnar(replica, run, bytes_max, stop_offset)
 
     def readable_bytes(self) -> int:
-        """About how many bytes may be read now, by the mean size of the log's records."""
+        """Estimate how many bytes the client may read now."""
         if self.loaded is not None:
             return len(self.loaded.data)
-        return self.replica.bytes_from(self.offset, self.end_offset)
+        return self._reader.readable_bytes(self.replica, self.offset, self.stop_offset)
 
     def advance(self, run: Run) -> tuple[bytes, ...]:
-        """The run is sent: move on; returns its entry."""
+        """Move past a run that is being sent, and return its entry."""
         counters, size = self.replica.counters, len(run.data)
         counters.records_out += run.next_offset - max(self.offset, run.first_offset)
         counters.bytes_out += size
@@ -115,11 +105,11 @@ class Cursor(PushedPartition):
         )
 
     def progress(self) -> tuple[bytes, ...]:
-        """An entry with high watermark and log start alone."""
+        """Return an entry with only the high watermark and the log start offset."""
         return encode_entry(self._header(self.replica.settings.log_append_time))
 
     def _header(self, log_append_time: bool, cost_bytes: int = 0) -> bytes:
-        """``cost_bytes``: the credit that the batches after it cost."""
+        """Encode an entry's header. ``cost_bytes`` is the credit that its batches cost."""
         state = self.replica.state
         nearest = None if self.pushed else self.nearest_replica_id
         high_watermark, log_start_offset = self.tell_progress()

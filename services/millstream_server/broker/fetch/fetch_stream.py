@@ -31,9 +31,9 @@ class FetchStream:
         self._context = replicas.context
         self._config = replicas.context.config
         self.peer = peer
-        # Old records wait while new ones come, for other consumers and for followers.
+        # Cold reads are throttled, so that they do not delay the delivery of new records.
         self._pushes: PushQueue[Cursor] = PushQueue(
-            self._context, self._config.fetch_message_bytes, self._context.cold_reads
+            self._context, replicas.reader, self._config.fetch_message_bytes, throttled=True
         )
         self._wake = self._pushes.wake
         self._cursors: dict[tuple[bytes, int], Cursor] = {}
@@ -100,7 +100,7 @@ class FetchStream:
         self._wake.clear()
 
     def handle(self, request: pb.FetchRequest) -> None:
-        """Take over what the client asks for. Raises ServiceError INVALID_REQUEST."""
+        """Apply a request of the client. Raises ServiceError INVALID_REQUEST."""
         if self._settings is None:
             self._take_settings(request.settings)
         for removal in request.removals:
@@ -119,16 +119,16 @@ class FetchStream:
         key = (position.topic_id, position.partition)
         self._remove(key)
         if len(self._cursors) >= self._config.fetch_positions_max:
-            self._refuse(key, position.token, ServiceError(Reason.THROTTLED, "too many positions"))
+            self._send_error(
+                key, position.token, ServiceError(Reason.THROTTLED, "too many positions")
+            )
             return
         try:
             replica = self._replicas.find_any(*key)
             check_position(replica, position)
-            cursor = Cursor(
-                replica, position, self, self._context.conversions, self._nearest(replica)
-            )
-        except ServiceError as refusal:
-            self._refuse(key, position.token, refusal)
+            cursor = Cursor(replica, position, self, self._replicas.reader, self._nearest(replica))
+        except ServiceError as error:
+            self._send_error(key, position.token, error)
             return
         self._cursors[key] = cursor
         replica.readers[cursor] = None
@@ -149,19 +149,19 @@ class FetchStream:
             self._pushes.remove(cursor)
             self._progress.sent(cursor)
 
-    def _refuse(self, key: tuple[bytes, int], token: int, refusal: ServiceError) -> None:
-        self._context.counters.errors["fetch", refusal.reason] += 1
+    def _send_error(self, key: tuple[bytes, int], token: int, error: ServiceError) -> None:
+        self._context.counters.errors["fetch", error.reason] += 1
         replica = self._replicas.by_key.get(key)
         header = error_header(
             *key,
             token,
-            error=refusal.reason.number,
-            retry=refusal.reason.retry,
-            message=refusal.message,
+            error=error.reason.number,
+            retry=error.reason.retry,
+            message=error.message,
             high_watermark=replica.state.high_watermark if replica is not None else 0,
             log_start_offset=replica.start_offset if replica is not None else 0,
             leader_epoch=self._replicas.newest_epoch(*key),
-            truncated_offset=refusal.offset if isinstance(refusal, TruncatedLog) else None,
+            truncated_offset=error.offset if isinstance(error, TruncatedLog) else None,
         )
         self._notices.append(encode_entry(header))
         self._wake.set()
@@ -178,11 +178,11 @@ class FetchStream:
             delay_s = self._config.watermark_push_ms / 1000 if cursor.pushed else 0.0
             self._progress.note(cursor, delay_s)
 
-    def fail(self, cursor: Cursor, refusal: ServiceError) -> None:
-        """The partition cannot be read here any more."""
+    def fail(self, cursor: Cursor, error: ServiceError) -> None:
+        """Remove a cursor whose partition can no longer be read, and send the error."""
         if not cursor.closed:
             self._remove(cursor.key)
-            self._refuse(cursor.key, cursor.token, refusal)
+            self._send_error(cursor.key, cursor.token, error)
 
     # Writing
 

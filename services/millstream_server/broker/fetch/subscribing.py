@@ -182,7 +182,9 @@ class Subscribing:
         if leader is not None:
             return self._forward(leader, numbers, request)
         replicas = [self._replicas.find(topic.topic_id, number) for number in numbers]
-        return LocalReading(self._context, replicas, request).batches()
+        return LocalReading(
+            self._context.config, self._replicas.reader, replicas, request
+        ).batches()
 
     async def _forward(
         self, leader: int, numbers: list[int], request: pb.SubscribeRequest

@@ -141,7 +141,7 @@ class WaitingAppends:
             waiting.clear()
         return outcomes
 
-    def cut(self, end_offset: int, failure: ServiceError) -> list[Outcome]:
+    def truncate(self, end_offset: int, failure: ServiceError) -> list[Outcome]:
         """Fail what waits for offsets that were taken back."""
         outcomes: list[Outcome] = []
         for waiting in (self._for_all, self._for_leader):

@@ -252,7 +252,7 @@ class Partition:
         # What another role writes counts only after its own election.
         return self._advance() if self.leading else []
 
-    def cut(self, end_offset: int, failure: ServiceError) -> list[Outcome]:
+    def truncate(self, end_offset: int, failure: ServiceError) -> list[Outcome]:
         """A failed append was taken back: nothing beyond ``end_offset`` was ever counted.
 
         Whoever waits for an offset there fails, repeats of the append too: the next append gets
@@ -262,7 +262,7 @@ class Partition:
             raise ValueError(f"log cut to {end_offset}, below the mark {self.high_watermark}")
         self.end_offset = end_offset
         self.written_end_offset = min(self.written_end_offset, end_offset)
-        return self._waiting.cut(end_offset, failure)
+        return self._waiting.truncate(end_offset, failure)
 
     def forget(self, append: Append) -> bool:
         """Stop waiting for one append; False if it was decided already."""
@@ -368,15 +368,19 @@ class Partition:
 
     # Reading
 
-    def readable_end(self) -> int:
-        """The end offset that clients may be given (invariant 18). Refuses after an election until
-        the high watermark has reached the start of the epoch."""
-        if self.high_watermark < self.epoch_start_offset:
+    @property
+    def is_high_watermark_current(self) -> bool:
+        """False after an election, until the high watermark reaches the epoch start offset. Until
+        then, the previous leader may have reported a higher one (invariant 18, visibility)."""
+        return self.high_watermark >= self.epoch_start_offset
+
+    def check_high_watermark_current(self) -> None:
+        """Raise ServiceError if clients may not be given the end offset yet."""
+        if not self.is_high_watermark_current:
             raise ServiceError(
                 Reason.OFFSET_NOT_AVAILABLE,
-                "a new leader does not know yet how far records are safe",
+                "the new leader's high watermark has not reached the start of its epoch yet",
             )
-        return self.high_watermark
 
     def _advance(self) -> list[Outcome]:
         own = self.counting_end_offset

@@ -1,35 +1,35 @@
-"""Hands out the bytes of logs to one peer by credit: to a consumer on its `Fetch` stream, to a
-follower on each lane of its session.
+"""Schedules the records that are pushed to one peer, within the peer's credit. A consumer has one
+queue for its `Fetch` stream, and a follower has one for each lane of its session.
 
-A turn is at most one message's worth of a partition. One with more to push then queues up again
-behind all others, so no partition starves another. Messages are made one at a time, so a slow peer
-costs one message, its positions and two cold reads, however much it asked for. Everything runs on
-the event loop unless it says otherwise.
+Partitions take turns. A turn is at most one message, after which a partition with more records goes
+to the back of the queue, so no partition starves another. Messages are built one at a time, so a
+slow peer costs one message, its positions and two pool reads, however much it has requested.
+Everything runs on the event loop unless its docstring says otherwise.
 """
 
 import asyncio
 from abc import ABC, abstractmethod
 from collections import OrderedDict
 from collections.abc import Iterator
+from functools import partial
 from typing import Generic, TypeVar
 
 from millstream.record import iterate_frames
 from millstream_protocol.errors import ServiceError
-from millstream_server.broker.replicas.cold_reads import ColdReads
 from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.credit import Credit
+from millstream_server.broker.replicas.reader import PoolRead, Reader
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.runs import VERIFIED_BYTES, Run
-from millstream_server.storage.model.errors import StorageError
 
-# Cold reads of one queue at a time: bounds what is read ahead of a slow peer.
-_COLD_READS_MAX = 2
-# Room that an entry takes at most beside its batches, so that a message stays near its size.
+# Concurrent pool reads per queue. This limits the read-ahead for a slow peer.
+_POOL_READS_MAX = 2
+# Maximum overhead of an entry beyond its batches. It counts towards the message size.
 _ENTRY_BYTES = 128
 
 
 class PushedPartition(ABC):
-    """One partition as one peer reads it, with what the peer knows already."""
+    """One peer's position in one partition, and the offsets that were last sent to the peer."""
 
     __slots__ = (
         "closed",
@@ -49,14 +49,14 @@ class PushedPartition(ABC):
         # High watermark and log start that were sent to the peer last.
         self.sent_watermark = -1
         self.sent_start = -1
-        # False until the first records were sent: those are always verified. A peer that refuses
-        # damaged ones comes back to where they begin, and so the broker notices them too.
+        # False until the first records are sent, which are always verified. A peer that rejects
+        # corrupt records fetches them again, so the broker then detects the corruption too.
         self.trusted = False
-        # True while its turn will come: it is in the queue, waits for credit, or is being read.
+        # True while the partition is in the queue, waits for credit, or is being read.
         self.queued = False
         # Read but not sent yet.
         self.loaded: Run | None = None
-        # Credit that the next batch takes, if that is known because it was not there.
+        # The credit that the next batch needs, if the batch was read and did not fit.
         self.needed_bytes = 0
         # True once nothing more is to be pushed.
         self.closed = False
@@ -69,20 +69,19 @@ class PushedPartition(ABC):
     @property
     @abstractmethod
     def read_offset(self) -> int:
-        """Where to read what is to be pushed next."""
+        """The offset of the next read."""
 
     @abstractmethod
     def read(self, offset: int, bytes_max: int) -> Run:
-        """What is to be pushed from ``read_offset`` on. Any thread. Raises ServiceError and
-        StorageError."""
+        """Read the batches to push. Any thread. Raises ServiceError and StorageError."""
 
     def read_at_once(self, offset: int, bytes_max: int) -> Run | None:
-        """As ``read``, of records in memory; None if that is work for a thread all the same."""
+        """Read records that are in memory. Return None if the read still needs a thread."""
         return self.read(offset, bytes_max)
 
     @abstractmethod
-    def lost(self, refusal: ServiceError) -> None:
-        """The partition cannot be read here any more."""
+    def lost(self, error: ServiceError) -> None:
+        """The partition can no longer be read on this broker."""
 
     @property
     def progress_unknown(self) -> bool:
@@ -93,7 +92,7 @@ class PushedPartition(ABC):
         )
 
     def tell_progress(self) -> tuple[int, int]:
-        """High watermark and log start, which are sent now."""
+        """Return the high watermark and the log start offset, and mark them as sent."""
         self.sent_watermark = self.replica.state.high_watermark
         self.sent_start = self.replica.start_offset
         return self.sent_watermark, self.sent_start
@@ -103,35 +102,36 @@ P = TypeVar("P", bound=PushedPartition)
 
 
 class PushQueue(Generic[P]):
-    """See the module's docstring."""
+    """Decides which partitions go into the next message to a peer, and reads their batches."""
 
     def __init__(
-        self, context: BrokerContext, message_bytes: int, pauses: ColdReads | None = None
+        self, context: BrokerContext, reader: Reader, message_bytes: int, *, throttled: bool
     ) -> None:
-        """``pauses``: between cold reads, if new records come before them."""
+        """If ``throttled`` is true, the budget for cold reads applies to this queue."""
         self.credit = Credit()
         # Set when there may be something to push.
         self.wake = asyncio.Event()
-        # Partitions that may have records to push, in turn; those that wait until ``_feed``.
+        # Partitions that may have records to push, in order, and those that wait for ``_feed``.
         self.ready: OrderedDict[P, None] = OrderedDict()
         self._starved: OrderedDict[P, None] = OrderedDict()
-        # The most that one turn takes.
+        # The maximum size of one turn.
         self.turn_bytes_max = message_bytes
         self._message_bytes = message_bytes
         self._context = context
-        self._pauses = pauses
-        self._cold_reads = 0
-        # Runs while a partition waits for something else than credit.
+        self._reader = reader
+        self._throttled = throttled
+        self._pool_reads = 0
+        # Runs while a partition waits for something other than credit.
         self._timer: asyncio.TimerHandle | None = None
 
     def grant(self, size: int) -> None:
-        """The peer takes so many bytes more."""
+        """Add credit that the peer has granted."""
         self.credit.grant(size)
         if self._starved:
             self._feed()
 
     def offer(self, one: P) -> None:
-        """There may be something to push of a partition."""
+        """Queue a partition if it has records to push."""
         if not one.queued and not one.closed and one.has_records:
             self._queue(one)
             self.wake.set()
@@ -150,95 +150,90 @@ class PushQueue(Generic[P]):
             self._timer = None
 
     def take(self) -> Iterator[tuple[P, Run]]:
-        """What goes into one message now; uses up credit. The caller advances the partition of each
-        run before it asks for the next one."""
-        room = self._message_bytes
-        # Less room is left empty: it would cost a read, and then a turn, for next to nothing.
-        while self.ready and room > self._message_bytes // 8:
+        """Yield the runs for one message, and spend their credit. The caller must advance the
+        partition of each run before it takes the next run."""
+        space = self._message_bytes
+        # A small remainder stays empty, because filling it would cost a read and a turn.
+        while self.ready and space > self._message_bytes // 8:
             one, _ = self.ready.popitem(last=False)
             one.queued = False
-            run = self._next_run(one, room)
+            run = self._next_run(one, space)
             if run is None or not run.data:
                 continue
             size = len(run.data)
-            if room < size and room < self._message_bytes:
+            if space < size and space < self._message_bytes:
                 one.loaded = run
                 self._queue(one, first=True)
                 return
             if not self.credit.allows(size):
-                # Not kept: a little credit for many partitions would hold very much memory.
+                # Drop the run. With many partitions, keeping it would use too much memory.
                 one.needed_bytes = next(iterate_frames(run.data)).end
                 self._queue(one)
                 continue
             self.credit.spend(size)
-            room -= size + _ENTRY_BYTES
+            space -= size + _ENTRY_BYTES
             one.trusted = True
             yield one, run
             if one.has_records:
                 self._queue(one)
 
-    def read_size(self, one: P, room: int) -> int:
-        """How much to read of a partition now; 0 if it has to wait."""
+    def read_size(self, one: P, space: int) -> int:
+        """Return how many bytes to read from a partition now, or 0 if it has to wait."""
         if not self.credit.allows(max(1, one.needed_bytes)):
             self._starve(one)
             return 0
         one.needed_bytes = 0
-        size = max(1, min(room, self.turn_bytes_max, self.credit.bytes_left))
+        size = max(1, min(space, self.turn_bytes_max, self.credit.bytes_left))
         return size if one.trusted else min(size, VERIFIED_BYTES)
 
     def hold(self, one: P, wait_s: float) -> None:
-        """Let a partition wait for so long, or until others may try again."""
+        """Delay a partition for ``wait_s``, or until the other waiting partitions are retried."""
         self._starve(one)
         if self._timer is None:
             self._timer = self._context.call_later(wait_s, self._end_hold)
 
-    def _next_run(self, one: P, room: int) -> Run | None:
-        """Records at a partition's position; None if there are none, or if it has to wait."""
+    def _next_run(self, one: P, space: int) -> Run | None:
+        """Return the partition's next batches, or None if it has none or has to wait."""
         if one.loaded is not None:
-            run, one.loaded = one.loaded, None
-            return run
-        size = self.read_size(one, room) if one.has_records else 0
+            loaded, one.loaded = one.loaded, None
+            return loaded
+        size = self.read_size(one, space) if one.has_records else 0
         if not size:
             return None
         offset = one.read_offset
-        if not one.replica.log.reads_from_memory(offset):
-            self._load(one, offset, size, self._pauses)
-            return None
         try:
-            read = one.read_at_once(offset, size)
-        except (ServiceError, StorageError) as error:
-            one.lost(one.replica.read_refusal(error))
+            run = self._reader.read_now(one.replica, offset, one.read_at_once, offset, size)
+        except ServiceError as error:
+            one.lost(error)
             return None
-        if read is None:
-            self._load(one, offset, size, None)
-        return read
+        if run is None:
+            self._load(one, offset, size)
+        return run
 
-    def _load(self, one: P, offset: int, size: int, pauses: ColdReads | None) -> None:
-        """Read on a thread, a few at a time: older records, and those that must be converted."""
-        if self._cold_reads >= _COLD_READS_MAX:
+    def _load(self, one: P, offset: int, size: int) -> None:
+        """Read cold records, or records that are slow to convert, on the thread pool."""
+        if self._pool_reads >= _POOL_READS_MAX:
             self._starve(one)
             return
-        context, began_s = self._context, self._context.loop_time()
-        if pauses is not None and (wait_s := pauses.wait_s(began_s)):
+        if self._throttled and (wait_s := self._reader.wait_s(one.replica, offset)):
             self.hold(one, wait_s)
             return
-        self._cold_reads += 1
+        self._pool_reads += 1
         one.queued = True
+        job, size_of = partial(one.read, offset, size), _stored_bytes if self._throttled else None
+        self._reader.submit(one.replica, offset, job, size_of, partial(self._loaded, one))
 
-        def loaded(run: Run | None, error: BaseException | None) -> None:
-            self._cold_reads -= 1
-            self._feed()
-            if one.closed:
-                return
-            if error is not None:
-                one.lost(one.replica.read_refusal(error))
-            elif run is not None:
-                if pauses is not None:
-                    pauses.took(run.stored_bytes or len(run.data), began_s, context.loop_time())
-                one.loaded = run
-                self._queue(one, first=True)
-
-        context.reads.submit(lambda: one.read(offset, size), loaded)
+    def _loaded(self, one: P, read: PoolRead[Run]) -> None:
+        self._pool_reads -= 1
+        self._feed()
+        if one.closed:
+            return
+        try:
+            one.loaded = read.result()
+        except Exception as error:  # noqa: BLE001 - after a bug, the peer must not wait forever
+            one.lost(one.replica.read_error(error))
+        else:
+            self._queue(one, first=True)
 
     def _queue(self, one: P, *, first: bool = False) -> None:
         one.queued = True
@@ -258,3 +253,7 @@ class PushQueue(Generic[P]):
     def _end_hold(self) -> None:
         self._timer = None
         self._feed()
+
+
+def _stored_bytes(run: Run) -> int:
+    return run.stored_bytes or len(run.data)

@@ -2,7 +2,8 @@
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.replicas.context import BrokerContext
-from millstream_server.broker.replicas.replica import Replica, refusal_of
+from millstream_server.broker.replicas.reader import Reader
+from millstream_server.broker.replicas.replica import Replica, service_error
 from millstream_server.storage.model.errors import StorageError
 
 # About how long it takes to open one of the waiting partitions, and the longest time after which
@@ -17,6 +18,7 @@ class Replicas:
 
     def __init__(self, context: BrokerContext) -> None:
         self.context = context
+        self.reader = Reader(context)
         # By (topic id, partition).
         self.by_key: dict[tuple[bytes, int], Replica] = {}
         # Partitions that wait to be opened or taken over.
@@ -69,5 +71,5 @@ class Replicas:
         """The log directory failed: lead nothing and acknowledge nothing more (invariant 32)."""
         self.context.cluster.report_log_dir_offline()
         for replica in self.by_key.values():
-            replica.deliver(replica.state.fail_waiting(refusal_of(error)))
-            replica.lose_readers(refusal_of(error))
+            replica.deliver(replica.state.fail_waiting(service_error(error)))
+            replica.lose_readers(service_error(error))

@@ -1,7 +1,7 @@
 """One partition on this broker: its state machine, its log, and its readers.
 
-Binds the pure ``Partition`` to the storage: appends go in here, outcomes and readers' wake-ups
-come out. Everything runs on the event loop unless it says otherwise.
+``Replica`` binds the pure ``Partition`` to the storage. It takes appends, completes them, and
+notifies the clients and followers that wait for records. Everything runs on the event loop.
 """
 
 from collections.abc import Callable, Sequence
@@ -18,7 +18,6 @@ from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.counters import TopicCounters
 from millstream_server.broker.replicas.partition import Partition, Role
 from millstream_server.broker.replicas.record_times import doubt_times
-from millstream_server.broker.replicas.runs import Run, measure, of_one_timestamp_type
 from millstream_server.storage.batches.timestamp_types import retyped
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.model.appends import IncomingBatch, StagedAppend
@@ -47,28 +46,28 @@ _REASON_BY_DECISION = {
 }
 
 
-class Reader(Protocol):
-    """A reader of the partition, to be notified of changes."""
+class ClientListener(Protocol):
+    """A client's fetch or subscription, which the replica notifies of changes."""
 
     def moved(self) -> None:
-        """The high watermark or the log start moved."""
+        """The high watermark or the log start offset changed."""
 
-    def lost(self, refusal: ServiceError) -> None:
-        """The partition cannot be read here any more."""
+    def lost(self, error: ServiceError) -> None:
+        """The partition can no longer be read on this broker."""
 
 
-class Copy(Protocol):
-    """The pushing of the partition to one follower."""
+class FollowerListener(Protocol):
+    """The replication of the partition to one follower, which the replica notifies of changes."""
 
     def moved(self) -> None:
-        """The written end, the high watermark, the log start or the leadership changed."""
+        """The written end offset, high watermark, log start offset or leadership changed."""
 
-    def lost(self, refusal: ServiceError) -> None:
-        """The partition cannot be read here any more."""
+    def lost(self, error: ServiceError) -> None:
+        """The partition can no longer be read on this broker."""
 
 
-def refusal_of(error: BaseException) -> ServiceError:
-    """The refusal behind an error of the storage; anything else is a bug here."""
+def service_error(error: BaseException) -> ServiceError:
+    """Convert a storage error for the client. Any other exception is a bug, and is INTERNAL."""
     if isinstance(error, StorageError):
         return ServiceError(Reason(error.reason), str(error), indeterminate=error.indeterminate)
     return ServiceError(Reason.INTERNAL, f"{type(error).__name__}: {error}", indeterminate=True)
@@ -95,9 +94,9 @@ class Replica:
         self.internal = False
         self._context = context
         self._on_log_failed = on_log_failed
-        # Ordered: readers are notified in the order in which they came.
-        self.readers: dict[Reader, None] = {}
-        self._copies: dict[Copy, None] = {}
+        # Clients are notified in the order in which they were added.
+        self.readers: dict[ClientListener, None] = {}
+        self._followers: dict[FollowerListener, None] = {}
         # Appends whose payloads are being checked on a thread; later ones queue behind.
         self.checking = 0
         # True once a warning about odd timestamps was logged.
@@ -113,11 +112,11 @@ class Replica:
     # Appending
 
     def check_append(self, append: Append) -> None:
-        """Refuse an append that this replica may not take now (invariants 11, 13). Holds until the
-        event loop goes on."""
+        """Raise ServiceError if this replica may not take the append now (invariants 11, 13). The
+        result is valid for the current event loop iteration."""
         context, state = self._context, self.state
         if self.log.failure is not None:
-            raise self._offline_refusal(self.log.failure, append.leader_epoch)
+            raise self._offline_error(self.log.failure, append.leader_epoch)
         state.check_produce(append.leader_epoch, append.acks_all)
         if append.acks_all:
             context.expiry.check(self)
@@ -138,7 +137,7 @@ class Replica:
         append.log_start_offset = self.log.start_offset
         append.log_append_time = self.settings.log_append_time
         now_ms = context.clock.monotonic_ms()
-        new = self._sort_out_repeats(append, now_ms)
+        new = self._find_duplicates(append, now_ms)
         timeout_ms = append.timeout_ms or context.config.produce_timeout_ms
         append.deadline_ms = now_ms + min(timeout_ms, context.config.produce_timeout_ms_max)
         if new:
@@ -148,8 +147,9 @@ class Replica:
         else:
             context.expiry.expect(self)
 
-    def _sort_out_repeats(self, append: Append, now_ms: int) -> int:
-        """How many of the last batches are new; notes where repeated ones stand (21)."""
+    def _find_duplicates(self, append: Append, now_ms: int) -> int:
+        """Return how many of the last batches are new, and record the offsets of duplicates in
+        ``append`` (invariant 21, duplicate detection)."""
         batches = append.batches
         if not any(batch.header.producer_id for batch in batches):
             return len(batches)
@@ -159,20 +159,20 @@ class Replica:
             if verdict.decision is Decision.APPEND:
                 new += 1
             elif new or verdict.decision in _REASON_BY_DECISION:
-                raise self._sequence_refusal(verdict, batches[0].header.producer_id)
+                raise self._sequence_error(verdict, batches[0].header.producer_id)
         first = verdicts[0]
         if first.decision is Decision.DUPLICATE_HIT:
             append.base_offset = first.base_offset
             append.append_timestamp_ms = first.append_timestamp_ms or 0
         append.repeats = [verdict for verdict in verdicts if verdict.last_offset is not None]
         append.forgotten = first.decision is Decision.DUPLICATE
-        if append.forgotten:  # somewhere below the end
+        if append.forgotten:  # The duplicate is at an unknown offset below the log end.
             append.last_offset = self.state.end_offset - 1
         else:
             append.last_offset = max((one.last_offset or 0 for one in append.repeats), default=0)
         return new
 
-    def _sequence_refusal(self, verdict: Verdict, producer_id: int) -> ServiceError:
+    def _sequence_error(self, verdict: Verdict, producer_id: int) -> ServiceError:
         reason, message = _REASON_BY_DECISION.get(
             verdict.decision, _REASON_BY_DECISION[Decision.OUT_OF_ORDER]
         )
@@ -213,7 +213,7 @@ class Replica:
             context.writer.submit(log, staged, partial(self._written, append))
 
     def _doubt_times(self, batches: Sequence[IncomingBatch], staged: StagedAppend) -> None:
-        """Say once that records have times that will surprise people who look for them by time."""
+        """Warn once about timestamps that would make lookups by time return surprising results."""
         retention_ms = self.settings.retention_ms
         doubt = doubt_times(batches, staged.append_timestamp_ms, retention_ms)
         if doubt:
@@ -228,16 +228,16 @@ class Replica:
 
     def _written(self, append: Append, synced_end: int, error: StorageError | None) -> None:
         if error is not None:
-            refusal = self.note_failure(error)
-            self.deliver(self.state.cut(self.log.end_offset, refusal))
+            failure = self.note_failure(error)
+            self.deliver(self.state.truncate(self.log.end_offset, failure))
             if self.state.forget(append):
-                self._answer(append, refusal)
+                self._answer(append, failure)
             return
         self.deliver(self.state.written(self.log.written_end_offset, synced_end))
 
     def _answer(self, append: Append, failure: ServiceError | None) -> None:
         context = self._context
-        if failure is not None and append.forgotten:  # what was repeated may well be stored
+        if failure is not None and append.forgotten:  # The original batch may be stored.
             failure = ServiceError(
                 failure.reason,
                 failure.message,
@@ -247,8 +247,8 @@ class Replica:
         if failure is None and not append.acks_all:
             try:
                 context.check_session()
-            except ServiceError as refusal:
-                failure = ServiceError(refusal.reason, refusal.message, indeterminate=True)
+            except ServiceError as error:
+                failure = ServiceError(error.reason, error.message, indeterminate=True)
         if failure is None:
             append.durability = self._durability(append.acks_all)
             if append.appended_at_s:
@@ -264,12 +264,12 @@ class Replica:
     def copied(
         self, end_offset: int, written_end_offset: int, synced_end_offset: int, mark: int
     ) -> None:
-        """See ``Partition``; notifies readers of what became readable."""
+        """Record the progress of this follower, and notify its clients of new readable records."""
         self.state.copied(end_offset, written_end_offset, synced_end_offset, mark)
         self.deliver([])
 
     def deliver(self, outcomes: list[Outcome]) -> None:
-        """Answer the appends that are decided, then notify readers of what moved."""
+        """Complete the decided appends, then notify clients and followers of changed offsets."""
         for append, failure in outcomes:
             self._answer(append, failure)
         moved = (self.state.high_watermark, self.log.start_offset)
@@ -277,29 +277,29 @@ class Replica:
             self._published = moved
             for reader in tuple(self.readers):
                 reader.moved()
-        if self._copies:
-            self._notify_copies()
+        if self._followers:
+            self._notify_followers()
 
-    def lose_readers(self, refusal: ServiceError) -> None:
-        """Nothing can be read here any more, by followers either."""
+    def lose_readers(self, error: ServiceError) -> None:
+        """Notify clients and followers that the partition can no longer be read on this broker."""
         readers, self.readers = tuple(self.readers), {}
         for reader in readers:
-            reader.lost(refusal)
-        for copy in tuple(self._copies):
-            copy.lost(refusal)
+            reader.lost(error)
+        for follower in tuple(self._followers):
+            follower.lost(error)
 
     # Followers
 
-    def add_copy(self, copy: Copy) -> None:
-        """Notify a follower's session of everything that it must push."""
-        if not self._copies:  # it is pushed before the own sync (invariant 13)
+    def add_follower(self, follower: FollowerListener) -> None:
+        """Start notifying a follower's session of changes that it must push."""
+        if not self._followers:  # Batches are pushed before the leader's sync (invariant 13).
             self._context.writer.listen(self.log, self._written_unsynced)
-        self._copies[copy] = None
+        self._followers[follower] = None
 
-    def remove_copy(self, copy: Copy) -> None:
+    def remove_follower(self, follower: FollowerListener) -> None:
         """Stop notifying a session."""
-        self._copies.pop(copy, None)
-        if not self._copies:
+        self._followers.pop(follower, None)
+        if not self._followers:
             self._context.writer.listen(self.log, None)
 
     def _written_unsynced(self, written_end: int) -> None:
@@ -307,24 +307,24 @@ class Replica:
         if state.leading and written_end > state.written_end_offset:
             self.deliver(state.written(written_end, state.synced_end_offset))
 
-    def _notify_copies(self) -> None:
+    def _notify_followers(self) -> None:
         state = self.state
         epoch = state.leader_epoch if state.leading else -1
         pushed = (state.written_end_offset, state.high_watermark, self.log.start_offset, epoch)
         if pushed != self._pushed:
             self._pushed = pushed
-            for copy in tuple(self._copies):
-                copy.moved()
+            for follower in tuple(self._followers):
+                follower.moved()
 
     # Failures
 
     def note_failure(self, error: StorageError) -> ServiceError:
-        """Draw the consequences of an error of the storage; returns what to answer the caller."""
+        """Take the log or the disk offline if necessary, and return the error for the client."""
         disk, directory = self._context.disk, self._context.directory
-        refusal = self.refusal_of(error)
+        failure = self._client_error(error)
         if disk.note_refusal(error):
             if isinstance(error, DiskFullError):
-                refusal.retry_after_ms = self._context.config.disk_retry_ms
+                failure.retry_after_ms = self._context.config.disk_retry_ms
         elif directory.offline_reason is not None:
             disk.go_offline(directory.offline_reason)
         elif self.log.failure is not None:
@@ -334,25 +334,25 @@ class Replica:
                 partition=self.state.number,
                 reason=str(self.log.failure),
             )
-            lost = self.refusal_of(self.log.failure)
+            lost = self._client_error(self.log.failure)
             self.lose_readers(lost)
-            # What waits was appended, and may be read from another replica later.
+            # Pending appends are in the log, and another replica may serve them later.
             waiting = ServiceError(lost.reason, lost.message, indeterminate=True)
             self.deliver(self.state.fail_waiting(waiting))
             self._on_log_failed(self)
-        return refusal
+        return failure
 
-    def refusal_of(self, error: BaseException) -> ServiceError:
-        """The answer to clients after an error. If there are other replicas, one of them takes over
-        when this log is damaged; only the damage of a single copy is reported as such."""
+    def _client_error(self, error: BaseException) -> ServiceError:
+        """Convert an error for clients. Corruption is reported as such only if the partition has
+        a single replica, because otherwise another replica becomes the leader."""
         if isinstance(error, LogDamagedError) and len(self.state.replicas) > 1:
             return ServiceError(Reason.NOT_LEADER, f"another replica is to lead: {error}")
-        return refusal_of(error)
+        return service_error(error)
 
-    def _offline_refusal(self, failure: StorageError, leader_epoch: int | None) -> ServiceError:
-        """The answer to a request for a log that is offline. Damage is no longer final once an
-        operator has elected this replica: the log is read and cut, which can take minutes. A caller
-        with a newer epoch may have heard of that election before this node."""
+    def _offline_error(self, failure: StorageError, leader_epoch: int | None) -> ServiceError:
+        """Return the error for a request to an offline log. Corruption becomes retriable once an
+        operator has elected this replica, because the log is then scanned and truncated, which can
+        take minutes. A caller with a newer epoch may know of that election before this node."""
         own = self.state
         known = self._context.cluster.image.partition(own.topic_id, own.number)
         if isinstance(failure, LogDamagedError) and known is not None:
@@ -361,29 +361,29 @@ class Replica:
                 return ServiceError(
                     Reason.LEADER_NOT_AVAILABLE, "the elected leader is not ready yet"
                 )
-        return self.refusal_of(failure)
+        return self._client_error(failure)
 
     # Reading
 
     def check_readable(self) -> None:
-        """Refuse unless this replica leads and its log is sound."""
+        """Raise ServiceError unless this replica is the leader and its log is online."""
         if self.log.failure is not None:
-            raise self._offline_refusal(self.log.failure, None)
+            raise self._offline_error(self.log.failure, None)
         self.state.check_epoch(None)
 
     def check_fetchable(self, leader_epoch: int | None) -> None:
-        """Refuse to be read from unless this replica leads, or copies and is in sync: then it
-        serves what it knows to be committed (KIP-392)."""
+        """Raise ServiceError unless this replica is the leader or a follower in the ISR. Such a
+        follower serves the records that it knows to be committed (KIP-392)."""
         if self.log.failure is not None:
-            raise self._offline_refusal(self.log.failure, leader_epoch)
+            raise self._offline_error(self.log.failure, leader_epoch)
         state = self.state
         in_sync = state.role is Role.FOLLOWING and state.node_id in state.in_sync.committed
         if not in_sync or leader_epoch not in (None, state.leader_epoch):
             state.check_epoch(leader_epoch)
 
     def check_offset(self, offset: int) -> None:
-        """Refuse an offset that can never be read here (invariant 18). What a follower does not
-        have, its leader may have (KIP-392)."""
+        """Raise ServiceError if the offset is outside of this log (invariant 18, visibility). On a
+        follower the error is retriable, because the leader may have the offset (KIP-392)."""
         if offset < self.log.start_offset:
             if self.state.role is Role.FOLLOWING:
                 raise ServiceError(Reason.OFFSET_NOT_AVAILABLE, f"offset {offset} was deleted here")
@@ -394,9 +394,9 @@ class Replica:
         if offset > self.state.end_offset:
             if self.state.role is Role.FOLLOWING:
                 raise ServiceError(
-                    Reason.OFFSET_NOT_AVAILABLE, f"offset {offset} is not copied yet"
+                    Reason.OFFSET_NOT_AVAILABLE, f"offset {offset} is not replicated yet"
                 )
-            if self.state.high_watermark < self.state.epoch_start_offset:
+            if not self.state.is_high_watermark_current:
                 raise ServiceError(
                     Reason.OFFSET_NOT_AVAILABLE,
                     f"offset {offset} is ahead of what may be read so soon after an election",
@@ -407,59 +407,32 @@ class Replica:
             )
 
     def truncated_offset(self, last_epoch: int, offset: int) -> int | None:
-        """Where a reader's last epoch ends in this log, if its position lies beyond (KIP-320).
-        Refuses if only the leader can know."""
+        """Return the end offset of the client's last epoch if the client has read beyond it
+        (KIP-320). Raises ServiceError if only the leader can decide."""
         latest = self.log.epochs.latest
         behind = last_epoch > (latest or 0) or offset > self.state.high_watermark
         if self.state.role is Role.FOLLOWING and behind:
-            raise ServiceError(Reason.OFFSET_NOT_AVAILABLE, f"epoch {last_epoch} is not copied yet")
+            raise ServiceError(
+                Reason.OFFSET_NOT_AVAILABLE, f"epoch {last_epoch} is not replicated yet"
+            )
         end = self.log.epochs.end_of(last_epoch, self.log.end_offset)
-        if end is None:  # older than all epochs that are known still: nothing here is of it
+        if end is None:  # The epoch is older than all records in this log.
             return self.log.start_offset if offset > self.log.start_offset else None
         if end.epoch < last_epoch or end.end_offset < offset:
             return end.end_offset
         return None
 
-    def bytes_from(self, offset: int, end_offset: int | None = None) -> int:
-        """About how many bytes lie between two offsets, by the mean size of the log's records. The
-        end is by default the high watermark."""
-        log = self.log
-        end_offset = self.state.high_watermark if end_offset is None else end_offset
-        records = max(1, log.written_end_offset - log.start_offset)
-        return (end_offset - offset) * log.size_bytes // records
-
-    def is_warm(self, offset: int) -> bool:
-        """True if reading there is fit for the event loop."""
-        return self.log.reads_from_memory(offset)
-
-    def read(self, offset: int, bytes_max: int, stop_offset: int, *, verified: bool = False) -> Run:
-        """Batches from the one that holds ``offset``, below the high watermark. A batch that
-        reaches beyond ``stop_offset`` is given alone. All have the same timestamp type.
-        ``verified``: see ``Log.read``. Any thread. Raises StorageError."""
-        mark = self.state.high_watermark
-        data = self.log.read(offset, bytes_max, min(mark, stop_offset), verified=verified)
-        if not data and stop_offset < mark:
-            data = self.log.read(offset, 1, mark, verified=verified)
-        run = measure(data, offset)
-        return of_one_timestamp_type(run) if self.settings.was_retyped else run
-
-    def read_refusal(self, error: BaseException) -> ServiceError:
-        """The answer to a reader whose read failed."""
+    def read_error(self, error: BaseException) -> ServiceError:
+        """Handle the failure of a read, and return the error for the client or follower."""
         if isinstance(error, ServiceError):
             return error
         if isinstance(error, OffsetOutOfRangeError):
-            following = self.state.role is Role.FOLLOWING  # its leader may have it
+            following = self.state.role is Role.FOLLOWING  # The leader may have the offset.
             reason = Reason.OFFSET_NOT_AVAILABLE if following else Reason.OFFSET_OUT_OF_RANGE
             return ServiceError(reason, str(error))
         if isinstance(error, StorageError):
             return self.note_failure(error)
-        return refusal_of(error)
-
-    def end_offset_for_clients(self) -> int:
-        """The end offset, only within the session (invariants 3, 18). Raises ServiceError."""
-        self.check_readable()
-        self._context.check_session()
-        return self.state.readable_end()
+        return service_error(error)
 
     @property
     def online(self) -> bool:

@@ -66,7 +66,7 @@ class FollowerSession:
         self._replicas = replicas
         self._context = replicas.context
         self._watch = watch
-        self._pushes = SessionPushes(replicas.context, added_copies)
+        self._pushes = SessionPushes(replicas, added_copies)
         self.wake = self._pushes.wake
         self._copies: dict[_Key, FollowerCopy] = {}
         # Entries that need no credit: errors and divergences.
@@ -193,7 +193,7 @@ class FollowerSession:
             self.wake[Lane.TAIL].set()
             return
         copy = self._copies[key] = FollowerCopy(self, replica, position)
-        replica.add_copy(copy)
+        replica.add_follower(copy)
         self._take_report(copy, position, began=True)
         self.moved(copy)
 
@@ -251,7 +251,7 @@ class FollowerSession:
         if copy is None:
             return
         self._pushes.remove(copy)
-        copy.replica.remove_copy(copy)
+        copy.replica.remove_follower(copy)
         if copy.replica.state.leader_epoch == copy.transfer.leader_epoch:
             copy.replica.state.followers.left(self.follower_id)
 

@@ -5,9 +5,9 @@ from typing import Protocol
 
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.v1 import replication_service_pb2 as pb
-from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.pending_progress import PendingProgress
 from millstream_server.broker.replicas.push_queue import PushedPartition, PushQueue
+from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.runs import Run, from_within, measure
 from millstream_server.broker.replication.added_copies import AddedCopies
@@ -35,7 +35,7 @@ class CopySession(Protocol):
     def moved(self, copy: "FollowerCopy") -> None:
         """Written end, high watermark, log start or leadership changed."""
 
-    def fail(self, copy: "FollowerCopy", refusal: ServiceError) -> None:
+    def fail(self, copy: "FollowerCopy", error: ServiceError) -> None:
         """The partition cannot be pushed from here any more."""
 
 
@@ -106,12 +106,12 @@ class FollowerCopy(PushedPartition):
         return self.replica.log.producers_before(self.transfer.next_offset) if self.is_new else b""
 
     def moved(self) -> None:
-        """See ``Copy``."""
+        """See ``FollowerListener``."""
         self.session.moved(self)
 
-    def lost(self, refusal: ServiceError) -> None:
-        """See ``Copy``."""
-        self.session.fail(self, refusal)
+    def lost(self, error: ServiceError) -> None:
+        """See ``FollowerListener``."""
+        self.session.fail(self, error)
 
 
 class LaneQueue(PushQueue[FollowerCopy]):
@@ -121,19 +121,21 @@ class LaneQueue(PushQueue[FollowerCopy]):
     def __init__(
         self,
         lane: Lane,
-        context: BrokerContext,
+        replicas: Replicas,
         added_copies: AddedCopies,
         change_lane: Callable[[FollowerCopy], None],
     ) -> None:
         """``change_lane`` queues a copy on the lane that it chose."""
-        super().__init__(context, context.config.replication_message_bytes)
+        context = replicas.context
+        message_bytes = context.config.replication_message_bytes
+        super().__init__(context, replicas.reader, message_bytes, throttled=False)
         self._lane = lane
         self._change_lane = change_lane
         self._added_copies = added_copies
         from_bytes = context.config.catch_up_from_bytes
         self._bounds = LaneBounds(from_bytes, from_bytes // 4)
 
-    def read_size(self, one: FollowerCopy, room: int) -> int:
+    def read_size(self, one: FollowerCopy, space: int) -> int:
         """See ``PushQueue``; 0 as well if the copy belongs on the other lane."""
         chosen = one.transfer.choose_lane(
             bytes_behind(one.replica.log, one.read_offset), self._bounds
@@ -142,7 +144,7 @@ class LaneQueue(PushQueue[FollowerCopy]):
             if chosen is not None:  # else the follower's next report offers it again
                 self._change_lane(one)
             return 0
-        size = super().read_size(one, room)
+        size = super().read_size(one, space)
         limit = self._limit(one)
         if not size or not limit:
             return size
@@ -165,9 +167,9 @@ class LaneQueue(PushQueue[FollowerCopy]):
 class SessionPushes:
     """The pushing of one session."""
 
-    def __init__(self, context: BrokerContext, added_copies: AddedCopies) -> None:
-        self._context = context
-        self._lanes = {lane: LaneQueue(lane, context, added_copies, self.offer) for lane in Lane}
+    def __init__(self, replicas: Replicas, added_copies: AddedCopies) -> None:
+        self._context = context = replicas.context
+        self._lanes = {lane: LaneQueue(lane, replicas, added_copies, self.offer) for lane in Lane}
         # Set when ``add_entries`` may have something for the lane.
         self.wake = {lane: queue.wake for lane, queue in self._lanes.items()}
         # Copies whose follower does not know the high watermark or the log start.

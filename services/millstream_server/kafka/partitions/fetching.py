@@ -1,7 +1,7 @@
-"""Fetch: waits until there are records or the time is up, then answers with what is committed.
+"""Fetch: waits until there are records or the request expires, then returns committed records.
 
-There are no fetch sessions: the response's session id 0 tells clients to name all their partitions
-in every request (KIP-227).
+There are no fetch sessions. Session id 0 in the response makes clients list all their partitions in
+every request (KIP-227).
 """
 
 import asyncio
@@ -18,7 +18,7 @@ from millstream_server.kafka.port.exchange import Exchange
 from millstream_server.kafka.protocol.messages import fetch
 
 _FIRST_WITH_TOPIC_IDS = 13
-# Clients ask for 50 MiB, and a response stays in memory until it is taken.
+# Clients request 50 MiB, and a response stays in memory until the client has read it.
 _RESPONSE_BYTES_MAX = 8 * 1024 * 1024
 
 
@@ -51,7 +51,7 @@ def _is_coming(leaders: Leaders, request: fetch.FetchRequest) -> bool:
 
 
 class _Fetch:
-    """One request. A ``Reader`` of its replicas while it waits."""
+    """One request. While it waits, it listens to its replicas as a ``ClientListener``."""
 
     def __init__(
         self, leaders: Leaders, early: EarlyAnswers, request: fetch.FetchRequest, exchange: Exchange
@@ -59,6 +59,7 @@ class _Fetch:
         self._early = early
         self._leaders = leaders
         self._context = leaders.context
+        self._reader = leaders.reader
         self._request = request
         self._exchange = exchange
         self._response = fetch.FetchResponse()
@@ -84,7 +85,7 @@ class _Fetch:
         for replica in self._wanted:
             replica.readers[self] = None
         wait_ms = min(request.max_wait_ms, self._context.config.fetch_wait_ms_max)
-        self._timer = self._context.call_later(wait_ms / 1000, self._time_is_up)
+        self._timer = self._context.call_later(wait_ms / 1000, self._expire)
         self._deadline_s = self._context.loop_time() + wait_ms / 1000
         self._exchange.on_abandoned = self._stop_waiting
         self._exchange.on_hurried = self._hurry
@@ -92,7 +93,7 @@ class _Fetch:
     def _add(
         self, topic_id: bytes, asked: fetch.FetchPartition, result: fetch.PartitionData
     ) -> bool:
-        """False if the client has to know the result at once."""
+        """Add a requested partition. Return False if its result must be sent without waiting."""
         offset, has_rack = asked.fetch_offset, bool(self._request.rack_id)
         try:
             replica = self._leaders.find(
@@ -101,12 +102,12 @@ class _Fetch:
             if offset < replica.start_offset:  # the leader may still have it
                 replica.check_readable()
             replica.check_offset(offset)
-        except ServiceError as refusal:
-            self._refuse(topic_id, result, refusal)
+        except ServiceError as error:
+            self._set_error(topic_id, result, error)
             return False
         if has_rack and (nearest := self._nearest(replica)) is not None:
             result.preferred_read_replica = nearest
-            _tell_progress(replica, result)
+            self._set_offsets(replica, result)
             return False
         self._wanted[replica] = Wanted(replica, offset, asked.partition_max_bytes, result)
         return True
@@ -123,8 +124,8 @@ class _Fetch:
     def _has_enough(self) -> bool:
         missing = self._request.min_bytes
         for replica, one in self._wanted.items():
-            if one.offset < replica.state.high_watermark:
-                missing -= max(1, replica.bytes_from(one.offset))
+            if one.offset < self._reader.end_offset(replica):
+                missing -= max(1, self._reader.readable_bytes(replica, one.offset))
                 if missing <= 0:
                     break
         return missing <= 0
@@ -132,15 +133,15 @@ class _Fetch:
     # Waiting
 
     def moved(self) -> None:
-        """See ``Reader``."""
+        """Stop waiting if there are now enough records."""
         if self._has_enough():
             self._wake()
 
-    def lost(self, refusal: ServiceError) -> None:
-        """See ``Reader``."""
+    def lost(self, error: ServiceError) -> None:
+        """Fail the partitions that can no longer be read, and stop waiting."""
         if self._timer is not None:
             for replica in [one for one in self._wanted if self not in one.readers]:
-                self._give_up(replica, refusal)
+                self._fail(replica, error)
             self._wake()
 
     def _hurry(self) -> None:
@@ -152,20 +153,20 @@ class _Fetch:
             self._wake()
         elif delay_s is not None:
             self._timer.cancel()
-            self._timer = self._context.call_later(delay_s, self._time_is_up)
+            self._timer = self._context.call_later(delay_s, self._expire)
 
     def _wake(self) -> None:
-        if self._stop_waiting():  # not at once: a replica is in the middle of its work
+        if self._stop_waiting():  # Defer the read, because a replica is in the middle of an update.
             self._exchange.go_on_soon(self._read)
 
-    def _time_is_up(self) -> None:
+    def _expire(self) -> None:
         self._stop_waiting()
         try:
             self._context.check_session()
-        except ServiceError as refusal:  # another leader may have the records that do not come here
+        except ServiceError as error:  # A new leader may have records that this broker lacks.
             for replica, one in tuple(self._wanted.items()):
-                if one.offset >= replica.state.high_watermark:
-                    self._give_up(replica, refusal)
+                if one.offset >= self._reader.end_offset(replica):
+                    self._fail(replica, error)
         self._exchange.go_on_soon(self._read)
 
     def _stop_waiting(self) -> bool:
@@ -177,43 +178,43 @@ class _Fetch:
             replica.readers.pop(self, None)
         return True
 
-    # Answering
+    # Responding
 
     def _read(self) -> None:
         most = 1 if self._exchange.connection.short_of_memory else _RESPONSE_BYTES_MAX
-        reading = Reading(self._context, self._wanted.values(), min(self._request.max_bytes, most))
+        reading = Reading(self._reader, self._wanted.values(), min(self._request.max_bytes, most))
         if reading.at_once():
-            self._answer(reading)
+            self._respond(reading)
         else:
             self._exchange.go_on_with(self._read_rest(reading))
 
     async def _read_rest(self, reading: Reading) -> None:
         await reading.on_threads()
-        self._answer(reading)
+        self._respond(reading)
 
-    def _answer(self, reading: Reading) -> None:
-        for one, refusal in reading.failed:
-            self._give_up(one.replica, refusal)
+    def _respond(self, reading: Reading) -> None:
+        for one, error in reading.failed:
+            self._fail(one.replica, error)
         for replica, one in self._wanted.items():
-            _tell_progress(replica, one.result)
+            self._set_offsets(replica, one.result)
         self._exchange.answer(self._response)
 
-    def _give_up(self, replica: Replica, refusal: ServiceError) -> None:
-        self._refuse(replica.state.topic_id, self._wanted.pop(replica).result, refusal)
+    def _set_offsets(self, replica: Replica, result: fetch.PartitionData) -> None:
+        result.high_watermark = replica.state.high_watermark
+        # By default, librdkafka reads only up to the last stable offset.
+        result.last_stable_offset = self._reader.end_offset(replica)
+        result.log_start_offset = replica.start_offset
 
-    def _refuse(self, topic_id: bytes, result: fetch.PartitionData, refusal: ServiceError) -> None:
-        self._context.counters.errors["fetch", refusal.reason] += 1
+    def _fail(self, replica: Replica, error: ServiceError) -> None:
+        self._set_error(replica.state.topic_id, self._wanted.pop(replica).result, error)
+
+    def _set_error(self, topic_id: bytes, result: fetch.PartitionData, error: ServiceError) -> None:
+        self._context.counters.errors["fetch", error.reason] += 1
         by_id = self._exchange.call.version >= _FIRST_WITH_TOPIC_IDS
-        result.error_code = partition_code(refusal, by_id=by_id)
+        result.error_code = partition_code(error, by_id=by_id)
         result.high_watermark = -1
         if found := self._leaders.elsewhere(topic_id, result.partition_index, result.error_code):
             leader, endpoint = found
             result.current_leader = fetch.LeaderIdAndEpoch(*leader)
-            if (place := fetch.NodeEndpoint(*endpoint)) not in self._response.node_endpoints:
-                self._response.node_endpoints = (*self._response.node_endpoints, place)
-
-
-def _tell_progress(replica: Replica, result: fetch.PartitionData) -> None:
-    # Without transactions all is stable, and librdkafka reads only that far.
-    result.high_watermark = result.last_stable_offset = replica.state.high_watermark
-    result.log_start_offset = replica.start_offset
+            if (node := fetch.NodeEndpoint(*endpoint)) not in self._response.node_endpoints:
+                self._response.node_endpoints = (*self._response.node_endpoints, node)

@@ -24,6 +24,7 @@ class Leaders:
     def __init__(self, replicas: Replicas) -> None:
         self._replicas = replicas
         self.context = replicas.context
+        self.reader = replicas.reader
         self._no_waits_until_s = 0.0
 
     def topic_id(self, name: str, given: bytes = NO_UUID) -> bytes:
@@ -81,12 +82,11 @@ class Leaders:
             looked_s = now_s()
 
 
-def partition_code(refusal: ServiceError, *, by_id: bool = False) -> ErrorCode:
+def partition_code(error: ServiceError, *, by_id: bool = False) -> ErrorCode:
     """``by_id``: the request names topics by their ids."""
-    if (
-        refusal.reason == Reason.LEADER_NOT_AVAILABLE
-    ):  # Java's consumer ends if a fetch gets that code
+    # Java's consumer exits if a fetch returns LEADER_NOT_AVAILABLE.
+    if error.reason == Reason.LEADER_NOT_AVAILABLE:
         return ErrorCode.NOT_LEADER_OR_FOLLOWER
-    if refusal.reason == Reason.UNKNOWN_TOPIC and by_id:
+    if error.reason == Reason.UNKNOWN_TOPIC and by_id:
         return ErrorCode.UNKNOWN_TOPIC_ID
-    return refusal.reason.kafka_code
+    return error.reason.kafka_code

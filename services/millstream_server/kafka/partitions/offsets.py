@@ -1,35 +1,33 @@
-"""ListOffsets, and OffsetForLeaderEpoch, by which consumers notice a log that was cut (KIP-320)."""
+"""ListOffsets, and OffsetForLeaderEpoch, with which consumers detect truncation (KIP-320)."""
 
 import asyncio
 from contextlib import suppress
-from functools import partial
 
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.kafka_error_codes import ErrorCode
-from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.kafka.partitions.leaders import Leaders, partition_code
 from millstream_server.kafka.protocol.messages import list_offsets
 from millstream_server.kafka.protocol.messages import offset_for_leader_epoch as epoch_ends
 from millstream_server.kafka.protocol.route import Call
-from millstream_server.storage.model.errors import StorageError
 
-# What a client asks for in the place of a time.
+# Special values of the requested timestamp.
 _LATEST, _EARLIEST, _NEWEST_TIME, _EARLIEST_LOCAL = -1, -2, -3, -4
 _FIRST_WITH_OFFSET_NOT_AVAILABLE = 5
 
 
 class OffsetLookups:
-    """Only leaders answer."""
+    """Serves both requests for the partitions that this broker leads."""
 
     def __init__(self, leaders: Leaders) -> None:
         self._leaders = leaders
         self._context = leaders.context
+        self._reader = leaders.reader
 
     async def of_times(
         self, request: list_offsets.ListOffsetsRequest, call: Call
     ) -> list_offsets.ListOffsetsResponse:
-        """The first offset, the end, or the first record of a time."""
+        """Serve ListOffsets: return the earliest offset, the latest, or that of a timestamp."""
         began_s = self._context.loop_time()
         named = [
             (topic.name, asked.partition_index, asked.current_leader_epoch)
@@ -50,7 +48,7 @@ class OffsetLookups:
     async def of_epochs(
         self, request: epoch_ends.OffsetForLeaderEpochRequest, _: Call
     ) -> epoch_ends.OffsetForLeaderEpochResponse:
-        """Where the epoch of a consumer's last record ends in this log."""
+        """Serve OffsetForLeaderEpoch: return the end offset of a consumer's last epoch."""
         await self._wait_for(
             [
                 (topic.topic, asked.partition, asked.current_leader_epoch)
@@ -68,13 +66,13 @@ class OffsetLookups:
         )
 
     def _ends(self, partitions: list[tuple[str, int, int]]) -> dict[Replica, int]:
-        """Of those that are led here when the request comes. A consumer that begins at the end must
-        not miss what is appended while its request waits."""
+        """Return the end offsets of the partitions that this broker leads when the request arrives.
+        A consumer that starts at the end must not miss records appended while its request waits."""
         ends = {}
         for name, number, _ in partitions:
             with suppress(ServiceError):
                 replica = self._leaders.find(self._leaders.topic_id(name), number)
-                ends[replica] = replica.state.high_watermark
+                ends[replica] = self._reader.end_offset(replica)
         return ends
 
     async def _wait_for(self, partitions: list[tuple[str, int, int]]) -> None:
@@ -93,16 +91,16 @@ class OffsetLookups:
         ends: dict[Replica, int],
         call: Call,
     ) -> list_offsets.ListOffsetsPartitionResponse:
-        await asyncio.sleep(0)  # there may be thousands
+        await asyncio.sleep(0)  # A request may list thousands of partitions.
         result = list_offsets.ListOffsetsPartitionResponse(asked.partition_index)
         try:
             replica = self._leaders.find(
                 self._leaders.topic_id(topic), asked.partition_index, asked.current_leader_epoch
             )
             result.offset, result.timestamp = await self._look_up(replica, asked.timestamp, ends)
-        except ServiceError as refusal:
-            self._context.counters.errors["list_offsets", refusal.reason] += 1
-            result.error_code = partition_code(refusal)
+        except ServiceError as error:
+            self._context.counters.errors["list_offsets", error.reason] += 1
+            result.error_code = partition_code(error)
             too_old = call.version < _FIRST_WITH_OFFSET_NOT_AVAILABLE
             if too_old and result.error_code == ErrorCode.OFFSET_NOT_AVAILABLE:
                 result.error_code = ErrorCode.NOT_LEADER_OR_FOLLOWER
@@ -114,23 +112,18 @@ class OffsetLookups:
     async def _look_up(
         self, replica: Replica, time: int, ends: dict[Replica, int]
     ) -> tuple[int, int]:
-        """Offset and timestamp; -1 for what there is not. Raises ServiceError."""
+        """Return the offset and the timestamp, or -1 for either. Raises ServiceError."""
         if time in (_EARLIEST, _EARLIEST_LOCAL):
             return replica.start_offset, -1
-        end_offset = replica.end_offset_for_clients()
         if time == _LATEST:
-            end_then = max(ends.get(replica, 0), replica.state.epoch_start_offset)
-            return min(end_offset, max(end_then, replica.start_offset)), -1
+            return self._reader.latest_offset_on_arrival(replica, ends.get(replica, 0)), -1
+        latest_offset = self._reader.latest_offset(replica)
         if time == _NEWEST_TIME:
-            find = partial(replica.log.find_newest, end_offset)
+            found = await self._reader.find_max_timestamp(replica, latest_offset)
         elif time >= 0:
-            find = partial(replica.log.find_offset, time, end_offset)
-        else:  # a place in tiered storage
+            found = await self._reader.find_by_timestamp(replica, time, latest_offset)
+        else:  # The other special values refer to tiered storage.
             return -1, -1
-        try:
-            found = await run_job(self._context.reads, find)
-        except StorageError as error:
-            raise replica.read_refusal(error) from None
         self._context.check_session()
         return (-1, -1) if found is None else (found.offset, found.timestamp_ms)
 
@@ -142,8 +135,8 @@ class OffsetLookups:
             replica = self._leaders.find(
                 self._leaders.topic_id(topic), asked.partition, asked.current_leader_epoch
             )
-        except ServiceError as refusal:
-            result.error_code = partition_code(refusal)
+        except ServiceError as error:
+            result.error_code = partition_code(error)
             return result
         if 0 <= asked.leader_epoch <= replica.state.leader_epoch:
             log = replica.log

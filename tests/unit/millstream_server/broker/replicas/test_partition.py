@@ -135,10 +135,11 @@ def test_reports_of_another_epoch_count_for_nothing() -> None:
 def test_after_an_election_the_end_is_unknown_until_the_mark_reaches_the_epoch_start() -> None:
     partition = leading(THREE)
     with pytest.raises(ServiceError, match="OFFSET_NOT_AVAILABLE"):
-        partition.readable_end()
+        partition.check_high_watermark_current()
     report(partition, 2, 5, 10, 10)
     report(partition, 3, 5, 10, 10)
-    assert partition.readable_end() == 10
+    partition.check_high_watermark_current()
+    assert partition.high_watermark == 10
 
 
 def test_losing_leadership_fails_every_waiter_for_good() -> None:
@@ -249,7 +250,7 @@ def test_a_failed_append_is_taken_back_alone() -> None:
     repeat = waiter(failed.last_offset)
     assert not partition.await_ack(repeat)
     full = ServiceError(Reason.DISK_FULL, "no room")
-    assert partition.cut(15, full) == [Outcome(failed, full), Outcome(repeat, full)]
+    assert partition.truncate(15, full) == [Outcome(failed, full), Outcome(repeat, full)]
     assert partition.end_offset == 15
     assert not partition.forget(failed)
     assert partition.forget(kept)
@@ -260,7 +261,7 @@ def test_the_mark_never_goes_back_within_an_epoch_and_never_passes_the_end() -> 
     append(partition, 5)
     partition.written(15, 15)
     with pytest.raises(ValueError, match="below the mark"):
-        partition.cut(14, ServiceError(Reason.DISK_FULL, "no room"))
+        partition.truncate(14, ServiceError(Reason.DISK_FULL, "no room"))
     with pytest.raises(ValueError, match="went back"):
         partition.appended(14)
     with pytest.raises(ValueError, match="passes the log end"):
@@ -354,10 +355,11 @@ def test_rule_12_only_replicas_of_the_partition_count() -> None:
 def test_rule_18_the_end_is_unknown_until_the_mark_reaches_the_epoch_start_whoever_joins() -> None:
     partition = leading(replace(THREE, isr=(1,)))
     with pytest.raises(ServiceError, match="OFFSET_NOT_AVAILABLE"):
-        partition.readable_end()
+        partition.check_high_watermark_current()
     report(partition, 2, 5, 10, 10)
     partition.update(replace(THREE, isr=(1, 2), partition_epoch=8))
-    assert partition.readable_end() == 10
+    partition.check_high_watermark_current()
+    assert partition.high_watermark == 10
 
 
 def test_rule_21_a_repeat_waits_for_the_mark_like_the_append_itself() -> None:

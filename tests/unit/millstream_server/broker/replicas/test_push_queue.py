@@ -10,6 +10,7 @@ from millstream.record.batch import frame
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.replicas.cold_reads import ColdReads
 from millstream_server.broker.replicas.push_queue import PushedPartition, PushQueue
+from millstream_server.broker.replicas.reader import Reader
 from millstream_server.broker.replicas.runs import Run
 from tests.fakes.broker_node import batch_of
 
@@ -22,13 +23,13 @@ class Partition(PushedPartition):
 
     def __init__(self, name: str, batches: int = 100, *, cold: bool = False) -> None:
         log = SimpleNamespace(reads_from_memory=lambda _: not cold)
-        replica: Any = SimpleNamespace(log=log, read_refusal=lambda error: error)
+        replica: Any = SimpleNamespace(log=log, read_error=lambda error: error)
         super().__init__((name.encode(), 0), replica)
         self.name = name
         self.offset = 0
         self.end = batches
         self.reads = 0
-        self.refusals: list[ServiceError] = []
+        self.errors: list[ServiceError] = []
 
     @property
     def has_records(self) -> bool:
@@ -43,8 +44,8 @@ class Partition(PushedPartition):
         count = min(max(1, bytes_max // len(FRAME)), self.end - offset)
         return Run(FRAME * count, offset, offset + count)
 
-    def lost(self, refusal: ServiceError) -> None:
-        self.refusals.append(refusal)
+    def lost(self, error: ServiceError) -> None:
+        self.errors.append(error)
 
 
 class Broker:
@@ -52,6 +53,7 @@ class Broker:
 
     def __init__(self) -> None:
         self.reads = self
+        self.cold_reads = ColdReads()
         self.now_s = 100.0
         self.timers: list[tuple[float, Callable[[], None]]] = []
         self.jobs: list[tuple[Callable[[], Run], Callable[..., None]]] = []
@@ -83,9 +85,11 @@ def queue_of(
     *ones: Partition,
     message_bytes: int = len(FRAME),
     credit: int = ENOUGH,
-    pauses: ColdReads | None = None,
+    throttled: bool = False,
 ) -> PushQueue[Partition]:
-    queue: PushQueue[Partition] = PushQueue(broker, message_bytes, pauses)
+    queue: PushQueue[Partition] = PushQueue(
+        broker, Reader(broker), message_bytes, throttled=throttled
+    )
     queue.grant(credit)
     for one in ones:
         queue.offer(one)
@@ -175,17 +179,16 @@ async def test_a_partition_whose_old_records_cannot_be_read_is_lost(broker: Any)
     one = Partition("a", cold=True)
     queue = queue_of(broker, one)
     assert names(queue, 1) == ""
-    refusal = ServiceError(Reason.OFFSET_OUT_OF_RANGE, "deleted")
-    broker.end_read(refusal)
-    assert one.refusals == [refusal]
+    error = ServiceError(Reason.OFFSET_OUT_OF_RANGE, "deleted")
+    broker.end_read(error)
+    assert one.errors == [error]
 
 
 async def test_old_records_wait_for_new_ones_only_where_there_are_pauses(broker: Any) -> None:
-    pauses = ColdReads()
-    pauses.written(ENOUGH, broker.now_s)
-    for given, second_reads in ((None, 1), (pauses, 0)):
+    broker.cold_reads.written(ENOUGH, broker.now_s)
+    for throttled, second_reads in ((False, 1), (True, 0)):
         broker.timers.clear()
-        queue = queue_of(broker, Partition("a", cold=True), pauses=given)
+        queue = queue_of(broker, Partition("a", cold=True), throttled=throttled)
         assert names(queue, 1) == ""
         broker.end_read()
         assert names(queue, 2) == "a"

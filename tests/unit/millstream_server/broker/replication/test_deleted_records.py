@@ -225,7 +225,7 @@ async def test_where_a_follower_deleted_more_than_its_leader_it_sends_readers_th
     assert caught.value.reason == "OFFSET_NOT_AVAILABLE"
     with pytest.raises(OffsetOutOfRangeError) as missed:
         follower.log.read(1, 100, 4)
-    assert follower.read_refusal(missed.value).reason == "OFFSET_NOT_AVAILABLE"
+    assert follower.read_error(missed.value).reason == "OFFSET_NOT_AVAILABLE"
 
 
 async def test_rule_19_a_reader_of_records_that_the_log_has_lost_is_told_where_they_part(

@@ -94,6 +94,6 @@ async def test_what_is_kept_for_it_goes_with_its_session(
             await again.begin(topic_id, RECORDS, last_epoch=1, partition_epoch=epoch)
             await again.report(topic_id, RECORDS)
             await until(lambda: node.replica("logs").state.in_sync.committed == {1, 2, 3})
-            assert len(node.replica("logs")._copies) == 2
+            assert len(node.replica("logs")._followers) == 2
         async with asyncio.timeout(10):
             await node.stop()

@@ -16,11 +16,11 @@ from millstream.transport.time_budget import TimeBudget
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_server.broker.produce.validation import parse_batches
 from millstream_server.broker.replicas.appends import Append
-from millstream_server.broker.replicas.replica import Replica
 from millstream_server.kafka.partitions.routes import partition_routes
 from millstream_server.kafka.port.exchange import Exchange
 from millstream_server.kafka.port.routes import Routes
 from millstream_server.kafka.protocol.route import Call
+from millstream_server.storage.log.log import Log
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.kafka_batches import Sent, kafka_batch, kafka_batches_in, read_by_kafka
@@ -118,7 +118,7 @@ def offsets(result):
 @pytest.mark.parametrize("path", ["event loop", "large", "cold", "converted"])
 async def test_a_fetch_returns_only_records_below_the_high_watermark(leader, path, monkeypatch):
     if path == "cold":
-        monkeypatch.setattr(Replica, "is_warm", lambda *_: False)
+        monkeypatch.setattr(Log, "reads_from_memory", lambda *_: False)
     value = bytes(100_000 if path == "large" else 10)
     await leader.append(1, 2, 3, 4, value=value, through="grpc" if path == "converted" else "kafka")
     await leader.commit(2)

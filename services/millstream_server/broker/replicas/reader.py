@@ -1,0 +1,246 @@
+"""The one way out of the logs, and the counterpart of ``Appender``.
+
+`Fetch`, `Subscribe`, Kafka's Fetch and all offset lookups read through ``Reader``, which does three
+things for them:
+
+- It decides how far a client may read. ``Reader.end_offset`` is the only place that does so.
+- It reads batches below that offset, and converts them to the client's format.
+- It decides where a read runs. Recent records are read on the event loop. Older, *cold* records are
+  read on the thread pool, within the broker's budget for cold reads (``ColdReads``).
+
+Followers use only the third part, because they read up to the log end offset.
+"""
+
+import asyncio
+from collections.abc import Callable
+from functools import partial
+from typing import Generic, TypeVar, TypeVarTuple, cast
+
+from millstream_server.broker.replicas.context import BrokerContext
+from millstream_server.broker.replicas.jobs import run_job
+from millstream_server.broker.replicas.replica import Replica
+from millstream_server.broker.replicas.runs import Run, has_records, measure, of_one_timestamp_type
+from millstream_server.storage.batches.kafka_batches import unwrap
+from millstream_server.storage.log.timestamp_search import FoundOffset
+from millstream_server.storage.model.errors import StorageError
+
+# The stop offset of a client that has none.
+NO_STOP = (1 << 63) - 1
+# Batches in Kafka's format, as pieces to be concatenated, and the offset after the last batch.
+KafkaBatches = tuple[list[bytes | memoryview], int]
+
+T = TypeVar("T")
+Arguments = TypeVarTuple("Arguments")
+
+
+class PoolRead(Generic[T]):
+    """One read on the thread pool. If the client has left in the meantime, drop the read without
+    calling ``result``: its log may have been deleted, so an error would mean nothing."""
+
+    __slots__ = ("_began_s", "_context", "_done", "_error", "_replica", "_size_of", "_value")
+
+    def __init__(
+        self,
+        context: BrokerContext,
+        replica: Replica,
+        size_of: Callable[[T], int] | None,
+        done: Callable[["PoolRead[T]"], None],
+    ) -> None:
+        """``size_of`` is None if the read does not count against the budget for cold reads."""
+        self._context = context
+        self._replica = replica
+        self._size_of = size_of
+        self._done = done
+        self._began_s = context.loop_time()
+
+    def complete(self, value: T | None, error: BaseException | None) -> None:
+        """Store the outcome of the job, and notify the caller."""
+        self._value, self._error = value, error
+        self._done(self)
+
+    def result(self) -> T:
+        """Return the job's value and charge its time to the budget, or raise the job's exception.
+        A storage error is raised as a ServiceError. Call this at most once."""
+        if isinstance(self._error, StorageError):
+            raise self._replica.read_error(self._error) from None
+        if self._error is not None:
+            raise self._error
+        value, context = cast("T", self._value), self._context
+        if self._size_of is not None:
+            context.cold_reads.took(self._size_of(value), self._began_s, context.loop_time())
+        return value
+
+
+class Reader:
+    """Reads the logs of this broker. Call its methods on the event loop, unless they say "any
+    thread". Those methods raise StorageError, so run them through ``read_now``, ``submit`` or
+    ``read_on_pool``."""
+
+    def __init__(self, context: BrokerContext) -> None:
+        self._context = context
+
+    # How far a client may read
+
+    def end_offset(self, replica: Replica) -> int:
+        """Return the offset below which clients may read (invariant 18, visibility). Any thread."""
+        return replica.state.high_watermark
+
+    def readable_bytes(self, replica: Replica, offset: int, stop_offset: int = NO_STOP) -> int:
+        """Estimate the bytes that a client may read from ``offset``, using the log's mean record
+        size."""
+        log = replica.log
+        records = min(self.end_offset(replica), stop_offset) - offset
+        return records * log.size_bytes // max(1, log.written_end_offset - log.start_offset)
+
+    # Offset lookups
+
+    def latest_offset(self, replica: Replica) -> int:
+        """Return the end offset for an offset lookup. Raises ServiceError if this broker may have
+        been replaced as leader, or if a previous leader may have returned a higher offset
+        (invariants 3 and 18)."""
+        replica.check_readable()
+        self._context.check_session()
+        replica.state.check_high_watermark_current()
+        return self.end_offset(replica)
+
+    def latest_offset_on_arrival(self, replica: Replica, end_on_arrival: int) -> int:
+        """Return ``latest_offset`` for a request that had to wait, so that its consumer does not
+        skip the records that were appended during the wait. ``end_on_arrival`` is ``end_offset``
+        when the request arrived, or 0 if this broker was not the leader then."""
+        earliest = max(end_on_arrival, replica.state.epoch_start_offset, replica.start_offset)
+        return min(self.latest_offset(replica), earliest)
+
+    async def find_by_timestamp(
+        self, replica: Replica, timestamp_ms: int, latest_offset: int
+    ) -> FoundOffset | None:
+        """Find the first record below ``latest_offset`` whose timestamp is at least
+        ``timestamp_ms``. Raises ServiceError."""
+        find = partial(replica.log.find_offset, timestamp_ms, latest_offset)
+        return await self._look_up(replica, find)
+
+    async def find_max_timestamp(self, replica: Replica, latest_offset: int) -> FoundOffset | None:
+        """Find the record with the largest timestamp below ``latest_offset``. Raises
+        ServiceError."""
+        return await self._look_up(replica, partial(replica.log.find_newest, latest_offset))
+
+    async def _look_up(self, replica: Replica, find: Callable[[], T]) -> T:
+        try:
+            return await run_job(self._context.reads, find)
+        except StorageError as error:
+            raise replica.read_error(error) from None
+
+    # Reading and converting batches
+
+    def read(
+        self,
+        replica: Replica,
+        offset: int,
+        bytes_max: int,
+        stop_offset: int = NO_STOP,
+        *,
+        verified: bool,
+    ) -> Run:
+        """Return stored batches of one timestamp type, starting with the batch that contains
+        ``offset``. A batch that extends beyond ``stop_offset`` is returned alone. If ``verified``
+        is true, the checksums are verified. Any thread."""
+        log, end_offset = replica.log, self.end_offset(replica)
+        data = log.read(offset, bytes_max, min(end_offset, stop_offset), verified=verified)
+        if not data and stop_offset < end_offset:
+            data = log.read(offset, 1, end_offset, verified=verified)
+        run = measure(data, offset)
+        return of_one_timestamp_type(run) if replica.settings.was_retyped else run
+
+    def converts_quickly(self, replica: Replica, run: Run) -> bool:
+        """Return True if ``to_columnar`` is fast enough for the event loop. Any thread."""
+        return self._context.conversions.is_quick(replica, run)
+
+    def to_columnar(self, replica: Replica, run: Run, bytes_max: int, stop_offset: int) -> Run:
+        """Convert a run that contains Kafka batches to Millstream's format. Any thread."""
+        return self._context.conversions.for_grpc(replica, run, bytes_max, stop_offset)
+
+    def read_kafka_unconverted(
+        self, replica: Replica, offset: int, bytes_max: int
+    ) -> KafkaBatches | None:
+        """Like ``read_kafka``, but return None if a batch would have to be converted. Any
+        thread."""
+        run = self.read(replica, offset, bytes_max, verified=True)
+        pieces = unwrap(run.data, run.has_append_time(replica.settings))
+        return None if pieces is None else (pieces, run.next_offset)
+
+    def read_kafka(self, replica: Replica, offset: int, bytes_max: int) -> KafkaBatches:
+        """Return batches in Kafka's format. Their checksums are always verified, because librdkafka
+        does not verify them by default. Any thread."""
+        run = self.read(replica, offset, bytes_max, verified=True)
+        pieces = unwrap(run.data, run.has_append_time(replica.settings))
+        if pieces is not None:
+            return pieces, run.next_offset
+        # After ten responses without a record, librdkafka assumes that a record is too large. So
+        # skip batches without records, except for the last ones, which move the client to the end.
+        while not has_records(run):
+            following = self.read(replica, run.next_offset, bytes_max, verified=True)
+            if not following.data:
+                break
+            run = following
+        return self._context.conversions.for_kafka(replica, run)
+
+    # Where a read runs
+
+    def read_now(
+        self,
+        replica: Replica,
+        offset: int,
+        read: Callable[[*Arguments], T | None],
+        *arguments: *Arguments,
+    ) -> T | None:
+        """Call ``read`` on the event loop if the records at ``offset`` are in memory. Return None
+        if the read belongs on the pool, because the records are cold or ``read`` returned None.
+        Raises ServiceError."""
+        if not replica.log.reads_from_memory(offset):
+            return None
+        try:
+            return read(*arguments)
+        except StorageError as error:
+            raise replica.read_error(error) from None
+
+    def wait_s(self, replica: Replica, offset: int) -> float:
+        """Return the seconds until the budget for cold reads allows a read at ``offset``."""
+        if replica.log.reads_from_memory(offset):
+            return 0.0
+        return self._context.cold_reads.wait_s(self._context.loop_time())
+
+    def submit(
+        self,
+        replica: Replica,
+        offset: int,
+        job: Callable[[], T],
+        size_of: Callable[[T], int] | None,
+        done: Callable[[PoolRead[T]], None],
+    ) -> None:
+        """Run ``job``, which reads at ``offset``, on the pool, and then call ``done`` on the event
+        loop. ``size_of`` returns the bytes that a cold read is charged for; call ``wait_s`` first.
+        If it is None, the read is exempt from the budget."""
+        charged = None if replica.log.reads_from_memory(offset) else size_of
+        self._context.reads.submit(job, PoolRead(self._context, replica, charged, done).complete)
+
+    async def read_on_pool(
+        self,
+        replica: Replica,
+        offset: int,
+        job: Callable[[], T],
+        size_of: Callable[[T], int],
+        check: Callable[[], None] | None = None,
+    ) -> T:
+        """Wait for the budget, ``submit`` the job and return its result. ``check`` is called after
+        the wait, and may raise to prevent the read. Raises ServiceError."""
+        if wait_s := self.wait_s(replica, offset):
+            await asyncio.sleep(wait_s)
+        if check is not None:
+            check()
+        future: asyncio.Future[PoolRead[T]] = asyncio.get_running_loop().create_future()
+        self.submit(replica, offset, job, size_of, partial(_set_unless_cancelled, future))
+        return (await future).result()
+
+
+def _set_unless_cancelled(future: asyncio.Future[T], value: T) -> None:
+    if not future.done():
+        future.set_result(value)
