@@ -6,6 +6,8 @@ PYTHON ?=
 PYTHONS := $(PYTHON) python3.11 python3.12 python3.13 python3.14 python3
 VENV ?= .venv
 BIN := $(abspath $(VENV))/bin
+# Container images often set this variable. Every node and command would then compile its source again.
+unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: help
 help: ## List the targets
@@ -48,15 +50,16 @@ fmt: setup ## Format the code and mend what the linter can mend
 check: setup ## Run every static check: format, lint, types, imports, protos, SDKs, manifests, dashboards, tidy
 	@tools/checks/run $(BIN)
 
-# Tests that start no cluster of processes, so that many can run side by side. Of the others, whose
-# processes mostly wait for one another, two files do.
-IN_PROCESS := tests/unit tests/simulation tests/conformance tests/test_tidy.py
+# One pytest run executes the files in the order of `testpaths` in pyproject.toml. Each file stays on
+# one worker, because its tests share clusters. Tests of real processes wait much of the time, so it
+# takes five workers to keep two cores busy. The tests are collected once beforehand, because every
+# worker would otherwise compile the same modules in a fresh clone.
+COLLECT := $(BIN)/python -m pytest --collect-only >/dev/null
 
 .PHONY: test
-test: setup ## Run the whole test suite
-	@$(BIN)/python -m pytest --numprocesses auto $(IN_PROCESS)
-	@$(BIN)/python -m pytest --numprocesses 2 --dist loadfile tests/compatibility tests/cluster tests/sdks tests/kafka
-	@tools/checks/sdks $(BIN) test
+test: setup ## Run the whole test suite: WORKERS
+	@$(COLLECT) tests/unit & $(COLLECT) --ignore tests/unit; wait
+	@$(BIN)/python -m pytest --numprocesses $(or $(WORKERS),5) --dist loadfile --no-loadscope-reorder -rfEs
 
 .PHONY: conformance
 conformance: setup ## Run the same scenarios for every SDK, and print their table

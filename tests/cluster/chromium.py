@@ -7,7 +7,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-from tests.cluster.programs import installed
+from tests.programs import installed
 
 _FLAGS = (
     "--headless",

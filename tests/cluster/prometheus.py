@@ -15,7 +15,7 @@ import yaml
 from millstream_server.local_cluster.plan import ClusterPlan
 from millstream_server.local_cluster.ports import ReservedPorts
 from millstream_server.local_cluster.process import NodeProcess
-from tests.cluster.programs import installed
+from tests.programs import installed
 
 DEPLOY = Path(__file__).resolve().parents[2] / "deploy"
 INTERVAL_S = 0.5

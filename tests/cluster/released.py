@@ -3,10 +3,13 @@
 A node runs the source that a link in its folder points to, so a restart can change its version.
 """
 
+import compileall
+import io
 import json
 import os
 import subprocess
 import sys
+import tarfile
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -17,27 +20,24 @@ import pytest
 
 from millstream_server.local_cluster.plan import ClusterPlan, NodePlan
 
-RELEASE = "f6c3630"
 _ROOT = Path(__file__).resolve().parents[2]
 _SOURCES = ("client_sdk/python", "services", "metadata_raft")
 _LINK = "source"
 
 
-def unpack_release(folder: Path) -> Path:
-    """The released source in a folder of its own. Skips the test where git does not have it."""
-    archive = folder / "release.tar"
-    done = subprocess.run(
-        ["git", "archive", "--output", str(archive), RELEASE, *_SOURCES],
-        cwd=_ROOT,
-        capture_output=True,
-        text=True,
-        check=False,
+def unpack_release(folder: Path, commit: str) -> Path:
+    """Extract the source of a release below ``folder``, and return its path. Skips the test if the
+    clone does not have the commit."""
+    packed = subprocess.run(
+        ["git", "archive", commit, *_SOURCES], cwd=_ROOT, capture_output=True, check=False
     )
-    if done.returncode:
-        pytest.skip(f"git cannot show the released version {RELEASE}: {done.stderr.strip()}")
+    if packed.returncode:
+        pytest.skip(f"git cannot show the release {commit}: {packed.stderr.decode().strip()}")
     release = folder / "release"
-    release.mkdir()
-    subprocess.run(["tar", "xf", str(archive), "-C", str(release)], check=True)
+    with tarfile.open(fileobj=io.BytesIO(packed.stdout)) as archive:
+        archive.extractall(release)
+    # Otherwise all nodes, which start at the same time, would compile the same modules.
+    compileall.compile_dir(release, quiet=1)
     return release
 
 

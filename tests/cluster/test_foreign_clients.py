@@ -2,15 +2,12 @@
 
 import base64
 import json
-import os
-import shutil
 import subprocess
 import sys
 from pathlib import Path
 
-import pytest
-
 from tests.cluster.shell import curl, run_curl
+from tests.programs import installed, node_with
 from tools.embedded_node import EmbeddedNode
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -38,10 +35,7 @@ def test_a_client_generated_from_the_protos_publishes_and_subscribes(
 
 
 def test_a_client_of_node_js_publishes_and_subscribes(shared_node: EmbeddedNode) -> None:
-    node = shutil.which("node")
-    packages = Path(os.environ.get("NODE_PATH", "")) / "@grpc"
-    if node is None or not (packages / "grpc-js").exists():
-        pytest.skip("Node.js with @grpc/grpc-js and @grpc/proto-loader on NODE_PATH is not here")
+    node = node_with("@grpc/grpc-js")
     script = ROOT / "tests" / "conformance" / "node_client.js"
     done = subprocess.run(
         [node, str(script), str(ROOT / "protos"), shared_node.address, "node-js"],
@@ -81,9 +75,7 @@ def test_a_command_line_works_by_reflection(shared_node: EmbeddedNode) -> None:
 
 
 def test_grpcurl_lists_describes_and_calls(shared_node: EmbeddedNode) -> None:
-    grpcurl = shutil.which("grpcurl")
-    if grpcurl is None:
-        pytest.skip("grpcurl is not installed; buf, which is, asks by reflection in the same way")
+    grpcurl = installed("grpcurl")
 
     def run(*words: str) -> str:
         command = [grpcurl, "-plaintext", *words]

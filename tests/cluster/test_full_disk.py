@@ -27,6 +27,7 @@ from tests.cluster.replicated import (
     wait_in_sync,
     wait_until,
 )
+from tests.programs import installed
 from tools.embedded_node import EmbeddedNode
 
 DISK_MB = 96
@@ -45,7 +46,8 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
 def mounted(folder: Path) -> Iterator[None]:
     """A small file system in a folder. Skips the test where that is not allowed."""
     folder.mkdir(parents=True, exist_ok=True)
-    command = ["mount", "-t", "tmpfs", "-o", f"size={DISK_MB}m", "tmpfs", str(folder)]
+    mount = installed("mount", "mount")
+    command = [mount, "-t", "tmpfs", "-o", f"size={DISK_MB}m", "tmpfs", str(folder)]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     if done.returncode:
         pytest.skip(f"needs the right to mount a tmpfs: {done.stderr.strip()}")

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from millstream_server.local_cluster.process import NodeProcess
+from tests.programs import skip_or_fail
 
 ISOLATED = ["/usr/bin/env", "unshare", "--net", "--mount", "--propagation", "private"]
 PATIENCE_S = 500
@@ -23,13 +24,12 @@ def namespaces_are_allowed() -> bool:
 
 @pytest.mark.slow
 @pytest.mark.timeout(PATIENCE_S + 60)
-@pytest.mark.skipif(
-    not (shutil.which("kubectl") or shutil.which("kustomize")), reason="nothing renders overlays"
-)
 @pytest.mark.parametrize("overlay", ["base", "overlays/prod-3-tls"])
 def test_a_cluster_forms_and_loses_nothing_while_all_its_pods_are_replaced(
     overlay: str, tmp_path: Path
 ) -> None:
+    if not (shutil.which("kubectl") or shutil.which("kustomize")):
+        skip_or_fail("neither kubectl nor kustomize is installed")
     command = [sys.executable, "-m", "tests.cluster.kubelet", overlay, str(tmp_path)]
     command = [*ISOLATED, *command] if namespaces_are_allowed() else [*command, "--loopback"]
     story = NodeProcess(command, tmp_path / "story.log", outlive_parent=False)

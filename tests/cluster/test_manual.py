@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from tests.cluster.manual import PAGES, ROOT, SETTINGS, Example, Terminal, examples
-from tests.cluster.programs import give_up
 from tests.fakes.interfaces import ports_in_a_row
+from tests.programs import installed, skip_or_fail
 
 pytestmark = pytest.mark.slow
 
@@ -82,7 +82,7 @@ def terminal(tmp_path: Path, port: int) -> Iterator[Terminal]:
 @pytest.mark.parametrize("page", WITH_ONE_NODE)
 def test_a_page_for_one_node(page: str, terminal: Terminal) -> None:
     if missing := [one for one in PROGRAMS.get(page, ()) if not shutil.which(one)]:
-        give_up(f"{page} needs {', '.join(missing)}")
+        skip_or_fail(f"{page} needs {', '.join(missing)}")
     found = [one for one in examples(ROOT / page) if is_run(one)]
     if not any(one.code.startswith("millstream up") for one in found):
         terminal.start(UP)
@@ -105,6 +105,7 @@ def test_a_page_for_a_cluster(terminal: Terminal) -> None:
 
 
 def test_tls_by_the_page_for_deploying(terminal: Terminal) -> None:
+    installed("openssl", "openssl")
     found = [one for one in examples(ROOT / "docs/deploy.md") if one.heading == "TLS"]
     assert len(found) > 5
     ports = "listeners=127.0.0.1:9092\nadmin.listener=127.0.0.1:0\n"

@@ -7,17 +7,21 @@ from pathlib import Path
 
 import pytest
 
+from tests.programs import installed
+
 ISOLATED = ["unshare", "--net", "--mount", "--propagation", "private"]
 # Half of what gRPC needs by itself, and many times what is needed here.
 PATIENCE_S = 13.0
 
 
 def test_clients_and_nodes_find_a_broker_that_moved_or_was_missing(tmp_path: Path) -> None:
+    for name, package in (("unshare", "util-linux"), ("mount", "mount"), ("ip", "iproute2")):
+        installed(name, package)
     hosts = tmp_path / "hosts"
     hosts.write_text("127.0.0.1 localhost\n")
     own = f"mount --bind '{hosts}' /etc/hosts && ip link set lo up"
     if subprocess.run([*ISOLATED, "sh", "-c", own], capture_output=True, check=False).returncode:
-        pytest.skip("no process may have a network and an /etc/hosts of its own here")
+        pytest.skip("this user may not create network and mount namespaces")
     program = f"{own} && exec '{sys.executable}' -m tests.cluster.moved_names"
     done = subprocess.run(
         [*ISOLATED, "sh", "-c", program], capture_output=True, text=True, timeout=110, check=False

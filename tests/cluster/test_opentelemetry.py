@@ -2,9 +2,7 @@
 
 import json
 import os
-import shutil
 import subprocess
-from pathlib import Path
 
 import grpc
 import pytest
@@ -20,6 +18,7 @@ from opentelemetry.sdk.resources import Resource
 from millstream import Admin, Consumer, NewTopic
 from millstream.testing import Cluster
 from millstream_server.node.config import NodeConfig
+from tests.programs import node_with
 from tools.figures import ROOT
 
 BODIES = ["größe", "", True, -7, 1.5, b"\x00\xff", [1, ["a"]], {"a": {"b": False}}, None]
@@ -79,11 +78,9 @@ def log_in_python(endpoint):
 
 
 def log_in_javascript(endpoint):
-    packages = Path(os.environ.get("NODE_PATH", "")) / "@opentelemetry"
-    if not (shutil.which("node") and packages.exists()):
-        pytest.skip("Node.js with OpenTelemetry's packages on NODE_PATH is not here")
+    node = node_with("@opentelemetry/sdk-logs")
     environment = {**os.environ, "OTEL_EXPORTER_OTLP_ENDPOINT": endpoint}
-    subprocess.run(["node", ROOT / "tests/conformance/otel_logs.js"], env=environment, check=True)
+    subprocess.run([node, ROOT / "tests/conformance/otel_logs.js"], env=environment, check=True)
 
 
 @pytest.mark.parametrize("log", [log_in_python, log_in_javascript])

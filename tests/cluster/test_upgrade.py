@@ -19,6 +19,8 @@ from tests.cluster.replicated import (
     wait_until,
 )
 
+# Version 0.1.0.
+RELEASE = "f6c3630"
 NODES = (3, 3, 2)
 
 
@@ -32,7 +34,7 @@ def restart(cluster: LocalCluster, node: NodePlan) -> None:
 
 
 def test_a_released_cluster_is_upgraded_node_by_node_under_load(tmp_path: Path) -> None:
-    release = released.unpack_release(tmp_path)
+    release = released.unpack_release(tmp_path, RELEASE)
     with ReservedPorts() as ports:
         plan = plan_cluster(
             tmp_path / "cluster",

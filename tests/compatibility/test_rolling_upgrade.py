@@ -1,10 +1,7 @@
 """A cluster of the released version is upgraded node by node while a client writes."""
 
-import io
 import os
 import shlex
-import subprocess
-import tarfile
 from pathlib import Path
 
 import pytest
@@ -13,28 +10,14 @@ from millstream import Admin, Consumer, NewTopic, TopicPartition
 from millstream_server.local_cluster import LocalCluster, NodePlan, ReservedPorts
 from millstream_server.local_cluster.plan import plan_cluster, port_count
 from millstream_server.local_cluster.supervisor import serve_command
+from tests.cluster.released import unpack_release
 from tools.campaigns.rolling_restart import PARTITIONS, TOPIC, Load, lost_records, restart
 
-ROOT = Path(__file__).resolve().parents[2]
 SOURCES = ("client_sdk/python", "services", "metadata_raft")
 # Version 0.2.0. The upgrade from 0.1.0 is tested in tests/cluster/test_upgrade.py.
 RELEASE = "27fb9a8"
 
 pytestmark = pytest.mark.slow
-
-
-@pytest.fixture
-def released(tmp_path: Path) -> Path:
-    """The sources of the released version, from the project's own history."""
-    packed = subprocess.run(
-        ["git", "archive", RELEASE, *SOURCES], cwd=ROOT, capture_output=True, check=False
-    )
-    if packed.returncode:
-        pytest.skip(f"this clone has no history: {packed.stderr.decode().strip()}")
-    folder = tmp_path / "released"
-    with tarfile.open(fileobj=io.BytesIO(packed.stdout)) as archive:
-        archive.extractall(folder)
-    return folder
 
 
 class Versions:
@@ -61,8 +44,8 @@ class Versions:
         return sum("-X" not in command.read_text().split("\0") for command in commands)
 
 
-def test_no_write_is_lost_or_refused(released: Path, tmp_path: Path) -> None:
-    versions = Versions(released)
+def test_no_write_is_lost_or_refused(tmp_path: Path) -> None:
+    versions = Versions(unpack_release(tmp_path, RELEASE))
     with ReservedPorts() as ports:
         plan = plan_cluster(
             tmp_path / "cluster", ports.take_all([0] * port_count(3, 3, 2)), cluster_id="upgraded"

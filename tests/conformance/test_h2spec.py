@@ -5,11 +5,9 @@
 
 import asyncio
 import re
-import shutil
-
-import pytest
 
 from tests.conformance.grpc_peers import peers
+from tests.programs import installed
 
 # All of these send a request that is no gRPC call, and expect that the server goes on reading it.
 # Ours refuses it at once, with HTTP status 405, and has forgotten the stream when the rest comes.
@@ -28,9 +26,7 @@ EXPECTED = {
 
 
 async def test_the_server_speaks_http2() -> None:
-    program = shutil.which("h2spec")
-    if program is None:
-        pytest.skip("h2spec is not installed")
+    program = installed("h2spec")
     async with peers("own", "own", {}) as running:
         port = running.address.rpartition(":")[2]
         process = await asyncio.create_subprocess_exec(

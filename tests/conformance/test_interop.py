@@ -29,6 +29,7 @@ import pytest
 from millstream.transport import Channel, Server
 from tests.conformance.interop import CASES, service
 from tests.fakes.certificate_authority import Authority
+from tests.programs import skip_or_fail
 
 # Many calls on one connection, and a connection for each of many calls.
 SOAKS = ("rpc_soak", "channel_soak")
@@ -39,7 +40,7 @@ def go_program(name: str) -> str:
     """``client`` is a name that others have too."""
     program = shutil.which(name)
     if program is None or b"google.golang.org/grpc/interop" not in Path(program).read_bytes():
-        pytest.skip(f"gRPC's interoperability {name} for Go is not installed")
+        skip_or_fail(f"gRPC's interoperability {name} for Go is not installed")
     return program
 
 

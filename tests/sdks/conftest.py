@@ -16,8 +16,8 @@ from cryptography.hazmat.primitives.serialization import (
 
 from millstream import Admin, NewTopic, Producer
 from millstream_server.local_cluster.supervisor import LocalCluster
-from tests.cluster.programs import give_up
 from tests.fakes.certificate_authority import Authority
+from tests.programs import skip_or_fail
 from tests.sdks import raw_log
 from tests.sdks.driver import PATIENCE_S, DriverPool
 from tests.sdks.languages import LANGUAGES, missing
@@ -48,7 +48,7 @@ def pytest_terminal_summary(terminalreporter):
 @pytest.fixture(params=LANGUAGES)
 def language(request):
     if reason := missing(request.param):
-        give_up(reason)
+        skip_or_fail(reason)
     return request.param
 
 

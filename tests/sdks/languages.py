@@ -20,20 +20,26 @@ WITH_BATCHES = ("python", "go")
 
 
 def missing(language):
-    """Why the SDK cannot be built here; empty if it can."""
+    """Return the reason why the SDK cannot be built here, or an empty string if it can."""
     name, program = LANGUAGES[language]
     return "" if shutil.which(program) else f"the {name} SDK needs {program}, which is missing"
 
 
-@cache
-def build(language, target):
-    """Make a program of an SDK; returns its path."""
+def make(language, target):
+    """Run a target of an SDK's Makefile. Raises RuntimeError with its output if it fails."""
     folder = ROOT / "client_sdk" / language
-    with (folder / "Makefile").open() as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)  # tests run in several processes
-        done = subprocess.run(["make", target], cwd=folder, capture_output=True, text=True)
+    done = subprocess.run(["make", target], cwd=folder, capture_output=True, text=True)
     if done.returncode:
         raise RuntimeError(f"make {target} failed in {folder}:\n{done.stdout}{done.stderr}")
+
+
+@cache
+def build(language, target):
+    """Build a program of an SDK, and return its path."""
+    folder = ROOT / "client_sdk" / language
+    with (folder / "Makefile").open() as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)  # Tests run in several processes.
+        make(language, target)
     return folder / "build" / target
 
 

@@ -1,7 +1,6 @@
 """What the SDKs tell their users is true: first steps, test vectors, the table of scenarios."""
 
 import inspect
-import os
 import re
 import shutil
 import subprocess
@@ -10,6 +9,7 @@ import pytest
 
 from millstream import Admin
 from millstream.record import decompress, parse_header
+from tests.programs import QUICK_JVM, quick_jvm_environment
 from tests.sdks import test_scenarios, vectors
 from tests.sdks.driver import decoded
 from tests.sdks.languages import LANGUAGES, build
@@ -40,7 +40,7 @@ def test_the_readme_leads_to_a_first_record(language, millstream_cluster, tmp_pa
     *steps, (_, last_kind, expected) = _BLOCK.findall(section)
     for before, kind, code in steps:
         if kind == "sh":
-            environment = {**os.environ, "MILLSTREAM": str(clone)}
+            environment = {**quick_jvm_environment(), "MILLSTREAM": str(clone)}
             printed = subprocess.check_output(
                 ["bash", "-ec", code], cwd=project, env=environment, text=True
             )
@@ -57,7 +57,7 @@ def test_the_readme_leads_to_a_first_record(language, millstream_cluster, tmp_pa
 def test_the_examples_send_lines_and_read_them_in_a_group(language, millstream_cluster):
     sdk = build(language, "driver").parents[1]
     jars = (sdk / "build/classpath").read_text()
-    java = ["java", "-XX:TieredStopAtLevel=1", "-cp", f"target/classes:target/test-classes:{jars}"]
+    java = ["java", *QUICK_JVM, "-cp", f"target/classes:target/test-classes:{jars}"]
     where = [millstream_cluster.bootstrap_servers, "lines"]
     subprocess.run([*java, "SendLines", *where], cwd=sdk, input=b"one\ntwo\n", check=True)
     command = [*java, "ReadInGroup", *where, "printers"]

@@ -4,11 +4,11 @@ import json
 import re
 from itertools import groupby
 
-from tests.cluster.programs import installed
 from tests.kafka.clients.client import Client, Record
 from tests.kafka.clients.commands import CommandError, properties, repeated, run
 from tests.kafka.clients.confluent import member_settings
 from tests.kafka.clients.members import ProcessMember
+from tests.programs import installed
 
 
 def _record(line):

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from millstream_server.runtime.system.production import SystemClock, SystemFiles, ThreadExecutor
+from tests.programs import installed
 
 
 @pytest.fixture
@@ -139,7 +140,7 @@ def test_monotonic_time_includes_suspension_of_the_machine() -> None:
         "print(SystemClock().monotonic_ms() - time.monotonic_ns() // 1_000_000)"
     )
     suspended = [
-        "unshare",
+        installed("unshare", "util-linux"),
         "--time",
         "--boottime",
         "86400",
