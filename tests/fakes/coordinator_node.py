@@ -16,6 +16,7 @@ from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.group_front import DIRECT, GroupFront, LocalCoordinator
 from millstream_server.coordinator.app import CoordinatorApp
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
+from millstream_server.coordinator.shards.config import ShardConfig
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.rpc.callers import Callers
 from millstream_server.runtime.rpc.errors import error_of
@@ -27,11 +28,9 @@ QUICK = CoordinatorConfig(
     session_timeout_ms=5_000,
     heartbeat_interval_ms=1_000,
     rebalance_delay_ms=5,
-    log_retry_ms=5,
-    log_retry_ms_max=20,
     lag_interval_ms=0,
     end_offset_timeout_ms=200,
-    stop_timeout_ms=500,
+    shards=ShardConfig(log_retry_ms=5, log_retry_ms_max=20, stop_timeout_ms=500),
 )
 
 

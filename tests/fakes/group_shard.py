@@ -6,10 +6,10 @@ import pytest
 
 from millstream_protocol.errors import ServiceError
 from millstream_server.coordinator.groups.group_shard import GroupShard
-from millstream_server.coordinator.groups.state.changes import Moment
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.record_codec import decode_record, encode_record
 from millstream_server.coordinator.groups.state.topics import TopicIndex, TopicInfo
+from millstream_server.coordinator.shards.state_machine import Moment
 from tests.fakes.group_rules import contents, replayed
 from tests.fakes.group_world import Observer
 
@@ -47,10 +47,12 @@ class StoredShard:
         return result.reply
 
     def take_over(self):
-        self.core = GroupShard(self.config, self.observer, lambda: str(next(self.numbers)))
+        self.core = GroupShard(
+            self.config, self.observer, lambda: str(next(self.numbers)), lambda: self.topics
+        )
         for record in self.log:
             self.core.apply(decode_record(*encode_record(record)))
-        self.store(self.core.loaded(self.topics, self.now))
+        self.store(self.core.loaded(self.now))
 
     def compact(self):
         """Keep only the newest value of each key, and check that this is the whole state."""

@@ -16,13 +16,14 @@ from millstream_server.coordinator.groups.handlers.membership import (
     JoinReply,
     JoinRequest,
 )
-from millstream_server.coordinator.groups.state.changes import AssignmentPush, Moment, Push, Result
+from millstream_server.coordinator.groups.state.changes import AssignmentPush, Push, Result
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.group import Group
 from millstream_server.coordinator.groups.state.record_codec import decode_record, encode_record
 from millstream_server.coordinator.groups.state.records import MemberMetadata, Partition
 from millstream_server.coordinator.groups.state.shard_state import ShardState
 from millstream_server.coordinator.groups.state.topics import TopicIndex, TopicInfo
+from millstream_server.coordinator.shards.state_machine import Moment
 from tests.fakes.group_rules import check_group, contents
 
 GROUP = "g"
@@ -86,10 +87,10 @@ class GroupWorld:
     # Coordinator
 
     def _load(self) -> None:
-        self.core = GroupShard(CONFIG, self.observer, self._new_id)
+        self.core = GroupShard(CONFIG, self.observer, self._new_id, self.index)
         for key, value in self.log:
             self.core.apply(decode_record(key, value))
-        self._put(self.core.loaded(self.index(), self.moment()))
+        self._put(self.core.loaded(self.moment()))
 
     def _new_id(self) -> str:
         self._ids += 1

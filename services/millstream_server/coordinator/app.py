@@ -13,10 +13,10 @@ from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.metrics import CoordinatorMetrics
 from millstream_server.coordinator.serving.calls import CoordinatorCalls
 from millstream_server.coordinator.serving.end_offsets import EndOffsets
-from millstream_server.coordinator.serving.truncated_logs import CutLogs
+from millstream_server.coordinator.serving.group_shards import GROUPS, GroupShards
+from millstream_server.coordinator.serving.truncated_logs import TruncatedLogs
 from millstream_server.coordinator.shards.log_client import BrokerChannels, BrokerShardLogs
 from millstream_server.coordinator.shards.log_interfaces import ShardLogs
-from millstream_server.coordinator.shards.owned_shards import Shards
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.network.channels import Dial, NodeChannels, dial_plaintext
 from millstream_server.runtime.system.interfaces import Clock
@@ -51,10 +51,14 @@ class CoordinatorApp:
         self._random = random
         self._metrics = CoordinatorMetrics(metrics)
         self._channels = BrokerChannels(lambda: NodeChannels(dial))
-        self._logs = logs or BrokerShardLogs(lambda: cluster.image, self._channels, config)
+        self._logs = logs or BrokerShardLogs(
+            GROUPS.topic, lambda: cluster.image, self._channels, config.shards
+        )
         self._end_offsets = EndOffsets(lambda: cluster.image, self._channels, config, clock)
-        self.shards = Shards(config, identity, cluster, self._logs, clock, self._new_shard)
-        self._cut_logs = CutLogs(self.shards, self._end_offsets)
+        self.shards = GroupShards(
+            config.shards, identity, cluster, self._logs, clock, self._new_shard
+        )
+        self._truncated_logs = TruncatedLogs(self.shards, self._end_offsets)
         self.admission = Admission(config)
         # Called by ``GroupFront``.
         self.calls = CoordinatorCalls(self.shards, self.admission, self._end_offsets, config)
@@ -63,11 +67,11 @@ class CoordinatorApp:
 
     async def start(self) -> None:
         """Follow the image and take over the shards that are leased to this node."""
-        followers = (self.shards.follow, self._cut_logs.follow)
+        followers = (self.shards.follow, self._truncated_logs.follow)
         self._unsubscribe = [self._cluster.subscribe(follow) for follow in followers]
         self._metrics.attach(self.shards, self._end_offsets)
         loop = asyncio.get_running_loop()
-        self._tasks = [loop.create_task(self._cut_logs.run())]
+        self._tasks = [loop.create_task(self._truncated_logs.run())]
         if self._config.lag_interval_ms:
             self._tasks.append(loop.create_task(self._poll_end_offsets()))
 
@@ -87,7 +91,7 @@ class CoordinatorApp:
         await asyncio.gather(*self._tasks, return_exceptions=True)
         await self.shards.drain()
         if self._unsubscribe:
-            if not await self._cluster.drain(timeout_ms=self._config.stop_timeout_ms):
+            if not await self._cluster.drain(timeout_ms=self._config.shards.stop_timeout_ms):
                 _log.warning("stopping before all groups were handed over")
             for unsubscribe in self._unsubscribe:
                 unsubscribe()
@@ -99,7 +103,9 @@ class CoordinatorApp:
         await self._channels.close()
 
     def _new_shard(self) -> GroupShard:
-        return GroupShard(self._config, self._metrics, self._new_member_id)
+        return GroupShard(
+            self._config, self._metrics, self._new_member_id, lambda: self.shards.topics
+        )
 
     def _new_member_id(self) -> str:
         return self._random.randbytes(16).hex()

@@ -12,7 +12,7 @@ from prometheus_client.registry import Collector
 
 from millstream_server.coordinator.groups.state.group import Group, GroupState
 from millstream_server.coordinator.serving.end_offsets import EndOffsets
-from millstream_server.coordinator.shards.owned_shards import Shards
+from millstream_server.coordinator.serving.group_shards import GroupShards
 
 _BUCKETS_S = (0.01, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300)
 
@@ -32,7 +32,7 @@ class CoordinatorMetrics:
         self._registry = registry
         self._collector: _GroupCollector | None = None
 
-    def attach(self, shards: Shards, end_offsets: EndOffsets) -> None:
+    def attach(self, shards: GroupShards, end_offsets: EndOffsets) -> None:
         """Start to report the groups of these shards."""
         self._collector = _GroupCollector(
             lambda: (
@@ -73,7 +73,7 @@ class _GroupCollector(Collector):
     def __init__(
         self,
         groups: Callable[[], Iterator[Group]],
-        shards: Shards,
+        shards: GroupShards,
         end_offsets: EndOffsets,
         metrics: CoordinatorMetrics,
     ) -> None:

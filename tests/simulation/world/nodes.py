@@ -22,6 +22,7 @@ from millstream_server.cluster.metadata_servicer import MetadataServicer
 from millstream_server.cluster.view import ClusterView
 from millstream_server.coordinator.app import CoordinatorApp
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
+from millstream_server.coordinator.shards.config import ShardConfig
 from millstream_server.kafka.routes import node_routes
 from millstream_server.metadata.app import MetadataApp
 from millstream_server.metadata.config import MetadataConfig
@@ -397,8 +398,7 @@ class Settings:
             # Of Kafka's members with group.protocol=consumer. All others ask for their own.
             session_timeout_ms=3_000,
             session_timeout_ms_min=500,
-            log_retry_ms_max=500,
-            stop_timeout_ms=5_000,
+            shards=ShardConfig(log_retry_ms_max=500, stop_timeout_ms=5_000),
             # Members that start together share the first generation, so only faults cause others.
             classic_gathering_ms=700,
         )

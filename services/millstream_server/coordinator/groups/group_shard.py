@@ -1,7 +1,8 @@
-"""One shard without its log: the state, sessions, timers and handlers of its groups.
+"""The state machine of a shard of groups: its state, sessions, timers and handlers.
 
-Pure: ``ShardRuntime`` passes in requests, time and topics. It stores the records of each result
-before it sends replies and pushes. Requests and replay change the state with the same ``apply``.
+This code is pure. The shard runtime passes in requests and the time, and stores the records of each
+result before it sends replies and pushes. Requests and the replay change the state through the same
+``apply`` method.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -19,12 +20,7 @@ from millstream_server.coordinator.groups.handlers.membership import Membership
 from millstream_server.coordinator.groups.handlers.offset_requests import OffsetRequests
 from millstream_server.coordinator.groups.handlers.polling_membership import PollingMembership
 from millstream_server.coordinator.groups.handlers.rebalancing import RebalanceObserver, Rebalancer
-from millstream_server.coordinator.groups.state.changes import (
-    AssignmentReason,
-    Changes,
-    Moment,
-    Result,
-)
+from millstream_server.coordinator.groups.state.changes import AssignmentReason, Changes, Result
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.group import Group
 from millstream_server.coordinator.groups.state.records import (
@@ -45,6 +41,7 @@ from millstream_server.coordinator.groups.state.sessions import (
 )
 from millstream_server.coordinator.groups.state.shard_state import ShardState
 from millstream_server.coordinator.groups.state.topics import TopicIndex
+from millstream_server.coordinator.shards.state_machine import Moment
 
 _EXPIRY_KEY = (EXPIRY, "", "")
 
@@ -57,7 +54,9 @@ class GroupShard:
         config: CoordinatorConfig,
         observer: RebalanceObserver,
         new_member_id: Callable[[], str],
+        current_topics: Callable[[], TopicIndex],
     ) -> None:
+        self._current_topics = current_topics
         self._config = config
         self.state = ShardState()
         self.sessions = Sessions()
@@ -95,10 +94,10 @@ class GroupShard:
         """Apply a record during replay."""
         self.state.apply(record)
 
-    def loaded(self, topics: TopicIndex, now: Moment) -> Result[None]:
+    def loaded(self, now: Moment) -> Result[None]:
         """The replay is complete: start a full session for every member, and handle what changed
         while the shard had no owner (invariant 25)."""
-        former, self._rebalancer.topics = self.topics, topics
+        former, self._rebalancer.topics = self.topics, self._current_topics()
         changes = Changes(self.state)
         for group in list(self.state.groups.values()):
             for member_id in (group.currents.keys() | group.targets.keys()) - group.members.keys():

@@ -136,7 +136,7 @@ class EndOffsets:
             stub = pb_grpc.BrokerServiceStub(channel)
             for first in range(0, len(queries), _QUERIES_PER_CALL):
                 request = pb.ListOffsetsRequest(queries=queries[first : first + _QUERIES_PER_CALL])
-                timeout_s = self._config.write_timeout_ms / 1000
+                timeout_s = self._config.shards.write_timeout_ms / 1000
                 answers += (await stub.ListOffsets(request, timeout=timeout_s)).answers
         except LogUnavailable as error:
             raise ServiceError(Reason.LEADER_NOT_AVAILABLE, str(error)) from None

@@ -23,16 +23,15 @@ from millstream_server.coordinator.groups.handlers.membership import HeartbeatRe
 from millstream_server.coordinator.groups.state.changes import (
     AssignmentPush,
     AssignmentReason,
-    Moment,
     Result,
 )
 from millstream_server.coordinator.groups.state.committed_offsets import OffsetCommit
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.serving import messages
 from millstream_server.coordinator.serving.end_offsets import EndOffsets
+from millstream_server.coordinator.serving.group_shards import GroupRuntime, GroupShards
 from millstream_server.coordinator.serving.sdk_offsets import prepare_commits
-from millstream_server.coordinator.shards.owned_shards import Shards
-from millstream_server.coordinator.shards.runtime import ShardRuntime
+from millstream_server.coordinator.shards.state_machine import Moment
 from millstream_server.runtime.network.addresses import peer_host
 
 _Context = grpc.aio.ServicerContext[Any, Any]
@@ -45,7 +44,7 @@ class MemberSessionStream:
         self,
         number: int,
         peer: str,
-        shards: Shards,
+        shards: GroupShards,
         admission: Admission,
         end_offsets: EndOffsets,
         config: CoordinatorConfig,
@@ -56,7 +55,7 @@ class MemberSessionStream:
         self._admission = admission
         self._end_offsets = end_offsets
         self._config = config
-        self._shard: ShardRuntime | None = None
+        self._shard: GroupRuntime | None = None
         self._group_id = ""
         self._member_id = ""
         self._instance_id = ""
@@ -196,7 +195,7 @@ class MemberSessionStream:
         )
         shard.submit(handler, answer)
 
-    def _heartbeat(self, shard: ShardRuntime, correlation_id: int, message: pb.Heartbeat) -> None:
+    def _heartbeat(self, shard: GroupRuntime, correlation_id: int, message: pb.Heartbeat) -> None:
         self._check_member(message.member_id)
         request = HeartbeatRequest(
             self._group_id,
@@ -219,7 +218,7 @@ class MemberSessionStream:
         )
 
     async def _commit(
-        self, shard: ShardRuntime, correlation_id: int, message: pb.SessionCommit
+        self, shard: GroupRuntime, correlation_id: int, message: pb.SessionCommit
     ) -> None:
         self._check_member(message.member_id)
         self._admission.check_offset_count(len(message.offsets))
@@ -248,7 +247,7 @@ class MemberSessionStream:
             ),
         )
 
-    def _leave(self, shard: ShardRuntime, correlation_id: int, message: pb.Leave) -> None:
+    def _leave(self, shard: GroupRuntime, correlation_id: int, message: pb.Leave) -> None:
         self._check_member(message.member_id)
         overdue = message.poll_interval_exceeded
         shard.submit(

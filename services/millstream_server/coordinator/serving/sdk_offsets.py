@@ -17,11 +17,11 @@ from millstream_server.coordinator.groups.state.records import (
     Partition,
 )
 from millstream_server.coordinator.serving.end_offsets import EndOffsets
-from millstream_server.coordinator.shards.runtime import ShardRuntime
+from millstream_server.coordinator.serving.group_shards import GroupRuntime
 
 
 async def fetch_offsets(
-    shard: ShardRuntime, end_offsets: EndOffsets, group_id: str, wanted: Sequence[Partition] | None
+    shard: GroupRuntime, end_offsets: EndOffsets, group_id: str, wanted: Sequence[Partition] | None
 ) -> CommittedOffsets:
     """The offsets at which to start reading these partitions. None: all committed offsets of the
     group. Raises ServiceError."""
@@ -47,7 +47,7 @@ async def fetch_offsets(
 
 
 async def prepare_commits(
-    shard: ShardRuntime, end_offsets: EndOffsets, group_id: str, commits: Sequence[OffsetCommit]
+    shard: GroupRuntime, end_offsets: EndOffsets, group_id: str, commits: Sequence[OffsetCommit]
 ) -> Bounds:
     """The bounds to check commits against. If a commit would move an offset back, first finds out
     whether that offset is beyond the end of its log."""
@@ -64,7 +64,7 @@ async def prepare_commits(
 
 
 async def _note_beyond_end(
-    shard: ShardRuntime,
+    shard: GroupRuntime,
     end_offsets: EndOffsets,
     group_id: str,
     committed: Mapping[Partition, CommittedOffset],

@@ -1,7 +1,7 @@
-"""Moves committed offsets back where an unclean election cut a log (invariant 29).
+"""Moves committed offsets back after an unclean leader election truncated a log (invariant 29).
 
-Without that, a group would go on at its old offset once the log has grown past it again, and skip
-what is new below.
+Otherwise a group would resume at its old offset once the log has grown past it again, and would
+skip the new records below that offset.
 """
 
 import asyncio
@@ -10,18 +10,19 @@ from functools import partial
 from millstream_metadata.delta import Delta
 from millstream_server.coordinator.groups.group_shard import GroupShard
 from millstream_server.coordinator.groups.handlers.offset_requests import Bounds
-from millstream_server.coordinator.groups.state.changes import Moment, Result
+from millstream_server.coordinator.groups.state.changes import Result
 from millstream_server.coordinator.groups.state.records import Partition
 from millstream_server.coordinator.serving.end_offsets import EndOffsets
-from millstream_server.coordinator.shards.owned_shards import Shards
+from millstream_server.coordinator.serving.group_shards import GroupShards
+from millstream_server.coordinator.shards.state_machine import Moment
 
 _RETRY_S = 0.2
 
 
-class CutLogs:
-    """Looks at the logs whose leaders were elected although records may be missing."""
+class TruncatedLogs:
+    """Checks the logs whose leaders were elected although they may lack records."""
 
-    def __init__(self, shards: Shards, end_offsets: EndOffsets) -> None:
+    def __init__(self, shards: GroupShards, end_offsets: EndOffsets) -> None:
         self._shards = shards
         self._end_offsets = end_offsets
         # The epochs of these leaders.
@@ -29,7 +30,7 @@ class CutLogs:
         self._wake = asyncio.Event()
 
     def follow(self, delta: Delta) -> None:
-        """A change of the image."""
+        """Note the unclean elections in a change of the image."""
         topics = delta.image.topics
         changed = topics.keys() if delta.reset else delta.changed_topic_ids
         for topic_id in changed:
@@ -43,19 +44,19 @@ class CutLogs:
                     self._wake.set()
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Check the noted partitions until the task is cancelled."""
         while True:
             await self._wake.wait()
             self._wake.clear()
             while self._doubtful:
                 bounds = await self._ask()
                 for shard in list(self._shards.serving()):
-                    shard.change(partial(_cut, bounds))
+                    shard.change(partial(_move_offsets_back, bounds))
                 if self._doubtful:
                     await asyncio.sleep(_RETRY_S)
 
     async def _ask(self) -> Bounds:
-        """Where doubtful logs begin and end. Those whose leaders do not say it stay doubtful."""
+        """Fetch the bounds of the noted logs. A log stays noted until its new leader responds."""
         known = self._shards.topics.by_id
         doubtful = {one: epoch for one, epoch in self._doubtful.items() if one[0] in known}
         self._doubtful = dict(doubtful)  # without topics that were deleted
@@ -69,5 +70,5 @@ class CutLogs:
         return found
 
 
-def _cut(bounds: Bounds, core: GroupShard, now: Moment) -> Result[None]:
-    return core.offsets.cut(bounds, now)
+def _move_offsets_back(bounds: Bounds, core: GroupShard, now: Moment) -> Result[None]:
+    return core.offsets.logs_truncated(bounds, now)

@@ -1,1 +1,1 @@
-"""Shards: state machines that are stored in replicated logs."""
+"""The shard runtime, which runs any state machine that is stored in a replicated log."""

@@ -13,17 +13,16 @@ from millstream.record import (
 )
 from millstream.record.batch import ATTRIBUTE_CONTROL, CODEC_MASK
 from millstream_protocol.v1 import group_record_pb2 as pb
-from millstream_server.coordinator.groups.state.record_codec import (
+from millstream_server.coordinator.shards.state_machine import (
+    EncodedRecord,
+    Record,
+    RecordCodec,
     UnknownRecordError,
-    decode_record,
 )
-from millstream_server.coordinator.groups.state.records import Record
-
-EncodedRecord = tuple[bytes, bytes | None]
 
 
 def fence_batch(producer_id: int, shard_epoch: int, node_id: int, wall_ms: int) -> bytes:
-    """The fence: a control batch that starts an epoch, with sequence number 0 (invariant 28)."""
+    """Build the control batch that starts an epoch, with sequence number 0 (invariant 28)."""
     value = pb.ShardFenceValue(node_id=node_id, shard_epoch=shard_epoch).SerializeToString()
     return build_batch(
         encode_records([value]),
@@ -64,7 +63,9 @@ def open_batch(batch: bytes) -> BatchHeader:
     return header
 
 
-def records_in(batch: bytes, header: BatchHeader) -> Iterator[Record | UnknownRecordError]:
+def records_in(
+    batch: bytes, header: BatchHeader, codec: RecordCodec[Record]
+) -> Iterator[Record | UnknownRecordError]:
     """Decode the records of a batch, in order. For a record of an unknown kind, yields its error.
 
     Raises CorruptRecordsError or DecompressionError.
@@ -77,6 +78,6 @@ def records_in(batch: bytes, header: BatchHeader) -> Iterator[Record | UnknownRe
     values = columns.values or [None] * header.record_count
     for key, value in zip(keys, values, strict=True):
         try:
-            yield decode_record(key, value)
+            yield codec.decode(key, value)
         except UnknownRecordError as error:
             yield error

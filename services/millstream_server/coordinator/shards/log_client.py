@@ -1,7 +1,7 @@
 """Writes and reads the shards' logs through ``BrokerService`` of the partitions' leaders.
 
 The leader's address comes from the image whenever a link is opened. After a change of leader, the
-former one ends the link or refuses writes, and the next attempt connects to the new one.
+former leader closes the link or rejects writes, and the next attempt connects to the new leader.
 """
 
 import asyncio
@@ -12,9 +12,9 @@ import grpc
 
 from millstream.record.wire import RawFetchResponse, RawProducePartition, RawProduceRequest
 from millstream.v1 import broker_service_pb2 as pb
-from millstream_metadata.image import OFFSETS_TOPIC, Image
+from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason
-from millstream_server.coordinator.groups.state.config import CoordinatorConfig
+from millstream_server.coordinator.shards.config import ShardConfig
 from millstream_server.coordinator.shards.log_interfaces import (
     LogChunk,
     LogUnavailable,
@@ -74,33 +74,36 @@ class BrokerChannels:
 
 
 class BrokerShardLogs:
-    """See ``ShardLogs``."""
+    """Implements ``ShardLogs`` with the partitions of one topic."""
 
     def __init__(
-        self, image: Callable[[], Image], channels: BrokerChannels, config: CoordinatorConfig
+        self, topic: str, image: Callable[[], Image], channels: BrokerChannels, config: ShardConfig
     ) -> None:
+        self._topic = topic
         self._image = image
         self._channels = channels
         self._config = config
 
     def shard(self, number: int) -> ShardLog:
-        """See ``ShardLogs``."""
-        return _BrokerShardLog(number, self._image, self._channels, self._config)
+        """Return the log of one shard."""
+        return _BrokerShardLog(self._topic, number, self._image, self._channels, self._config)
 
     async def close(self) -> None:
-        """See ``ShardLogs``."""
+        """Close all connections."""
         await self._channels.close()
 
 
 class _BrokerShardLog:
     def __init__(
         self,
+        topic: str,
         number: int,
         image: Callable[[], Image],
         channels: BrokerChannels,
-        config: CoordinatorConfig,
+        config: ShardConfig,
     ) -> None:
         self._number = number
+        self._topic = topic
         self._image = image
         self._channels = channels
         self._config = config
@@ -151,9 +154,9 @@ class _BrokerShardLog:
 
     def _leader(self) -> tuple[bytes, grpc.aio.Channel]:
         image = self._image()
-        topic_id = image.topic_ids.get(OFFSETS_TOPIC)
+        topic_id = image.topic_ids.get(self._topic)
         if topic_id is None:
-            raise LogUnavailable(f"{OFFSETS_TOPIC} is not known yet")
+            raise LogUnavailable(f"{self._topic} is not known yet")
         return topic_id, self._channels.shard_leader(image, topic_id, self._number)
 
     def _position(self, topic_id: bytes, offset: int, credit: int) -> pb.FetchRequest:

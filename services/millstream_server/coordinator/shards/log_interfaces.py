@@ -1,4 +1,4 @@
-"""Protocols for a shard's log, a partition of ``__consumer_offsets``. Tests pass in a fake."""
+"""Protocols for a shard's log, which is a partition of an internal topic. Tests pass in a fake."""
 
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass

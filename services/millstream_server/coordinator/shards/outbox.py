@@ -1,10 +1,9 @@
 """Collects the records of a shard into batches, and sends replies once they are stored.
 
-Records from the same turn of the event loop share a batch. While the maximum of batches is in
+Records from the same event loop iteration share a batch. While the maximum number of batches is in
 flight, the next batch keeps growing. Replies are sent in the order of the requests. A reply without
-records of its own also waits for the records before it: it may be based on them, and they could
-still be lost. Answers to heartbeats wait only for records about the members of their group. A log
-that takes no commits for a while must not end the sessions of all members.
+records of its own also waits for the earlier records, because it may depend on them and they could
+still be lost. The exception is a result with a scope, which waits only for records of that scope.
 """
 
 import asyncio
@@ -16,11 +15,13 @@ from typing import Any
 from millstream.record.batch import SEQUENCE_MODULUS
 from millstream_metadata.image import ShardLease
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.coordinator.groups.state.changes import Result
-from millstream_server.coordinator.groups.state.config import CoordinatorConfig
-from millstream_server.coordinator.groups.state.record_codec import encode_record
-from millstream_server.coordinator.groups.state.records import CommittedOffsetRecord
-from millstream_server.coordinator.shards.batches import EncodedRecord, records_batch
+from millstream_server.coordinator.shards.batches import records_batch
+from millstream_server.coordinator.shards.config import ShardConfig
+from millstream_server.coordinator.shards.state_machine import (
+    EncodedRecord,
+    RecordCodec,
+    ShardResult,
+)
 from millstream_server.coordinator.shards.writer import ShardWriter
 from millstream_server.runtime.system.interfaces import Clock
 
@@ -31,14 +32,13 @@ Finish = Callable[[ServiceError | None], None]
 class _PendingBatch:
     """The records of one batch, and the callbacks that wait for it."""
 
-    __slots__ = ("finish", "groups", "records", "size")
+    __slots__ = ("finish", "records", "scopes", "size")
 
     def __init__(self) -> None:
         self.records: list[EncodedRecord] = []
         self.size = 0
         self.finish: list[Finish] = []
-        # The groups whose members change.
-        self.groups: set[str] = set()
+        self.scopes: set[str] = set()
 
 
 class ShardOutbox:
@@ -46,12 +46,14 @@ class ShardOutbox:
 
     def __init__(
         self,
+        codec: RecordCodec[Any],
         lease: ShardLease,
         writer: ShardWriter,
         sequence: int,
-        config: CoordinatorConfig,
+        config: ShardConfig,
         clock: Clock,
     ) -> None:
+        self._codec = codec
         self._lease = lease
         self._writer = writer
         self._sequence = sequence
@@ -68,24 +70,24 @@ class ShardOutbox:
         """Size of the records that are not known to be stored."""
         return self._open.size + self._writer.waiting_bytes
 
-    def put(self, result: Result[Any], finish: Finish) -> None:
+    def put(self, result: ShardResult[Any, Any], finish: Finish) -> None:
         """Store the records of a result. Calls ``finish`` when these and all earlier ones are
         stored."""
         change_bytes = 0
         for record in result.records:
-            key, value = encode_record(record)
+            key, value = self._codec.encode(record)
             self._open.records.append((key, value))
             size = len(key) + len(value or b"")
             self._open.size += size
             change_bytes += size
-            if not isinstance(record, CommittedOffsetRecord):
-                self._open.groups.add(record.group_id)
+            if scope := self._codec.scope_of(record):
+                self._open.scopes.add(scope)
             # Records are emitted in an order in which a new owner can continue after any of them.
             divisible = result.divisible or change_bytes > self._config.change_bytes_max
             if divisible and self._open.size >= self._config.batch_bytes_max:
                 self._send()
-        if result.membership_of and not result.records:
-            self._finish_with_group(result.membership_of, finish)
+        if result.scope and not result.records:
+            self._finish_with_scope(result.scope, finish)
         elif self._open.records:
             self._open.finish.append(finish)
             if self._open.size >= self._config.batch_bytes_max:
@@ -98,9 +100,9 @@ class ShardOutbox:
         else:
             finish(None)
 
-    def _finish_with_group(self, group_id: str, finish: Finish) -> None:
+    def _finish_with_scope(self, scope: str, finish: Finish) -> None:
         for batch in (self._open, *reversed(self._sent)):
-            if group_id in batch.groups:
+            if scope in batch.scopes:
                 batch.finish.append(finish)
                 return
         finish(None)
@@ -121,17 +123,17 @@ class ShardOutbox:
                 finish(
                     ServiceError(
                         Reason.UNAVAILABLE,
-                        "the coordinator gave up the shard; the change may have been stored",
+                        "the coordinator released the shard; the change may have been stored",
                         {"indeterminate": "true"},
                     )
                 )
         for finish in unsent.finish:
-            finish(ServiceError(Reason.NOT_COORDINATOR, "the coordinator gave up the shard"))
+            finish(ServiceError(Reason.NOT_COORDINATOR, "the coordinator released the shard"))
 
     def _flush(self) -> None:
         self._flush_planned = False
-        room = self._writer.waiting < self._config.writes_in_flight_max
-        if self._open.records and room and not self._closed:
+        may_send = self._writer.waiting < self._config.writes_in_flight_max
+        if self._open.records and may_send and not self._closed:
             self._send()
 
     def _send(self) -> None:

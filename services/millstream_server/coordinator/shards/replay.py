@@ -2,22 +2,24 @@
 
 import asyncio
 from collections.abc import Callable
+from typing import Any
 
 import structlog
 
 from millstream.record.batch import SEQUENCE_MODULUS
 from millstream_metadata.image import ShardLease
 from millstream_protocol.errors import Reason
-from millstream_server.coordinator.groups.state.config import CoordinatorConfig
-from millstream_server.coordinator.groups.state.record_codec import UnknownRecordError
-from millstream_server.coordinator.groups.state.records import Record
 from millstream_server.coordinator.shards.batches import open_batch, records_in
+from millstream_server.coordinator.shards.config import ShardConfig, ShardKind
 from millstream_server.coordinator.shards.log_interfaces import LogChunk, LogUnavailable, ShardLog
-from millstream_server.coordinator.shards.writer import WriteRefused
+from millstream_server.coordinator.shards.state_machine import (
+    UnknownRecordError,
+)
+from millstream_server.coordinator.shards.writer import WriteRejected
 
 _log = structlog.get_logger()
 # Records replayed before the event loop may run other tasks.
-_RECORDS_PER_TURN = 2_000
+_RECORDS_PER_ITERATION = 2_000
 
 
 class ShardReplay:
@@ -26,11 +28,13 @@ class ShardReplay:
 
     def __init__(
         self,
+        kind: ShardKind,
         lease: ShardLease,
         log: ShardLog,
-        apply: Callable[[Record], None],
-        config: CoordinatorConfig,
+        apply: Callable[[Any], None],
+        config: ShardConfig,
     ) -> None:
+        self._kind = kind
         self._lease = lease
         self._partition = log
         self._apply = apply
@@ -44,7 +48,7 @@ class ShardReplay:
     async def run(self) -> None:
         """Replay the whole log.
 
-        Raises WriteRefused if a newer owner has written, LogUnavailable if the fence is missing,
+        Raises WriteRejected if a newer owner has written, LogUnavailable if the fence is missing,
         and CorruptBatchError or a similar error for unreadable data.
         """
         delay_ms = self._config.log_retry_ms
@@ -54,7 +58,7 @@ class ShardReplay:
                 break
             except LogUnavailable as error:
                 _log.info(
-                    "loading groups was interrupted, retrying",
+                    self._kind.events.replay_retried,
                     shard=self._lease.shard,
                     reason=str(error),
                 )
@@ -81,7 +85,7 @@ class ShardReplay:
                 if header.producer_epoch == self._lease.shard_epoch:
                     self._fence_seen = True
                     self.sequence = (header.last_sequence + 1) % SEQUENCE_MODULUS
-            for record in records_in(batch, header):
+            for record in records_in(batch, header, self._kind.codec):
                 if isinstance(record, UnknownRecordError):
                     # Written by a newer version. It does not affect the records known to this one.
                     _log.warning("record of a newer version skipped", shard=self._lease.shard)
@@ -89,10 +93,10 @@ class ShardReplay:
                     self._apply(record)
             self._offset = header.next_offset
             self._applied += header.record_count
-            if self._applied >= _RECORDS_PER_TURN:
+            if self._applied >= _RECORDS_PER_ITERATION:
                 self._applied = 0
                 await asyncio.sleep(0)
 
     def _check_epoch(self, epoch: int) -> None:
         if epoch > self._lease.shard_epoch:
-            raise WriteRefused(Reason.INVALID_PRODUCER_EPOCH, "a newer owner took over the shard")
+            raise WriteRejected(Reason.INVALID_PRODUCER_EPOCH, "a newer owner took over the shard")

@@ -1,49 +1,51 @@
-"""One shard owned by this node: takes it over, loads it, serves it, gives it up (invariant 28).
+"""Runs a state machine on one shard: fences the log, replays it and serves requests (invariant 28).
 
-    TAKING     the fence of this epoch is being written
-    LOADING    the log is replayed to its end
+    TAKING     the fence batch of this epoch is being written
+    LOADING    the log is being replayed to its end
     SERVING    requests change the state immediately; replies are sent when the records are stored
-    CLOSED     the lease was lost, or the node stops
+    CLOSED     the lease was lost, or the node is stopping
 
-After a refused write, an unreadable log or a bug, the shard goes back to TAKING after a pause:
-everything that is waiting fails, and the state is loaded again from the log.
+After a rejected write, an unreadable log or a bug, the shard returns to TAKING after a backoff. All
+pending requests fail, and the state is loaded again from the log.
 """
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from enum import Enum
 from functools import partial
 from itertools import count
-from typing import Any, Protocol, TypeVar
+from typing import Any, Generic, TypeVar
 
 import structlog
 
 from millstream_metadata.image import ShardLease
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.coordinator.groups.group_shard import GroupShard
-from millstream_server.coordinator.groups.state.changes import AssignmentPush, Moment, Push, Result
-from millstream_server.coordinator.groups.state.config import CoordinatorConfig
-from millstream_server.coordinator.groups.state.topics import TopicIndex
 from millstream_server.coordinator.shards.batches import fence_batch
+from millstream_server.coordinator.shards.config import ShardConfig, ShardKind
 from millstream_server.coordinator.shards.log_interfaces import LogUnavailable, ShardLog
 from millstream_server.coordinator.shards.outbox import ShardOutbox
 from millstream_server.coordinator.shards.replay import ShardReplay
-from millstream_server.coordinator.shards.writer import ShardWriter, WriteRefused
+from millstream_server.coordinator.shards.state_machine import (
+    Handler,
+    Machine,
+    Moment,
+    ShardResult,
+)
+from millstream_server.coordinator.shards.writer import ShardWriter, WriteRejected
 from millstream_server.runtime.system.interfaces import Clock
 
 _log = structlog.get_logger()
 T = TypeVar("T")
 Done = Callable[[Any, ServiceError | None], None]
-Handler = Callable[[GroupShard, Moment], Result[T]]
 
-# How soon a timer is retried that must not fire because the node is outside of its session.
+# Timers do not fire while the node has no session with the controller. They are retried this often.
 _OUT_OF_SESSION_MS = 1_000
 # After serving for this long, a failure has a new cause, and retries start with a short pause.
 _HEALTHY_MS = 10_000
 
 
 class ShardPhase(Enum):
-    """See the module's docstring."""
+    """The phases of a shard, which the module's docstring describes."""
 
     TAKING = "taking"
     LOADING = "loading"
@@ -51,50 +53,38 @@ class ShardPhase(Enum):
     CLOSED = "closed"
 
 
-class StreamSink(Protocol):
-    """A member's stream, as used by the shard."""
-
-    def push(self, message: AssignmentPush) -> None:
-        """Send an assignment."""
-
-    def end(self, error: ServiceError) -> None:
-        """End the stream with an error, after sending everything before it."""
-
-
-class ShardRuntime:
-    """Runs a shard. See the module's docstring."""
+class ShardRuntime(Generic[Machine]):
+    """Runs one shard that is leased to this node. ``core`` is its state machine."""
 
     def __init__(
         self,
+        kind: ShardKind,
         lease: ShardLease,
         node_id: int,
         log: ShardLog,
         *,
-        config: CoordinatorConfig,
+        config: ShardConfig,
         clock: Clock,
-        new_shard: Callable[[], GroupShard],
-        topics: Callable[[], TopicIndex],
+        new_state: Callable[[], Machine],
         in_session: Callable[[], bool],
     ) -> None:
-        """Starts to take over the shard immediately."""
+        """Start to load the shard immediately."""
         self.lease = lease
         self.phase = ShardPhase.TAKING
-        self.core = new_shard()
-        # Streams of members by their number.
-        self.streams: dict[int, StreamSink] = {}
-        # Requests that wait for other members, by their ticket.
+        self.core = new_state()
+        # Requests that wait for a later result, by ticket.
         self._held: dict[int, Done] = {}
         self._tickets = count()
+        self._kind = kind
         self._node_id = node_id
         self._partition = log
         self._config = config
         self._clock = clock
-        self._new_shard = new_shard
-        self._topics = topics
+        self._new_state = new_state
         self._in_session = in_session
         self._loop = asyncio.get_running_loop()
-        self._writer = ShardWriter(log, config, lease.shard)
-        self._outbox = ShardOutbox(lease, self._writer, 0, config, clock)
+        self._writer = ShardWriter(kind, log, config, lease.shard)
+        self._outbox = ShardOutbox(kind.codec, lease, self._writer, 0, config, clock)
         self._timer: asyncio.TimerHandle | None = None
         self._timer_ms = 0
         self._draining = False
@@ -103,10 +93,12 @@ class ShardRuntime:
 
     # Requests
 
-    def submit(self, handler: Handler[T], done: Done, *, essential: bool = False) -> None:
-        """Run a handler now. ``done(reply, error)`` is called, in order, when all records so far
-        are stored, or with an error when the shard is given up. What is ``essential`` is also taken
-        while much is waiting for the log."""
+    def submit(self, handler: Handler[Machine, T], done: Done, *, essential: bool = False) -> None:
+        """Run a handler now, and call ``done(reply, error)`` when all records so far are stored.
+
+        If the shard is released first, ``done`` receives an error. An ``essential`` request is
+        accepted even if the limit on pending bytes is reached.
+        """
         try:
             self._check_serving(essential=essential)
         except ServiceError as error:
@@ -114,12 +106,12 @@ class ShardRuntime:
             return
         self._handle(handler, done)
 
-    def _handle(self, handler: Handler[T], done: Done) -> None:
+    def _handle(self, handler: Handler[Machine, T], done: Done) -> None:
         try:
             result = handler(self.core, self._now())
         except ServiceError as error:
             # The error may depend on earlier records, so it waits for them like a reply.
-            self._outbox.put(Result(None), partial(_reject, error.with_traceback(None), done))
+            self._outbox.put(ShardResult(None), partial(_reject, error.with_traceback(None), done))
             self._arm()
             return
         except Exception as bug:  # noqa: BLE001 - the state cannot be trusted any more
@@ -129,15 +121,15 @@ class ShardRuntime:
         self._outbox.put(result, partial(self._finish, result, done))
         self._arm()
 
-    async def call(self, handler: Handler[T], *, essential: bool = False) -> T:
+    async def call(self, handler: Handler[Machine, T], *, essential: bool = False) -> T:
         """Run a handler and wait until its records are stored. Raises ServiceError."""
         future: asyncio.Future[T] = self._loop.create_future()
         self.submit(handler, partial(_settle, future), essential=essential)
         return await future
 
-    async def hold(self, handler_for: Callable[[int], Handler[Any]]) -> Any:
-        """Run the handler for a new ticket. Unless it has a reply, wait until a result that answers
-        this ticket is stored. Raises ServiceError."""
+    async def hold(self, handler_for: Callable[[int], Handler[Machine, Any]]) -> Any:
+        """Run the handler for a new ticket. If its reply is None, wait until a later result that
+        answers this ticket is stored. Raises ServiceError."""
         future: asyncio.Future[Any] = self._loop.create_future()
         ticket = next(self._tickets)
         self._held[ticket] = partial(_settle, future)
@@ -152,22 +144,25 @@ class ShardRuntime:
         finally:
             del self._held[ticket]
 
-    def change(self, handler: Handler[None]) -> None:
-        """Tell the groups of a change in the cluster. Does nothing unless the shard is served: they
-        learn of it when they are loaded. Nobody repeats it, so it is taken when requests are not;
-        if this node has lost the shard, the log refuses what follows."""
+    def change(self, handler: Handler[Machine, None]) -> None:
+        """Notify the state machine of a change in the cluster, if the shard is being served.
+
+        A shard that is loading sees the change in ``StateMachine.loaded``. The notification is
+        never retried, so it skips the checks that apply to requests. If this node has lost the
+        shard, the log rejects the resulting records.
+        """
         if self.phase is ShardPhase.SERVING and not self._draining:
             self._handle(handler, lambda _, __: None)
 
     async def drain(self) -> None:
-        """Refuse new requests, and wait until all accepted ones are stored or failed."""
+        """Reject new requests, and wait until all accepted requests are stored or have failed."""
         self._draining = True
         if self.phase is ShardPhase.SERVING:
             await self._outbox.flushed()
-        self._end_streams()
+        self._disconnect_clients()
 
     async def close(self) -> None:
-        """Give up the shard; everything that is waiting fails."""
+        """Release the shard, and fail all pending requests."""
         self._drop(ShardPhase.CLOSED)
         self._task.cancel()
         await asyncio.gather(self._task, return_exceptions=True)
@@ -175,7 +170,7 @@ class ShardRuntime:
     def _check_serving(self, *, essential: bool) -> None:
         if self.phase is ShardPhase.CLOSED or self._draining:
             raise ServiceError(
-                Reason.NOT_COORDINATOR, f"this node gave up shard {self.lease.shard}"
+                Reason.NOT_COORDINATOR, f"this node released shard {self.lease.shard}"
             )
         if self.phase is not ShardPhase.SERVING:
             raise ServiceError(
@@ -188,39 +183,53 @@ class ShardRuntime:
         if not essential and self._outbox.waiting_bytes >= self._config.pending_bytes_max:
             raise ServiceError(Reason.THROTTLED, f"shard {self.lease.shard} is waiting for its log")
 
-    # Taking over and failing
+    # Hooks for a subclass that keeps connections to clients
+
+    def _on_stored(self, result: ShardResult[Any, Any]) -> None:
+        """Called after a result was stored and its reply was sent."""
+
+    def _on_stopped_serving(self) -> None:
+        """Called when the shard is drained, released or loaded again."""
+
+    def _log_fields(self) -> Mapping[str, object]:
+        """Return additional fields for the log line that reports a loaded shard."""
+        return {}
+
+    # Loading and failing
 
     async def _run(self) -> None:
         delay_ms = self._config.log_retry_ms
         while True:
             started_ms = self._clock.monotonic_ms()
             try:
-                await self._take_over()
-            except (LogUnavailable, WriteRefused) as error:
+                await self._load_and_serve()
+            except (LogUnavailable, WriteRejected) as error:
                 _log.info(
-                    "groups unavailable, loading them again",
+                    self._kind.events.unavailable,
                     shard=self.lease.shard,
                     reason=str(error),
                 )
             except Exception:  # noqa: BLE001 - whatever it was, the log has the state
-                _log.exception("serving groups failed, loading them again", shard=self.lease.shard)
+                _log.exception(self._kind.events.failed, shard=self.lease.shard)
             self._drop(ShardPhase.TAKING)
             if self._clock.monotonic_ms() - started_ms > _HEALTHY_MS:
                 delay_ms = self._config.log_retry_ms
             await asyncio.sleep(delay_ms / 1000)
             delay_ms = min(2 * delay_ms, self._config.log_retry_ms_max)
 
-    async def _take_over(self) -> None:
-        """Take over, load and serve the shard until something fails. Raises the failure."""
+    async def _load_and_serve(self) -> None:
+        """Fence, load and serve the shard until a failure, and raise that failure."""
         self._bug = self._loop.create_future()
-        self._writer = ShardWriter(self._partition, self._config, self.lease.shard)
+        self._writer = ShardWriter(self._kind, self._partition, self._config, self.lease.shard)
         writing = self._loop.create_task(self._writer.run())
         try:
             started_ms = self._clock.monotonic_ms()
             await self._append_fence(writing)
             self.phase = ShardPhase.LOADING
-            self.core = self._new_shard()
-            replay = ShardReplay(self.lease, self._partition, self.core.apply, self._config)
+            self.core = self._new_state()
+            replay = ShardReplay(
+                self._kind, self.lease, self._partition, self.core.apply, self._config
+            )
             await replay.run()
             self._serve(replay.sequence, started_ms)
             await self._until_failure(writing)
@@ -248,17 +257,18 @@ class ShardRuntime:
             writing.result()
 
     def _serve(self, sequence: int, started_ms: int) -> None:
-        self._outbox = ShardOutbox(self.lease, self._writer, sequence, self._config, self._clock)
+        self._outbox = ShardOutbox(
+            self._kind.codec, self.lease, self._writer, sequence, self._config, self._clock
+        )
         self.phase = ShardPhase.SERVING
         _log.info(
-            "groups loaded",
+            self._kind.events.loaded,
             shard=self.lease.shard,
             shard_epoch=self.lease.shard_epoch,
-            group_count=len(self.core.state.groups),
+            **self._log_fields(),
             duration_ms=self._clock.monotonic_ms() - started_ms,
         )
-        topics = self._topics()
-        result = self.core.loaded(topics, self._now())
+        result = self.core.loaded(self._now())
         self._outbox.put(result, partial(self._finish, result, lambda _, __: None))
         self._arm()
 
@@ -266,7 +276,7 @@ class ShardRuntime:
         await asyncio.wait((writing, self._bug), return_when=asyncio.FIRST_COMPLETED)
         if writing.done():
             writing.result()
-        # Batches in flight must be answered before this epoch writes anything else.
+        # The outcome of all batches in flight must be known before this epoch writes anything else.
         self._drop(ShardPhase.TAKING)
         deciding = self._loop.create_task(self._writer.flushed())
         try:
@@ -288,41 +298,29 @@ class ShardRuntime:
             self._timer.cancel()
             self._timer = None
         self._outbox.close()
-        self._end_streams()
+        self._disconnect_clients()
 
-    def _end_streams(self) -> None:
-        streams, self.streams = self.streams, {}
-        for stream in streams.values():
-            stream.end(
-                ServiceError(Reason.NOT_COORDINATOR, f"shard {self.lease.shard} is not served here")
-            )
+    def _disconnect_clients(self) -> None:
+        self._on_stopped_serving()
         for done in self._held.values():
-            done(None, ServiceError(Reason.UNAVAILABLE, "the coordinator gave up the shard"))
+            done(None, ServiceError(Reason.UNAVAILABLE, "the coordinator released the shard"))
 
     # Results and timers
 
     def _now(self) -> Moment:
         return Moment(self._clock.monotonic_ms(), self._clock.wall_ms())
 
-    def _finish(self, result: Result[Any], done: Done, error: ServiceError | None) -> None:
+    def _finish(
+        self, result: ShardResult[Any, Any], done: Done, error: ServiceError | None
+    ) -> None:
         if error is not None:
             done(None, error)
             return
         done(result.reply, None)
-        for push in result.pushes:
-            self._deliver(push)
+        self._on_stored(result)
         for ticket, reply in result.answers:
             if (held := self._held.get(ticket)) is not None:
                 held(reply, reply if isinstance(reply, ServiceError) else None)
-
-    def _deliver(self, push: Push) -> None:
-        stream = self.streams.get(push.stream)
-        if stream is None:
-            return
-        if isinstance(push.message, ServiceError):
-            stream.end(push.message)
-        else:
-            stream.push(push.message)
 
     def _arm(self) -> None:
         due_ms = self.core.next_timer_ms()

@@ -1,10 +1,10 @@
-"""Writes a shard's batches in order, and repeats each one until its outcome is known.
+"""Writes a shard's batches in order, and retries each batch until its outcome is known.
 
-A batch is repeated with exactly the same bytes, including its sequence number. So the log detects
-repeats (invariant 21), and a write with an unknown outcome can simply be sent again (invariant 28).
-After a definite refusal nothing more is sent, because a batch would be missing. The writer then
-still waits for the answers to all batches in flight. Otherwise one of them could be stored later,
-when the next writer of the same epoch has already started.
+A retry has exactly the same bytes, including the sequence number. The log therefore detects
+duplicates (invariant 21), and a write with an unknown outcome can be sent again (invariant 28).
+After a definite rejection the writer sends nothing more, because a batch would be missing. It still
+waits for the responses to all batches in flight. Otherwise one of them could be stored after the
+next writer of the same epoch has started.
 """
 
 import asyncio
@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 import structlog
 
 from millstream_protocol.errors import Reason
-from millstream_server.coordinator.groups.state.config import CoordinatorConfig
+from millstream_server.coordinator.shards.config import ShardConfig, ShardKind
 from millstream_server.coordinator.shards.log_interfaces import (
     LogUnavailable,
     ShardLog,
@@ -53,8 +53,8 @@ _TRANSIENT = frozenset(
 _STORED = frozenset({"", Reason.DUPLICATE_SEQUENCE})
 
 
-class WriteRefused(Exception):
-    """The log refused a batch for good, so the shard must be loaded again. ``reason`` is a name
+class WriteRejected(Exception):
+    """The log rejected a batch permanently, so the shard must be loaded again. ``reason`` is a name
     from ``errors.proto``."""
 
     def __init__(self, reason: str, message: str) -> None:
@@ -85,13 +85,14 @@ class _Progress:
 class ShardWriter:
     """Writes the batches of one shard in one epoch."""
 
-    def __init__(self, log: ShardLog, config: CoordinatorConfig, shard: int) -> None:
+    def __init__(self, kind: ShardKind, log: ShardLog, config: ShardConfig, shard: int) -> None:
+        self._kind = kind
         self._log = log
         self._config = config
         self._shard = shard
         self._writes: deque[_Write] = deque()
         self._number = 0
-        self._refused: WriteRefused | None = None
+        self._rejected: WriteRejected | None = None
         self._progress: _Progress | None = None
         self._work = asyncio.Event()
         self._idle = asyncio.Event()
@@ -121,7 +122,7 @@ class ShardWriter:
         await self._idle.wait()
 
     async def run(self) -> None:
-        """Write until cancelled. Raises WriteRefused once the outcome of every batch is known."""
+        """Write until cancelled. Raises WriteRejected once the outcome of every batch is known."""
         delay_ms = self._config.log_retry_ms
         while True:
             await self._work.wait()
@@ -137,7 +138,7 @@ class ShardWriter:
                     delay_ms = self._config.log_retry_ms
                 if self._writes:
                     _log.info(
-                        "partition of __consumer_offsets not reachable, retrying",
+                        self._kind.events.write_retried,
                         shard=self._shard,
                         reason=str(error),
                     )
@@ -145,7 +146,7 @@ class ShardWriter:
                     delay_ms = min(2 * delay_ms, self._config.log_retry_ms_max)
 
     async def _drive(self, link: WriteLink) -> None:
-        """Send and receive on one link until it breaks. Raises LogUnavailable or WriteRefused."""
+        """Send and receive on one link until it breaks. Raises LogUnavailable or WriteRejected."""
         progress = self._progress = _Progress()
         sending = asyncio.ensure_future(self._send_all(link, progress))
         receiving = asyncio.ensure_future(self._receive_all(link, progress))
@@ -194,28 +195,28 @@ class ShardWriter:
             progress.watchdog = asyncio.get_running_loop().call_later(timeout_s, link.abort)
 
     def _take(self, answer: WriteAnswer, progress: _Progress) -> None:
-        """Handle an answer. Raises LogUnavailable if batches must be sent again, and WriteRefused
-        when the last batch was answered after a refusal."""
+        """Handle an answer. Raises LogUnavailable if batches must be sent again, and WriteRejected
+        when the last batch gets its response after a rejection."""
         index = answer.number - self._writes[0].number if self._writes else -1
         if not 0 <= index < len(self._writes):
             return  # already answered on an earlier link
         if answer.reason in _TRANSIENT:
             raise LogUnavailable(f"{answer.reason}: {answer.message}")
-        if answer.reason not in _STORED and self._refused is None:
+        if answer.reason not in _STORED and self._rejected is None:
             if any(not write.answered for write in list(self._writes)[:index]):
-                # It may only have been refused because an earlier batch was.
+                # It may only have been rejected because an earlier batch was.
                 raise LogUnavailable(f"{answer.reason}: behind a batch that is not stored yet")
-            self._refused = WriteRefused(answer.reason, answer.message)
+            self._rejected = WriteRejected(answer.reason, answer.message)
             while not self._writes[-1].sent:
                 self._writes.pop()
         self._writes[index].answered = True
         while self._writes and self._writes[0].answered:
             write = self._writes.popleft()
             progress.sent -= 1
-            if self._refused is None:
+            if self._rejected is None:
                 write.stored()
         if not self._writes:
             self._work.clear()
             self._idle.set()
-            if self._refused is not None:
-                raise self._refused
+            if self._rejected is not None:
+                raise self._rejected

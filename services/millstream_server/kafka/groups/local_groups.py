@@ -16,9 +16,11 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.cluster.topic_lookup import NamedPartitions
 from millstream_server.coordinator.app import CoordinatorApp
+from millstream_server.coordinator.groups.group_shard import GroupShard
 from millstream_server.coordinator.groups.handlers.admission import Admission
 from millstream_server.coordinator.groups.handlers.group_requests import GroupSummary
-from millstream_server.coordinator.shards.runtime import Handler, ShardRuntime
+from millstream_server.coordinator.serving.group_shards import GroupRuntime
+from millstream_server.coordinator.shards.state_machine import Handler
 from millstream_server.kafka.groups.errors import RejectionLog
 from millstream_server.kafka.protocol.route import Call
 from millstream_server.runtime.rpc.audit import audited
@@ -54,7 +56,7 @@ class LocalGroups:
     async def call(
         self,
         group_id: str,
-        handler: Handler[T],
+        handler: Handler[GroupShard, T],
         *,
         essential: bool = False,
         allow_empty_id: bool = False,
@@ -65,7 +67,9 @@ class LocalGroups:
             lambda: self._shard(group_id).call(handler, essential=essential)
         )
 
-    async def hold(self, group_id: str, handler_for: Callable[[int], Handler[Any]]) -> Any:
+    async def hold(
+        self, group_id: str, handler_for: Callable[[int], Handler[GroupShard, Any]]
+    ) -> Any:
         """Run a handler whose reply may have to wait for other members of the group."""
         self.admission.check_group_id(group_id)
         return await _retry_while_loading(lambda: self._shard(group_id).hold(handler_for))
@@ -73,7 +77,7 @@ class LocalGroups:
     async def call_audited(
         self,
         group_id: str,
-        handler: Handler[T],
+        handler: Handler[GroupShard, T],
         method: str,
         twin: Message,
         call: Call,
@@ -104,7 +108,7 @@ class LocalGroups:
             raise ServiceError(Reason.NOT_COORDINATOR, "this node is not a group coordinator")
         return self._coordinator
 
-    def _shard(self, group_id: str) -> ShardRuntime:
+    def _shard(self, group_id: str) -> GroupRuntime:
         if not self._plane.image.shards:  # FindCoordinator creates them
             raise ServiceError(Reason.NOT_COORDINATOR, "no group has been used in this cluster yet")
         return self._own_coordinator().shards.of_group(group_id)

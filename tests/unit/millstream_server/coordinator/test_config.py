@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
+from millstream_server.coordinator.shards.config import ShardConfig
 
 
 def test_the_defaults_are_valid() -> None:
@@ -15,8 +16,6 @@ def test_the_defaults_are_valid() -> None:
     ("field", "value"),
     [
         ("session_timeout_ms", 100),
-        ("writes_in_flight_max", 6),
-        ("log_retry_ms", 5_000),
         ("members_per_group_max", 0),
         ("rebalance_delay_ms", -1),
     ],
@@ -24,3 +23,12 @@ def test_the_defaults_are_valid() -> None:
 def test_invalid_fields_are_named(field: str, value: int) -> None:
     with pytest.raises(ValueError, match=field):
         replace(CoordinatorConfig(), **{field: value}).validate()  # type: ignore[arg-type]
+
+
+@pytest.mark.parametrize(
+    ("field", "value"),
+    [("writes_in_flight_max", 6), ("log_retry_ms", 5_000), ("batch_bytes_max", 0)],
+)
+def test_invalid_fields_of_the_shard_runtime_are_named(field: str, value: int) -> None:
+    with pytest.raises(ValueError, match=field):
+        CoordinatorConfig(shards=ShardConfig(**{field: value})).validate()

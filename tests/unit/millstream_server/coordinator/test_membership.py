@@ -7,13 +7,10 @@ import pytest
 from millstream_protocol.errors import ServiceError
 from millstream_server.coordinator.groups.group_shard import GroupShard
 from millstream_server.coordinator.groups.handlers.membership import HeartbeatRequest, JoinRequest
-from millstream_server.coordinator.groups.state.changes import (
-    AssignmentPush,
-    AssignmentReason,
-    Moment,
-)
+from millstream_server.coordinator.groups.state.changes import AssignmentPush, AssignmentReason
 from millstream_server.coordinator.groups.state.group import GroupState
 from millstream_server.coordinator.groups.state.records import MemberMetadata, Partition
+from millstream_server.coordinator.shards.state_machine import Moment
 from tests.fakes.group_world import CONFIG, GROUP, SESSION_MS, Client, GroupWorld, Observer
 
 
@@ -272,7 +269,7 @@ def test_an_instance_that_does_not_return_loses_its_partitions(world: GroupWorld
 
 def test_members_refused_by_a_limit_get_its_error(world: GroupWorld) -> None:
     config = replace(CONFIG, members_per_group_max=1, groups_per_shard_max=1)
-    core = GroupShard(config, Observer(), lambda: "m")
+    core = GroupShard(config, Observer(), lambda: "m", world.index)
     now = Moment(0, 0)
     core.membership.join(join_of(), 1, now)
     with pytest.raises(ServiceError, match="GROUP_FULL"):

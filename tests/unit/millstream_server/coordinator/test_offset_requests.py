@@ -3,9 +3,9 @@
 import pytest
 
 from millstream_protocol.errors import ServiceError
-from millstream_server.coordinator.groups.state.changes import Moment
 from millstream_server.coordinator.groups.state.committed_offsets import LogBounds, OffsetCommit
 from millstream_server.coordinator.groups.state.record_codec import encode_record
+from millstream_server.coordinator.shards.state_machine import Moment
 from tests.fakes.group_rules import contents, replayed
 from tests.fakes.group_world import CONFIG, GROUP, GroupWorld
 

@@ -102,7 +102,7 @@ async def test_the_log_refuses_writes_of_a_former_owner(
 async def test_members_wait_for_a_broker_that_restarts(
     broker: BrokerNode, cluster: CoordinatorCluster, tmp_path: Path
 ) -> None:
-    config = replace(QUICK, write_timeout_ms=2_000)
+    config = replace(QUICK, shards=replace(QUICK.shards, write_timeout_ms=2_000))
     async with CoordinatorNode(cluster, config=config) as node:
         member = Member(node, "g", [TOPIC])
         await member.join()

@@ -5,7 +5,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from millstream_server.coordinator.groups.state.record_codec import (
-    UnknownRecordError,
     decode_record,
     encode_record,
 )
@@ -21,6 +20,7 @@ from millstream_server.coordinator.groups.state.records import (
     Record,
     TargetAssignmentRecord,
 )
+from millstream_server.coordinator.shards.state_machine import UnknownRecordError
 
 TEXT = st.text(max_size=5)
 EPOCH = st.integers(0, 2**32 - 1)

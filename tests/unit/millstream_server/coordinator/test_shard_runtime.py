@@ -23,14 +23,19 @@ from millstream_server.coordinator.groups.state.records import (
     MemberMetadata,
 )
 from millstream_server.coordinator.groups.state.topics import TopicIndex, TopicInfo
-from millstream_server.coordinator.shards.runtime import Handler, ShardPhase, ShardRuntime
+from millstream_server.coordinator.serving.group_shards import GROUPS, GroupRuntime
+from millstream_server.coordinator.shards.config import ShardConfig
+from millstream_server.coordinator.shards.runtime import ShardPhase
+from millstream_server.coordinator.shards.state_machine import Handler
 from millstream_server.runtime.system.production import SystemClock
 from tests.fakes.group_world import Observer
 from tests.fakes.partition_log import FakePartitionLog
 
-CONFIG = CoordinatorConfig(log_retry_ms=1, log_retry_ms_max=4, write_timeout_ms=5_000)
+CONFIG = CoordinatorConfig(
+    shards=ShardConfig(log_retry_ms=1, log_retry_ms_max=4, write_timeout_ms=5_000)
+)
 TOPIC = b"t" * 16
-Take = Callable[..., ShardRuntime]
+Take = Callable[..., GroupRuntime]
 
 
 @pytest.fixture
@@ -44,15 +49,16 @@ async def take(log: FakePartitionLog) -> AsyncIterator[Take]:
 
     def one(
         epoch: int, config: CoordinatorConfig = CONFIG, in_session: Callable[[], bool] | None = None
-    ) -> ShardRuntime:
-        runtime = ShardRuntime(
+    ) -> GroupRuntime:
+        topics = TopicIndex([TopicInfo(TOPIC, "t", 10)])
+        runtime = GroupRuntime(
+            GROUPS,
             ShardLease(0, 1, epoch, 9000),
             1,
             log,
-            config=config,
+            config=config.shards,
             clock=SystemClock(),
-            new_shard=lambda: GroupShard(config, Observer(), lambda: "m"),
-            topics=lambda: TopicIndex([TopicInfo(TOPIC, "t", 10)]),
+            new_state=lambda: GroupShard(config, Observer(), lambda: "m", lambda: topics),
             in_session=in_session or (lambda: True),
         )
         taken.append(runtime)
@@ -63,23 +69,23 @@ async def take(log: FakePartitionLog) -> AsyncIterator[Take]:
         await runtime.close()
 
 
-async def serving(runtime: ShardRuntime) -> ShardRuntime:
+async def serving(runtime: GroupRuntime) -> GroupRuntime:
     async with asyncio.timeout(5):
         while runtime.phase is not ShardPhase.SERVING:  # noqa: ASYNC110
             await asyncio.sleep(0.001)
     return runtime
 
 
-def commit(offset: int, number: int = 0, generation: int | None = None) -> Handler[Any]:
+def commit(offset: int, number: int = 0, generation: int | None = None) -> Handler[GroupShard, Any]:
     entry = OffsetCommit(TOPIC, number, offset, generation=generation)
     return lambda core, now: core.offsets.commit("g", [entry], {}, now)
 
 
-def reset(offset: int) -> Handler[Any]:
+def reset(offset: int) -> Handler[GroupShard, Any]:
     return lambda core, now: core.offsets.reset("g", [OffsetCommit(TOPIC, 0, offset)], {}, now)
 
 
-async def committed(runtime: ShardRuntime) -> list[int]:
+async def committed(runtime: GroupRuntime) -> list[int]:
     found = await runtime.call(lambda core, _: core.offsets.fetch("g", None))
     return [committed.offset for _, committed in found]
 
@@ -142,8 +148,8 @@ async def test_a_repeated_commit_does_not_undo_a_reset(log: FakePartitionLog, ta
     runtime = await serving(take(1))
     await runtime.call(commit(500, generation=0))
     await runtime.call(reset(40))
-    (refusal,) = await runtime.call(commit(500, generation=0))  # its first answer was lost
-    assert refusal.reason == "INVALID_COMMIT_OFFSET"
+    (error,) = await runtime.call(commit(500, generation=0))  # its first answer was lost
+    assert error.reason == "INVALID_COMMIT_OFFSET"
     assert await committed(runtime) == [40]
     assert await runtime.call(commit(50, generation=1)) == [None]
     assert await committed(runtime) == [50]
@@ -321,7 +327,9 @@ async def test_giving_up_a_shard_fails_waiting_requests(log: FakePartitionLog, t
 
 
 async def test_records_waiting_for_the_log_are_limited(log: FakePartitionLog, take: Take) -> None:
-    runtime = await serving(take(1, replace(CONFIG, pending_bytes_max=300)))
+    runtime = await serving(
+        take(1, replace(CONFIG, shards=replace(CONFIG.shards, pending_bytes_max=300)))
+    )
     log.stop()
     calls = [asyncio.ensure_future(runtime.call(commit(5, number))) for number in range(20)]
     await asyncio.sleep(0.01)
@@ -381,5 +389,5 @@ async def test_a_held_request_is_answered_once_stored_or_fails_with_the_shard(
     await asyncio.sleep(0)
     await committed(runtime)
     await runtime.close()
-    with pytest.raises(ServiceError, match="gave up the shard"):
+    with pytest.raises(ServiceError, match="released the shard"):
         await second

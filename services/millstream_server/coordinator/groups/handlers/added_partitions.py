@@ -16,7 +16,7 @@ dropped after that period, or when the last member leaves on purpose.
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
-from millstream_server.coordinator.groups.state.changes import Changes, Moment
+from millstream_server.coordinator.groups.state.changes import Changes
 from millstream_server.coordinator.groups.state.group import Group
 from millstream_server.coordinator.groups.state.records import (
     CommittedOffset,
@@ -25,6 +25,7 @@ from millstream_server.coordinator.groups.state.records import (
     Partition,
 )
 from millstream_server.coordinator.groups.state.topics import TopicInfo
+from millstream_server.coordinator.shards.state_machine import Moment
 
 
 def known_counts(group: Group) -> dict[bytes, int]:

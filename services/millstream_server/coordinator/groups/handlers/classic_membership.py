@@ -19,12 +19,7 @@ from millstream_server.coordinator.groups.handlers.classic_rebalancing import (
     shared_protocols,
 )
 from millstream_server.coordinator.groups.handlers.membership import check_room
-from millstream_server.coordinator.groups.state.changes import (
-    AssignmentReason,
-    Changes,
-    Moment,
-    Result,
-)
+from millstream_server.coordinator.groups.state.changes import AssignmentReason, Changes, Result
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.consumer_protocol import topics_of
 from millstream_server.coordinator.groups.state.group import Group
@@ -37,6 +32,7 @@ from millstream_server.coordinator.groups.state.records import (
     Record,
 )
 from millstream_server.coordinator.groups.state.shard_state import ShardState
+from millstream_server.coordinator.shards.state_machine import Moment
 
 # A member id must stay shorter than the longest string of Kafka's protocol.
 _NAME_IN_ID_MAX = 255
@@ -179,7 +175,7 @@ class ClassicMembership:
     def heartbeat(self, sender: Sender, now: Moment) -> Result[bool]:
         """Renew a session. The reply is True if the member has to join again."""
         phase = classic_of(self._heard_from(sender, now)).phase
-        return Result(phase is ClassicPhase.JOINING, membership_of=sender.group_id)
+        return Result(phase is ClassicPhase.JOINING, scope=sender.group_id)
 
     def leave(
         self,
@@ -243,7 +239,7 @@ class ClassicMembership:
 
     def _check_bytes(self, group: Group | None, records: Iterable[Record], growth: int) -> None:
         config = self._config
-        # A record that the log refuses would interrupt all groups of the shard.
+        # A record that the log rejects would interrupt all groups of the shard.
         for key, value in map(encode_record, records):
             if (size := len(key) + len(value or b"")) > config.record_bytes_max:
                 raise ServiceError(

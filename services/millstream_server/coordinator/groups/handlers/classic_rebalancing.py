@@ -14,12 +14,7 @@ from dataclasses import dataclass, field, replace
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.groups.handlers.rebalancing import RebalanceObserver, Rebalancer
-from millstream_server.coordinator.groups.state.changes import (
-    AssignmentReason,
-    Changes,
-    Moment,
-    Result,
-)
+from millstream_server.coordinator.groups.state.changes import AssignmentReason, Changes, Result
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.group import Group
 from millstream_server.coordinator.groups.state.records import (
@@ -38,6 +33,7 @@ from millstream_server.coordinator.groups.state.sessions import (
 )
 from millstream_server.coordinator.groups.state.shard_state import ShardState
 from millstream_server.coordinator.groups.state.timers import Timers
+from millstream_server.coordinator.shards.state_machine import Moment
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,7 +1,7 @@
 """Handlers for the Kafka requests that apply to both classic groups and consumer groups.
 
 These requests do not say which protocol the group uses, and they identify topics by name. The
-response of an offset request has no entry for a partition that does not exist.
+reply to an offset request has no entry for a partition that does not exist.
 """
 
 from collections.abc import Iterable, Mapping
@@ -15,11 +15,12 @@ from millstream_server.coordinator.groups.handlers.group_requests import GroupRe
 from millstream_server.coordinator.groups.handlers.offset_requests import OffsetRequests
 from millstream_server.coordinator.groups.handlers.polling_membership import PollingMembership
 from millstream_server.coordinator.groups.handlers.rebalancing import Rebalancer
-from millstream_server.coordinator.groups.state.changes import AssignmentReason, Moment, Result
+from millstream_server.coordinator.groups.state.changes import AssignmentReason, Result
 from millstream_server.coordinator.groups.state.committed_offsets import OffsetCommit
 from millstream_server.coordinator.groups.state.consumer_protocol import CONSUMER
 from millstream_server.coordinator.groups.state.records import CommittedOffset, Partition
 from millstream_server.coordinator.groups.state.shard_state import ShardState
+from millstream_server.coordinator.shards.state_machine import Moment
 
 # (topic name, partition number)
 TopicPartition = tuple[str, int]
@@ -78,7 +79,10 @@ class KafkaRequests:
             else:
                 self._classic.check_commit(sender, now)
         existing = self._existing(offsets)
-        commits = [OffsetCommit(*partition, *offsets[name]) for name, partition in existing.items()]
+        commits = [
+            OffsetCommit(topic_id, number, *offsets[name])
+            for name, (topic_id, number) in existing.items()
+        ]
         result = self._offsets.overwrite(group_id, commits, now, by_member=by_member)
         return result.with_reply(dict(zip(existing, result.reply, strict=True)))
 

@@ -9,12 +9,7 @@ from dataclasses import dataclass, replace
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.groups.handlers.rebalancing import Rebalancer
 from millstream_server.coordinator.groups.handlers.reconciliation import check_member_epoch
-from millstream_server.coordinator.groups.state.changes import (
-    AssignmentReason,
-    Changes,
-    Moment,
-    Result,
-)
+from millstream_server.coordinator.groups.state.changes import AssignmentReason, Changes, Result
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.group import Group
 from millstream_server.coordinator.groups.state.record_codec import encode_record
@@ -31,6 +26,7 @@ from millstream_server.coordinator.groups.state.records import (
 )
 from millstream_server.coordinator.groups.state.sessions import MemberSession, Sessions
 from millstream_server.coordinator.groups.state.shard_state import ShardState
+from millstream_server.coordinator.shards.state_machine import Moment
 
 # Space in a record for the id that a new member is about to get.
 _NEW_MEMBER_ID_BYTES = 64
@@ -179,7 +175,7 @@ class Membership:
         if group.unreconciled:
             self._rebalancer.advance(group, changes, now)
         reply = group.current(member_id).member_epoch
-        return changes.result(reply, membership_of=group.group_id)
+        return changes.result(reply, scope=group.group_id)
 
     def leave(
         self,
@@ -345,7 +341,7 @@ class Membership:
                 member=(member_id, request.metadata),
             )
         self._rebalancer.advance(group, changes, now)
-        return changes.result(self._joined(group, member_id), membership_of=group.group_id)
+        return changes.result(self._joined(group, member_id), scope=group.group_id)
 
     def _replace_static_member(
         self,
@@ -410,8 +406,8 @@ class Membership:
         session = self._sessions.get(group.group_id, member_id)
         if session is not None and session.stream not in (None, stream):
             assert session.stream is not None
-            refusal = ServiceError(Reason.FENCED_MEMBER_EPOCH, "the member opened another stream")
-            changes.push(session.stream, refusal)
+            error = ServiceError(Reason.FENCED_MEMBER_EPOCH, "the member opened another stream")
+            changes.push(session.stream, error)
 
     def _joined(self, group: Group, member_id: str) -> JoinReply:
         timeout_ms = group.members[member_id].session_timeout_ms

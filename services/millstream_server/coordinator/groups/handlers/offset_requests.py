@@ -10,16 +10,16 @@ from millstream_protocol.shortening import shortened
 from millstream_server.coordinator.groups.handlers.added_partitions import added_without_offset
 from millstream_server.coordinator.groups.handlers.membership import Membership
 from millstream_server.coordinator.groups.handlers.rebalancing import Rebalancer
-from millstream_server.coordinator.groups.state.changes import Changes, Moment, Result
+from millstream_server.coordinator.groups.state.changes import Changes, Result
 from millstream_server.coordinator.groups.state.committed_offsets import (
     LogBounds,
     OffsetCommit,
     OffsetLimits,
     after_commit,
     after_commit_beyond_end,
-    after_cut,
     after_overwrite,
     after_reset,
+    after_truncation,
     is_expired,
 )
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
@@ -32,6 +32,7 @@ from millstream_server.coordinator.groups.state.records import (
     Partition,
 )
 from millstream_server.coordinator.groups.state.shard_state import ShardState
+from millstream_server.coordinator.shards.state_machine import Moment
 
 _log = structlog.get_logger()
 # Changes nothing: the group with the empty id never has members, so it has no metadata to delete.
@@ -182,15 +183,15 @@ class OffsetRequests:
         result = self._forget(group, [one for one in partitions if one[0] not in subscribed])
         return Result(subscribed, result.records, divisible=True)
 
-    def cut(self, bounds: Bounds, now: Moment) -> Result[None]:
-        """Logs were cut, maybe: move back committed offsets that are beyond the end of theirs."""
+    def logs_truncated(self, bounds: Bounds, now: Moment) -> Result[None]:
+        """Move committed offsets back to the log end offset if their log was truncated."""
         changes = Changes(self._state)
         for group in list(self._state.groups.values()):
             for partition in group.committed_offsets.keys() & bounds.keys():
                 known = group.committed_offsets[partition]
-                committed = after_cut(known, bounds[partition], now.wall_ms)
+                committed = after_truncation(known, bounds[partition], now.wall_ms)
                 if committed is not known:
-                    self._tell_if_cut(group.group_id, partition, known, committed)
+                    self._warn_if_truncated(group.group_id, partition, known, committed)
                     changes.emit(CommittedOffsetRecord(group.group_id, *partition, committed))
         return changes.result(None, divisible=True)
 
@@ -269,18 +270,18 @@ class OffsetRequests:
                 if commit.topic_id not in self._rebalancer.topics.by_id:
                     raise ServiceError(Reason.UNKNOWN_TOPIC, "the topic was deleted")
                 if known is None and group is not None:
-                    self._check_room(group)
+                    self._check_offset_limit(group)
                 committed = rule(known, commit, bounds.get(partition), self._limits, now.wall_ms)
-            except ServiceError as refusal:
-                outcomes.append(refusal)
+            except ServiceError as error:
+                outcomes.append(error)
                 continue
             if known and committed and committed.generation == known.generation and not beyond_end:
-                self._tell_if_cut(group_id, partition, known, committed)
+                self._warn_if_truncated(group_id, partition, known, committed)
             changes.emit(CommittedOffsetRecord(group_id, *partition, committed))
             outcomes.append(None)
         return changes.result(outcomes)
 
-    def _tell_if_cut(
+    def _warn_if_truncated(
         self,
         group_id: str,
         partition: Partition,
@@ -305,7 +306,7 @@ class OffsetRequests:
         group = self._state.group(group_id)
         return None if group is None else group.committed_offsets.get(partition)
 
-    def _check_room(self, group: Group) -> None:
+    def _check_offset_limit(self, group: Group) -> None:
         if len(group.committed_offsets) >= self._config.entries_max(
             self._config.offsets_per_group_max, group.group_id
         ):

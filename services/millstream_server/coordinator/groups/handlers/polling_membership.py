@@ -17,12 +17,13 @@ from millstream_server.coordinator.groups.handlers.membership import (
     Membership,
 )
 from millstream_server.coordinator.groups.handlers.rebalancing import Rebalancer
-from millstream_server.coordinator.groups.state.changes import Changes, Moment, Result
+from millstream_server.coordinator.groups.state.changes import Changes, Result
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.group import Group, GroupState
 from millstream_server.coordinator.groups.state.records import NO_PARTITIONS, Partitions
 from millstream_server.coordinator.groups.state.sessions import MemberSession, Sessions
 from millstream_server.coordinator.groups.state.shard_state import ShardState
+from millstream_server.coordinator.shards.state_machine import Moment
 
 # The member epochs with which a heartbeat joins or leaves a group.
 JOIN_EPOCH = 0

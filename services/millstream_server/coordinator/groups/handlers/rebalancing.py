@@ -30,7 +30,6 @@ from millstream_server.coordinator.groups.state.changes import (
     AssignmentReason,
     Changes,
     GroupChange,
-    Moment,
 )
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.group import TRANSITIONS, Group, GroupState
@@ -51,6 +50,7 @@ from millstream_server.coordinator.groups.state.sessions import (
     TimerKey,
 )
 from millstream_server.coordinator.groups.state.topics import TopicIndex
+from millstream_server.coordinator.shards.state_machine import Moment
 
 _log = structlog.get_logger()
 # How many changes of a group are kept, and how many topics are named in one.

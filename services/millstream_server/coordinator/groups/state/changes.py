@@ -8,11 +8,12 @@ reply and the pushes may only be sent after these records and all earlier ones a
 from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import Enum
-from typing import Generic, TypeVar
+from typing import TypeVar
 
 from millstream_protocol.errors import ServiceError
 from millstream_server.coordinator.groups.state.records import Partitions, Record
 from millstream_server.coordinator.groups.state.shard_state import ShardState
+from millstream_server.coordinator.shards.state_machine import ShardResult
 
 T = TypeVar("T")
 U = TypeVar("U")
@@ -46,15 +47,6 @@ class GroupChange:
 
 
 @dataclass(frozen=True, slots=True)
-class Moment:
-    """The current time by both clocks: monotonic for sessions, wall clock for what is stored
-    (invariant 36)."""
-
-    monotonic_ms: int
-    wall_ms: int
-
-
-@dataclass(frozen=True, slots=True)
 class AssignmentPush:
     """Sends a member its new assignment."""
 
@@ -76,24 +68,15 @@ class Push:
 
 
 @dataclass(frozen=True, slots=True)
-class Result(Generic[T]):
-    """What a handler returns. The reply is sent before the pushes, once everything is stored."""
+class Result(ShardResult[T, Record]):
+    """The result of a group handler. Once its records are stored, the reply is sent, followed by
+    the pushes. ``scope`` is a group id if both depend only on the members of that group."""
 
-    reply: T
-    records: Sequence[Record] = ()
     pushes: Sequence[Push] = ()
-    # True if the records may be stored in several batches.
-    divisible: bool = False
-    # Set if reply and pushes say nothing but what a member of this group has to know.
-    membership_of: str = ""
-    # (ticket, reply or ServiceError) for requests that were held, see ``ShardRuntime.hold``.
-    answers: Sequence[tuple[int, object]] = ()
 
     def with_reply(self, reply: U) -> "Result[U]":
         """Return the same result with a different reply."""
-        return Result(
-            reply, self.records, self.pushes, self.divisible, self.membership_of, self.answers
-        )
+        return Result(reply, self.records, self.divisible, self.scope, self.answers, self.pushes)
 
 
 class Changes:
@@ -111,13 +94,13 @@ class Changes:
         self.records.append(record)
 
     def push(self, stream: int, message: AssignmentPush | ServiceError) -> None:
-        """Send a message on a stream, or end the stream with a refusal."""
+        """Send a message on a stream, or close the stream with an error."""
         self.pushes.append(Push(stream, message))
 
     def answer(self, ticket: int, reply: object) -> None:
         """Answer a request that is held, maybe with a ServiceError."""
         self.answers.append((ticket, reply))
 
-    def result(self, reply: T, *, divisible: bool = False, membership_of: str = "") -> Result[T]:
+    def result(self, reply: T, *, divisible: bool = False, scope: str = "") -> Result[T]:
         """The result with everything collected so far."""
-        return Result(reply, self.records, self.pushes, divisible, membership_of, self.answers)
+        return Result(reply, self.records, divisible, scope, self.answers, self.pushes)

@@ -71,7 +71,7 @@ def after_commit(
             f"the group was reset to offset {known.offset} after this client had begun to read; "
             "begin again there",
         )
-    elif _was_cut(known, commit, bounds):
+    elif _was_truncated(known, commit, bounds):
         known = CommittedOffset(0, generation=known.generation)
     elif commit.offset < known.offset and not commit.ranges:
         raise ServiceError(
@@ -99,10 +99,10 @@ def after_commit(
     )
 
 
-def _was_cut(known: CommittedOffset, commit: OffsetCommit, bounds: LogBounds | None) -> bool:
-    """True if an unclean election has cut the log below what was committed: a newer leader has
-    fewer records. The epoch in ``commit`` proves nothing: for an offset that was looked up by time,
-    clients send the epoch of the broker that answered."""
+def _was_truncated(known: CommittedOffset, commit: OffsetCommit, bounds: LogBounds | None) -> bool:
+    """Return True if an unclean election has truncated the log below the committed offset, so that
+    a newer leader has fewer records. The epoch in ``commit`` proves nothing: for an offset that was
+    looked up by time, clients send the epoch of the broker that responded."""
     return (
         known.leader_epoch is not None
         and bounds is not None
@@ -126,7 +126,7 @@ def after_commit_beyond_end(
     return after_commit(start, commit, bounds, limits, wall_ms)
 
 
-def after_cut(known: CommittedOffset, bounds: LogBounds, wall_ms: int) -> CommittedOffset:
+def after_truncation(known: CommittedOffset, bounds: LogBounds, wall_ms: int) -> CommittedOffset:
     """The committed offset once the log's newest leader has told where it ends; ``known`` itself if
     the log still has what was committed."""
     newer = known.leader_epoch is None or bounds.leader_epoch > known.leader_epoch

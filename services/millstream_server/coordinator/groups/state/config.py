@@ -1,6 +1,8 @@
 """Configuration of the group coordinator."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+
+from millstream_server.coordinator.shards.config import ShardConfig
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,30 +71,13 @@ class CoordinatorConfig:
     stream_unanswered_max: int = 100
     stream_unsent_max: int = 1_000
 
-    # Most bytes of a shard's records that wait for the log; further requests are refused.
-    pending_bytes_max: int = 16 * 1024 * 1024
-    # A batch is sent once it has this size, unless that splits the records of one change.
-    batch_bytes_max: int = 512 * 1024
-    # A change that is larger than this is split all the same, because the log would reject it.
-    change_bytes_max: int = 4 * 1024 * 1024
-    # Most batches of one shard in flight. The log cannot detect repeats of older ones (invariant
-    # 21).
-    writes_in_flight_max: int = 5
-    # How long the log's leader may take to answer a write before the write is sent again.
-    write_timeout_ms: int = 10_000
-    # Shortest and longest pause before the log is tried again. The pause doubles in between.
-    log_retry_ms: int = 50
-    log_retry_ms_max: int = 1_000
-    # Most bytes of a shard in flight during its replay.
-    replay_credit_bytes: int = 8 * 1024 * 1024
-
     # How often the end offsets are fetched for partitions with committed offsets, to measure lag;
     # 0: never.
     lag_interval_ms: int = 10_000
     # How long a commit may wait for the end offset against which it is checked.
     end_offset_timeout_ms: int = 1_000
-    # Longest wait for writes in flight when the coordinator stops.
-    stop_timeout_ms: int = 10_000
+
+    shards: ShardConfig = field(default_factory=ShardConfig)
 
     def entries_max(self, usual: int, group_id: str) -> int:
         """How many members or offsets this group may have, if the limit for most is ``usual``."""
@@ -103,7 +88,7 @@ class CoordinatorConfig:
         may_be_zero = ("lag_interval_ms", "rebalance_delay_ms", "empty_group_retention_ms")
         for name in self.__slots__:
             lowest = 0 if name in may_be_zero else 1
-            if getattr(self, name) < lowest:
+            if name != "shards" and getattr(self, name) < lowest:
                 raise ValueError(f"{name} is {getattr(self, name)}, at least {lowest} is needed")
         if not (
             self.session_timeout_ms_min <= self.session_timeout_ms <= self.session_timeout_ms_max
@@ -112,9 +97,4 @@ class CoordinatorConfig:
                 f"session_timeout_ms {self.session_timeout_ms} is not within "
                 f"{self.session_timeout_ms_min} and {self.session_timeout_ms_max}"
             )
-        if self.writes_in_flight_max > 5:
-            raise ValueError(
-                "writes_in_flight_max is above 5, the most that the log can deduplicate"
-            )
-        if self.log_retry_ms > self.log_retry_ms_max:
-            raise ValueError("log_retry_ms exceeds log_retry_ms_max")
+        self.shards.validate()

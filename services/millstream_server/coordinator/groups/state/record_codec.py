@@ -25,10 +25,7 @@ from millstream_server.coordinator.groups.state.records import (
     TargetAssignmentRecord,
     by_topic,
 )
-
-
-class UnknownRecordError(ValueError):
-    """The bytes are not a record known to this version."""
+from millstream_server.coordinator.shards.state_machine import RecordCodec, UnknownRecordError
 
 
 def encode_record(record: Record) -> tuple[bytes, bytes | None]:
@@ -94,6 +91,15 @@ def decode_record(key: bytes | None, value: bytes | None) -> Record:
     except DecodeError as error:
         raise UnknownRecordError(f"a record of the shard cannot be parsed: {error}") from None
     raise UnknownRecordError("a record of the shard has a key of an unknown kind")
+
+
+def _scope_of(record: Record) -> str:
+    """The response to a heartbeat or a join waits for its group's membership records, but not for
+    commits. Otherwise a log that stalls on a commit would expire the sessions of all members."""
+    return "" if isinstance(record, CommittedOffsetRecord) else record.group_id
+
+
+GROUP_CODEC = RecordCodec[Record](encode_record, decode_record, _scope_of)
 
 
 def _encode_key(record: Record) -> pb.GroupRecordKey:
