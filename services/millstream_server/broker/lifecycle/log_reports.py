@@ -115,7 +115,7 @@ class LogReports:
         _forget(self._damaged, {key: sent[key] for key in sent if key not in unknown})
         if unknown:
             raise ServiceError(
-                Reason.NOT_CONTROLLER, "the controller knows less than the image here"
+                Reason.NOT_CONTROLLER, "the controller's metadata is older than this broker's"
             )
 
     async def _send_ends(self) -> None:

@@ -268,7 +268,7 @@ class Reconciler:
     ) -> Replica:
         """Cut the log where the damage begins, and take up what is sound."""
         key = (topic.topic_id, state.number)
-        error = str(replica.log.failure or "none was met since the start")
+        error = str(replica.log.failure or "no corruption was detected since the broker started")
         log = await run_job(self._upkeep, partial(self._context.directory.cut_damaged_log, *key))
         _log.error(
             "damaged log cut by an operator's order, what was behind the damage is lost",
@@ -398,7 +398,9 @@ class Reconciler:
         self._damage_met.pop(key, None)
         self._followed.leave(key)
         replica.deliver(own.resign(None))
-        replica.lose_readers(ServiceError(Reason.UNKNOWN_TOPIC, "the topic or partition is gone"))
+        replica.lose_readers(
+            ServiceError(Reason.UNKNOWN_TOPIC, "the topic or partition is no longer on this broker")
+        )
 
     async def _delete(self, topic: TopicState) -> None:
         """A topic was deleted: take its logs out of use; they are removed after a while."""

@@ -62,7 +62,8 @@ class LogExports:
         """Store the records of an encoded request. Raises ServiceError."""
         if not self._config.otlp_logs_topic:
             raise ServiceError(
-                Reason.UNSUPPORTED, "this broker takes no logs: otlp.logs.topic is empty"
+                Reason.UNSUPPORTED,
+                "this broker does not accept OTLP logs: otlp.logs.topic is empty",
             )
         try:
             self._budget.take(len(request), self._config.throttle_retry_ms)
@@ -141,8 +142,9 @@ class _Export:
                     if count > _RECORDS_MAX or repeated_bytes > _REPEATED_BYTES_MAX:
                         raise ServiceError(
                             Reason.REQUEST_TOO_LARGE,
-                            f"an export may have {_RECORDS_MAX} records, whose resources and "
-                            f"scopes take {_REPEATED_BYTES_MAX} bytes: send smaller batches",
+                            f"an export may have at most {_RECORDS_MAX} records, and at most "
+                            f"{_REPEATED_BYTES_MAX} bytes of resources and scopes, counted once "
+                            "per record: send smaller batches",
                         )
         except ValueError as error:
             message = f"the bytes are not a message of type {EXPORT.input_type.name}: {error}"

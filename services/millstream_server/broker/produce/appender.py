@@ -115,7 +115,7 @@ class Appender:
         newest epoch. The producer id alone proves nothing: every reader of the topic sees it."""
         if not append.from_node:
             raise ServiceError(
-                Reason.INTERNAL_TOPIC, f"{replica.state.topic} is written by nodes only"
+                Reason.INTERNAL_TOPIC, f"only nodes may write to {replica.state.topic}"
             )
         shards = self._context.cluster.image.shards
         number = replica.state.number
@@ -128,17 +128,18 @@ class Appender:
             if permanent is None or header.producer_id != permanent:
                 raise ServiceError(
                     Reason.INTERNAL_TOPIC,
-                    f"partition {number} of {replica.state.topic} is written by its owner only",
+                    f"only the coordinator that owns partition {number} of {replica.state.topic} "
+                    "may write to it",
                 )
             is_fence = header.attributes & ATTRIBUTE_CONTROL
             if header.producer_epoch > newest and not is_fence:
                 raise ServiceError(
                     Reason.INVALID_PRODUCER_EPOCH,
-                    f"epoch {header.producer_epoch} of the shard has written no fence yet",
+                    f"the shard has no fence batch for epoch {header.producer_epoch} yet",
                 )
             if is_fence and header.base_sequence:
                 raise ServiceError(
-                    Reason.INVALID_REQUEST, "base_sequence: a fence has sequence zero"
+                    Reason.INVALID_REQUEST, "base_sequence: must be 0 in a fence batch"
                 )
             newest = max(newest, header.producer_epoch)
 

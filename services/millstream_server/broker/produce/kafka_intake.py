@@ -71,13 +71,15 @@ def wrap(records: memoryview | bytes) -> list[bytes]:
             )
         if len(rest) < RECORDS_AT:
             raise ServiceError(
-                Reason.CORRUPT_BATCH, f"batch of {len(rest)} bytes is shorter than its header"
+                Reason.CORRUPT_BATCH, f"a batch of {len(rest)} bytes is shorter than a batch header"
             )
         _, length, _, _, crc = FRONT.unpack_from(rest)
         end = UNCOUNTED_BYTES + length
         if not RECORDS_AT <= end <= len(rest):
             raise ServiceError(
-                Reason.CORRUPT_BATCH, f"batch says it has {end} bytes, {len(rest)} are there"
+                Reason.CORRUPT_BATCH,
+                f"the batch header gives an invalid size of {end} bytes, with {len(rest)} bytes "
+                "available",
             )
         covered = bytes(rest[CHECKED_FROM:end])  # the library takes no view
         if google_crc32c.value(covered) != crc:
@@ -87,19 +89,20 @@ def wrap(records: memoryview | bytes) -> list[bytes]:
         batches.append(_wrapped(header, bytes(rest[:CHECKED_FROM]), covered))
         rest = rest[end:]
     if not batches:
-        raise ServiceError(Reason.INVALID_REQUEST, "no batch is given for the partition")
+        raise ServiceError(Reason.INVALID_REQUEST, "the request has no batch for the partition")
     return batches
 
 
 def _check_header(header: KafkaHeader) -> None:
     # These bits mean the same in both formats.
     if header.attributes & ATTRIBUTE_CONTROL:
-        raise ServiceError(Reason.INVALID_REQUEST, "only the system writes control batches")
+        raise ServiceError(Reason.INVALID_REQUEST, "clients may not write control batches")
     if header.attributes & ATTRIBUTE_TRANSACTIONAL:
         raise ServiceError(Reason.UNSUPPORTED, "transactions are not supported")
     if header.attributes & ~CODEC_MASK:
         raise ServiceError(
-            Reason.INVALID_REQUEST, f"attributes {header.attributes:#x} are not for producers"
+            Reason.INVALID_REQUEST,
+            f"attributes {header.attributes:#x} are not allowed in a produce request",
         )
     if header.record_count < 1 or header.last_offset_delta != header.record_count - 1:
         raise ServiceError(
@@ -107,7 +110,10 @@ def _check_header(header: KafkaHeader) -> None:
             f"last offset delta is {header.last_offset_delta} for {header.record_count} records",
         )
     if header.producer_id > 0 and (header.producer_epoch < 0 or header.base_sequence < 0):
-        raise ServiceError(Reason.INVALID_REQUEST, "a producer id without an epoch or a sequence")
+        raise ServiceError(
+            Reason.INVALID_REQUEST,
+            "a batch with a producer id needs a producer epoch and a sequence number",
+        )
     _check_time(header.base_timestamp_ms)
 
 
@@ -189,7 +195,7 @@ def _is_plain(
     if last_start != start:
         last = kafka_records.read_record(data, last_start, headers_max)
     if first.offset_delta or last.offset_delta != header.last_offset_delta:
-        raise CorruptRecordsError("the offsets of the records do not count up from zero")
+        raise CorruptRecordsError("the records' offset deltas are not consecutive from 0")
     first_ms = header.base_timestamp_ms + first.timestamp_delta_ms
     last_ms = header.base_timestamp_ms + last.timestamp_delta_ms
     return (

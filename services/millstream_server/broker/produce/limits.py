@@ -31,8 +31,8 @@ class ByteBudget:
             self.throttled += 1
             raise ServiceError(
                 Reason.THROTTLED,
-                f"{self.used} bytes wait for their answer on this {self._what}, "
-                f"at most {self._limit} may",
+                f"{self.used} bytes are already in flight on this {self._what}, "
+                f"and the limit is {self._limit}",
                 retry_after_ms=retry_after_ms,
             )
         if self._parent is not None:
@@ -57,7 +57,7 @@ class ByteBudget:
     def give_back(self, size: int) -> None:
         """Return the bytes of one request."""
         if size > self.used:
-            raise ValueError(f"{size} bytes given back, {self.used} taken")
+            raise ValueError(f"cannot release {size} bytes: only {self.used} are reserved")
         self.used -= size
         self.requests -= 1
         if self._parent is not None:

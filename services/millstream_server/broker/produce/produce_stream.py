@@ -153,7 +153,7 @@ class ProduceStream:
         if sentence := unknown_field_at_top(request):
             raise ServiceError(Reason.UNSUPPORTED, sentence)
         if request.acks not in _ACKS:
-            raise ServiceError(Reason.INVALID_REQUEST, f"acks: {request.acks} is not known")
+            raise ServiceError(Reason.INVALID_REQUEST, f"acks: unknown value {request.acks}")
         self._appender.check_open()
         self._budget.take(size, self._config.throttle_retry_ms)
 
@@ -231,7 +231,7 @@ class ProduceStream:
                 topic_id=topic_id,
                 partition=partition,
                 error=Reason.DUPLICATE_SEQUENCE.number,
-                message="the batches were appended before, too long ago to know where",
+                message="the batches are duplicates whose original offsets are no longer known",
                 durability=append.durability,
                 leader_epoch=append.acknowledged_epoch,
                 retry=Reason.DUPLICATE_SEQUENCE.retry,

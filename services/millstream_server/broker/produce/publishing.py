@@ -115,7 +115,7 @@ class Publishing:
             topic = await self._routing.create(name)
         if topic.internal:
             raise ServiceError(
-                Reason.INTERNAL_TOPIC, f"topic {topic.name} is written by its owner only"
+                Reason.INTERNAL_TOPIC, f"clients may not write to the internal topic {topic.name}"
             )
         return topic
 
@@ -129,23 +129,24 @@ class Publishing:
         if len(request.records) > self._config.publish_records_max:
             raise ServiceError(
                 Reason.REQUEST_TOO_LARGE,
-                f"records: {len(request.records)} are given, at most "
+                f"records: the request has {len(request.records)}, at most "
                 f"{self._config.publish_records_max} are accepted",
             )
         check_conditions(request)
         if not request.records:
-            raise ServiceError(Reason.INVALID_REQUEST, "records: there is none")
+            raise ServiceError(Reason.INVALID_REQUEST, "records: at least one record is required")
         if request.acks not in pb.Acks.values():
-            raise ServiceError(Reason.INVALID_REQUEST, f"acks: {request.acks} is not known")
+            raise ServiceError(Reason.INVALID_REQUEST, f"acks: unknown value {request.acks}")
         if request.base_sequence >= SEQUENCE_MODULUS:
             raise ServiceError(Reason.INVALID_REQUEST, "base_sequence: out of range")
         if not request.producer_id and (request.producer_epoch or request.base_sequence):
             raise ServiceError(
-                Reason.INVALID_REQUEST, "producer_id: not given, but epoch or sequence"
+                Reason.INVALID_REQUEST,
+                "producer_id: required if producer_epoch or base_sequence is set",
             )
         if request.producer_id and not request.HasField("partition"):
             raise ServiceError(
-                Reason.INVALID_REQUEST, "partition: an idempotent producer must name it"
+                Reason.INVALID_REQUEST, "partition: required for an idempotent producer"
             )
         for record in request.records:
             if record.HasField("timestamp_ms") and not (

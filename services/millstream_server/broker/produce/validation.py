@@ -48,7 +48,7 @@ def check_conditions(request: Any) -> None:
     for name in ("expected_offset", "fencing_token"):
         if request.HasField(name):
             raise ServiceError(
-                Reason.UNSUPPORTED, f"{name}: appending on a condition is not supported yet"
+                Reason.UNSUPPORTED, f"{name}: conditional appends are not supported yet"
             )
 
 
@@ -56,7 +56,9 @@ def parse_batches(encoded: Sequence[bytes]) -> list[IncomingBatch]:
     """Read the headers; cheap. Raises ServiceError CORRUPT_BATCH, UNSUPPORTED or
     INVALID_REQUEST."""
     if not encoded:
-        raise ServiceError(Reason.INVALID_REQUEST, "batches: no batch is given for the partition")
+        raise ServiceError(
+            Reason.INVALID_REQUEST, "batches: the request has no batch for the partition"
+        )
     try:
         return [IncomingBatch(data, parse_header(data)) for data in encoded]
     except NewerBatchError as error:
@@ -77,10 +79,13 @@ def check_headers(
         _check_attributes(header, control_allowed)
         if header.is_kafka != from_kafka:
             raise ServiceError(
-                Reason.UNSUPPORTED, "attributes: Kafka's batches come by Kafka's protocol only"
+                Reason.UNSUPPORTED,
+                "attributes: batches in Kafka's format are accepted only on the Kafka port",
             )
         if not broker_fields_are_zero(header):
-            raise ServiceError(Reason.CORRUPT_BATCH, "a field that brokers set is not zero")
+            raise ServiceError(
+                Reason.CORRUPT_BATCH, "a header field that is reserved for the broker is not zero"
+            )
         if header.record_count < 1:
             raise ServiceError(Reason.CORRUPT_BATCH, "record_count is zero")
         if header.record_count > RECORD_COUNT_MAX:
@@ -111,7 +116,7 @@ def _check_attributes(header: BatchHeader, control_allowed: bool) -> None:
         raise ServiceError(Reason.UNSUPPORTED, "transactions are not supported")
     if header.attributes & ATTRIBUTE_CONTROL and not control_allowed:
         raise ServiceError(
-            Reason.INVALID_REQUEST, "attributes: only the system writes control batches"
+            Reason.INVALID_REQUEST, "attributes: clients may not write control batches"
         )
 
 
@@ -127,11 +132,11 @@ def _check_producer(header: BatchHeader, acks_all: bool) -> None:
             )
         if not acks_all:
             raise ServiceError(
-                Reason.INVALID_REQUEST, "acks: an idempotent producer needs acks all"
+                Reason.INVALID_REQUEST, "acks: an idempotent producer needs acks=all"
             )
     elif header.producer_epoch or header.base_sequence:
         raise ServiceError(
-            Reason.INVALID_REQUEST, "producer_epoch or base_sequence without producer_id"
+            Reason.INVALID_REQUEST, "producer_epoch or base_sequence is set without producer_id"
         )
 
 
@@ -162,13 +167,13 @@ def check_payloads(batches: Sequence[IncomingBatch], record_bytes_max: int) -> N
         except (CorruptBatchError, CorruptRecordsError, DecompressionError) as error:
             raise ServiceError(Reason.CORRUPT_BATCH, str(error)) from None
         if records.offset_deltas:
-            raise ServiceError(Reason.CORRUPT_BATCH, "offset_deltas are written by compaction only")
+            raise ServiceError(Reason.CORRUPT_BATCH, "only compaction may write offset_deltas")
 
 
 def _check_columns(records: Any) -> None:
     """Checks that ``parse_records`` leaves to readers, which would fail again and again."""
     if not (_ascend(records.key_ends) and _ascend(records.value_ends)):
-        raise CorruptRecordsError("ends do not ascend")
+        raise CorruptRecordsError("end positions are not in ascending order")
     for ends, nulls in (
         (records.key_ends, records.null_keys),
         (records.value_ends, records.null_values),
@@ -179,7 +184,7 @@ def _check_columns(records: Any) -> None:
     if not headers.record_ends:
         return
     if not all(map(_ascend, (headers.record_ends, headers.name_ends, headers.value_ends))):
-        raise CorruptRecordsError("ends of headers do not ascend")
+        raise CorruptRecordsError("end positions of headers are not in ascending order")
     if headers.null_values:
         _check_nulls(headers.value_ends, headers.null_values)
 
@@ -204,7 +209,7 @@ def _check_nulls(ends_column: bytes, nulls: bytes) -> None:
     ends = _ends(ends_column)
     for index in _ends(nulls):
         if index >= len(ends) or ends[index] != (ends[index - 1] if index else 0):
-            raise CorruptRecordsError("a null is out of range or has a length")
+            raise CorruptRecordsError("a null entry is out of range or has a non-zero length")
 
 
 def _check_record_sizes(records: Any, count: int, record_bytes_max: int) -> None:
@@ -238,7 +243,7 @@ def _largest_record(records: Any, count: int) -> int:
         begin = 0
         for index, end in enumerate(ends):
             if end < begin:
-                raise CorruptRecordsError("ends do not ascend")
+                raise CorruptRecordsError("end positions are not in ascending order")
             sizes[index] += end - begin
             begin = end
     return max(sizes)
@@ -251,5 +256,5 @@ def _ends(column: bytes) -> Sequence[int]:
 def _picked(of_record: Sequence[int], ends: Sequence[int]) -> list[int]:
     """Cumulative bytes up to each record, from cumulative headers and the ends of each header."""
     if of_record and max(of_record) > len(ends):
-        raise CorruptRecordsError("header counts do not ascend")
+        raise CorruptRecordsError("header counts are not in ascending order")
     return [ends[index - 1] if index else 0 for index in of_record]

@@ -277,8 +277,9 @@ class FollowedPartition:
         try:
             if not continues(push.previous_offset, previous_epoch, self._end, self._end_epoch):
                 raise MalformedAppendError(
-                    f"the push begins at {push.previous_offset} after epoch {previous_epoch}, the "
-                    f"log ends at {self._end} with epoch {self._end_epoch}"
+                    f"the leader's records start at offset {push.previous_offset} after leader "
+                    f"epoch {previous_epoch}, but the log end offset is {self._end} with leader "
+                    f"epoch {self._end_epoch}"
                 )
             runs = take_frames(frames, self._end, self._newest_epoch)
         except MalformedAppendError as error:
@@ -445,7 +446,9 @@ class FollowedPartition:
             # The ends are read from the log, since a job may fail after its cut.
             if self._log.end_offset < state.high_watermark:
                 # Other records will be written there, so readers must not simply go on.
-                lost = ServiceError(Reason.OFFSET_NOT_AVAILABLE, "the log was cut after a loss")
+                lost = ServiceError(
+                    Reason.OFFSET_NOT_AVAILABLE, "the log was truncated after a data loss"
+                )
                 self.replica.lose_readers(lost)
             state.cut_copy(self._log.start_offset, self._log.end_offset)
             end = self._log.end_offset

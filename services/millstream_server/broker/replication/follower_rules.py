@@ -39,5 +39,6 @@ def check_truncation(target: int, high_watermark: int, *, recovering: bool) -> N
     even where it lacks committed records (invariant 7)."""
     if target < high_watermark and not recovering:
         raise TruncationBelowMarkError(
-            f"the leader asks to cut at {target}; all below {high_watermark} is committed"
+            f"the leader requires a truncation to offset {target}, which is below the high "
+            f"watermark {high_watermark}"
         )

@@ -61,7 +61,7 @@ class Leader:
         session = self.sessions.get(hello.follower_id)
         if session is None or session.session_id != hello.session_id:
             if session is not None:
-                session.end(ServiceError(Reason.UNAVAILABLE, "the follower began another session"))
+                session.end(ServiceError(Reason.UNAVAILABLE, "the follower started a new session"))
             session = FollowerSession(
                 self._replicas,
                 self._watch,
@@ -73,7 +73,11 @@ class Leader:
             self.sessions[hello.follower_id] = session
             _log.info("follower connected", follower_id=hello.follower_id)
         if hello.lane in session.open_lanes or session.node_epoch != hello.follower_epoch:
-            raise ServiceError(Reason.INVALID_REQUEST, "hello: the session has this lane already")
+            raise ServiceError(
+                Reason.INVALID_REQUEST,
+                "hello: this lane of the session is already open, or the session has another "
+                "node epoch",
+            )
         session.open_lanes[hello.lane] = None
         return session
 
@@ -88,18 +92,22 @@ class Leader:
                 Reason.INVALID_REQUEST, f"leader_id: this is node {self._context.node_id}"
             )
         if hello.follower_id == self._context.node_id or not hello.session_id:
-            raise ServiceError(Reason.INVALID_REQUEST, "hello: no follower, or no session")
+            raise ServiceError(
+                Reason.INVALID_REQUEST,
+                "hello: follower_id is the leader's own id, or session_id is missing",
+            )
         node = self._context.cluster.image.node(hello.follower_id)
         known = node.epoch if node is not None else 0
         if known > hello.follower_epoch:
             raise ServiceError(
                 Reason.STALE_NODE_EPOCH,
-                f"node {hello.follower_id} registered again, with epoch {known}",
+                f"node {hello.follower_id} has registered again, with node epoch {known}",
             )
         if known < hello.follower_epoch:
             raise ServiceError(
                 Reason.UNAVAILABLE,
-                f"epoch {hello.follower_epoch} of node {hello.follower_id} is not known here yet",
+                f"this broker does not know node epoch {hello.follower_epoch} of node "
+                f"{hello.follower_id} yet",
             )
 
     def close(self, session: FollowerSession, reason: ServiceError) -> None:
@@ -116,7 +124,7 @@ class Leader:
             node = delta.image.node(session.follower_id)
             if node is None or node.epoch != session.node_epoch:
                 reason = ServiceError(
-                    Reason.STALE_NODE_EPOCH, "the follower's registration is over"
+                    Reason.STALE_NODE_EPOCH, "the follower's node epoch is no longer current"
                 )
                 self.close(session, reason)
 

@@ -138,7 +138,7 @@ class LeaderLink:
         while True:
             try:
                 await self._hold_session()
-                reason = "ended by the leader"
+                reason = "the leader closed the session"
             except (grpc.aio.AioRpcError, ServiceError) as error:
                 reason = str(error if isinstance(error, ServiceError) else error_of(error))
             except Exception as error:  # noqa: BLE001 - one bad answer must not end all copying
@@ -202,10 +202,12 @@ class LeaderLink:
         welcome = await call.read()
         if welcome is grpc.aio.EOF:
             raise ServiceError(
-                Reason.UNAVAILABLE, f"node {self.leader_id} ended the session at once"
+                Reason.UNAVAILABLE, f"node {self.leader_id} closed the session during the handshake"
             )
         if not welcome.HasField("welcome"):
-            raise ServiceError(Reason.INTERNAL, "the first answer to a hello was no welcome")
+            raise ServiceError(
+                Reason.INTERNAL, "the leader did not respond to the hello with a welcome"
+            )
 
     async def _write(self, call: Any, number: pb.ReplicationLane.ValueType) -> None:
         lane = self._lanes[number]
@@ -236,7 +238,7 @@ class LeaderLink:
         while True:
             response = await call.read()
             if response is grpc.aio.EOF:
-                raise ServiceError(Reason.UNAVAILABLE, f"node {self.leader_id} ended the session")
+                raise ServiceError(Reason.UNAVAILABLE, f"node {self.leader_id} closed the session")
             for push in response.partitions:
                 followed = self._followed.get((push.topic_id, push.partition))
                 if followed is None:

@@ -35,7 +35,9 @@ class ReplicateStream:
             async with asyncio.timeout(_HELLO_TIMEOUT_S):
                 first = await _read(context)
         except TimeoutError:
-            raise ServiceError(Reason.INVALID_REQUEST, "hello: it did not come") from None
+            raise ServiceError(
+                Reason.INVALID_REQUEST, "hello: timed out waiting for the first message"
+            ) from None
         if first is None:
             return
         hello = _hello(first)
@@ -45,7 +47,7 @@ class ReplicateStream:
                 f"the certificate does not belong to node {hello.follower_id}",
             )
         session = self._leader.open(hello)
-        reason = ServiceError(Reason.UNAVAILABLE, "a lane of the session ended")
+        reason = ServiceError(Reason.UNAVAILABLE, "one of the session's two streams was closed")
         try:
             await context.write(welcome_message(self._leader.node_epoch))
             session.handle(hello.lane, first)
@@ -99,12 +101,12 @@ async def _read(context: _Context) -> pb.ReplicateRequest | None:
 
 def _hello(request: pb.ReplicateRequest) -> Hello:
     if not request.HasField("hello"):
-        raise ServiceError(Reason.INVALID_REQUEST, "hello: the first message must have it")
+        raise ServiceError(Reason.INVALID_REQUEST, "hello: required in the first message")
     hello = request.hello
     try:
         lane = Lane(hello.lane)
     except ValueError:
-        raise ServiceError(Reason.INVALID_REQUEST, f"lane: {hello.lane} is not known") from None
+        raise ServiceError(Reason.INVALID_REQUEST, f"lane: unknown value {hello.lane}") from None
     return Hello(
         cluster_id=hello.cluster_id,
         follower_id=hello.follower_id,

@@ -70,7 +70,8 @@ class BeginElsewhere(ServiceError):
     def __init__(self, end_offset: int, offset: int) -> None:
         super().__init__(
             Reason.OFFSET_OUT_OF_RANGE,
-            f"a log that ends at {end_offset} has to begin again at {offset}",
+            f"a replica with log end offset {end_offset} must discard its log and replicate from "
+            f"offset {offset}",
         )
         self.offset = offset
 
@@ -116,7 +117,9 @@ class Transfer:
     def pushed(self, next_offset: int) -> None:
         """Everything below an offset is on its way."""
         if next_offset <= self.next_offset:
-            raise ValueError(f"a push ends at {next_offset}, not beyond {self.next_offset}")
+            raise ValueError(
+                f"a push must end after offset {self.next_offset}, not at {next_offset}"
+            )
         self.next_offset = next_offset
 
     def reported(self, end_offset: int, synced_end_offset: int) -> None:
@@ -125,14 +128,14 @@ class Transfer:
         if not self.reported_end <= end_offset <= self.next_offset:
             raise ServiceError(
                 Reason.INVALID_REQUEST,
-                f"end_offset: {end_offset} is not between {self.reported_end}, reported before, "
-                f"and {self.next_offset}, pushed so far",
+                f"end_offset: {end_offset} is not between the previously reported offset "
+                f"{self.reported_end} and the end of the pushed records, {self.next_offset}",
             )
         if not self.reported_synced_end <= synced_end_offset <= end_offset:
             raise ServiceError(
                 Reason.INVALID_REQUEST,
-                f"synced_end_offset: {synced_end_offset} is not between "
-                f"{self.reported_synced_end}, reported before, and {end_offset}",
+                f"synced_end_offset: {synced_end_offset} is not between the previously reported "
+                f"offset {self.reported_synced_end} and end_offset {end_offset}",
             )
         self.reported_end = end_offset
         self.reported_synced_end = synced_end_offset

@@ -17,7 +17,7 @@ async def test_a_client_does_not_write_what_a_coordinator_may(
     fence = batch_of(b"fence", producer_id=9001, attributes=0x20, producer_epoch=900)
     refused = await answer(node, produce_request(offsets, fence, partition=1))
     assert Reason.of_number(refused.error) == "INTERNAL_TOPIC"
-    assert "by nodes only" in refused.message
+    assert "only nodes may write" in refused.message
     logs = await node.lead("logs")
     assert (await answer(node, produce_request(logs, batch_of(b"v")))).base_offset == 0
 

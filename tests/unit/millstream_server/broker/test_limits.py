@@ -35,7 +35,7 @@ def test_an_empty_budget_gives_way_to_one_request_of_any_size() -> None:
 
 
 def test_more_is_never_given_back_than_taken() -> None:
-    with pytest.raises(ValueError, match="given back"):
+    with pytest.raises(ValueError, match="cannot release"):
         ByteBudget(100, "connection").give_back(1)
 
 

@@ -86,5 +86,5 @@ def test_a_report_that_cannot_be_is_refused_and_changes_nothing(end: int, synced
 
 def test_pushes_go_forward_only() -> None:
     transfer = Transfer(1, 6, 2, 2)
-    with pytest.raises(ValueError, match="not beyond"):
+    with pytest.raises(ValueError, match="must end after offset"):
         transfer.pushed(2)
