@@ -33,10 +33,10 @@ def decode_checked(magic: bytes, data: bytes, name: str) -> bytes:
     """Decode a file and return its content. Raises DirectoryDamaged or NewerFormat, which name the
     file ``name``."""
     if len(data) < _HEADER.size:
-        raise DirectoryDamaged(f"{name} is cut short: {len(data)} bytes")
+        raise DirectoryDamaged(f"{name} is truncated: it has only {len(data)} bytes")
     found, version, length, crc = _HEADER.unpack_from(data)
     if found != magic:
-        raise DirectoryDamaged(f"{name} is another kind of file: it begins with {found!r}")
+        raise DirectoryDamaged(f"{name} has the wrong file type: it begins with {found!r}")
     content = data[_HEADER.size :]
     if version > FORMAT_VERSION:
         raise NewerFormat(
@@ -46,7 +46,7 @@ def decode_checked(magic: bytes, data: bytes, name: str) -> bytes:
     if len(content) != length:
         raise DirectoryDamaged(f"{name} has {len(content)} bytes of content instead of {length}")
     if zlib.crc32(content, zlib.crc32(data[8 : 8 + _COVERED.size])) != crc:
-        raise DirectoryDamaged(f"{name} has a wrong checksum")
+        raise DirectoryDamaged(f"{name} is corrupt: its checksum does not match")
     return content
 
 

@@ -182,12 +182,12 @@ def _check_identity(identity: RaftIdentity) -> None:
 
 def _refuse_used_folder(path: str, files: Files) -> None:
     if is_formatted(path, files):
-        raise AlreadyFormatted(f"{path} is formatted already")
+        raise AlreadyFormatted(f"{path} is already formatted")
     if files.exists(os.path.join(path, snapshot_file.FILE_NAME)):
-        raise AlreadyFormatted(f"{path} has a snapshot, but its identity is missing")
+        raise AlreadyFormatted(f"{path} has a snapshot, but its identity file is missing")
     log = os.path.join(path, journal.FILE_NAME)
     if files.exists(log) and read_from_disk(files, log) != encode_file([FIRST_ENTRY]):
-        raise AlreadyFormatted(f"{path} has a log, but its identity is missing")
+        raise AlreadyFormatted(f"{path} has a log, but its identity file is missing")
 
 
 def _encode_identity(identity: RaftIdentity) -> bytes:

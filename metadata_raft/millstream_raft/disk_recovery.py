@@ -99,8 +99,9 @@ class LostDisk:
         missing = sorted(seen_voters(self._others, reports) - reports.keys())
         if missing:
             raise NotRecoverable(
-                f"metadata node {', '.join(map(str, missing))} does not answer. All other metadata "
-                "nodes must be up: one of them may have the only copy of what the lost disk had"
+                f"metadata node {', '.join(map(str, missing))} does not respond. All other "
+                "metadata nodes must be running, because one of them may have the only remaining "
+                "copy of entries that were on the lost disk"
             )
         check_strangers(self._cluster_id, self._node_id, reports)
         return common_leader(reports)

@@ -103,7 +103,7 @@ def decode_file(data: bytes, name: str, mark: JournalMark | None = None) -> Jour
         synced = max(synced, mark.synced_bytes)
     if position < synced:
         raise DirectoryDamaged(
-            f"{name} is damaged at byte {position}, although {synced} bytes of it were synced"
+            f"{name} is corrupt at byte {position}, although {synced} bytes of it were synced"
         )
     if not entries:
         raise DirectoryDamaged(f"{name} has no entries")
@@ -116,7 +116,7 @@ def _first_index(entries: list[LogEntry]) -> int:
 
 def _decode_header(data: bytes, name: str) -> int:
     if len(data) < HEADER_BYTES:
-        raise DirectoryDamaged(f"{name} is cut short: {len(data)} bytes")
+        raise DirectoryDamaged(f"{name} is truncated: it has only {len(data)} bytes")
     magic, version, synced_length, crc = _HEADER.unpack_from(data)
     if magic != _MAGIC:
         raise DirectoryDamaged(f"{name} is not a journal: it begins with {magic!r}")
@@ -126,7 +126,7 @@ def _decode_header(data: bytes, name: str) -> int:
             f"{FORMAT_VERSION}"
         )
     if zlib.crc32(data[8 : HEADER_BYTES - 4]) != crc:
-        raise DirectoryDamaged(f"{name} has a damaged header")
+        raise DirectoryDamaged(f"{name} has a corrupt header")
     return int(synced_length)
 
 

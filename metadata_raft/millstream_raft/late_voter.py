@@ -62,8 +62,8 @@ def admission(
     missing = sorted(seen_voters(others, reports) - reports.keys())
     if missing:
         raise NotRecoverable(
-            f"metadata node {', '.join(map(str, missing))} does not answer, but must confirm that "
-            f"node {node_id} never took part in this cluster"
+            f"metadata node {', '.join(map(str, missing))} does not respond, but must confirm "
+            f"that node {node_id} never took part in this cluster"
         )
     check_strangers(cluster_id, node_id, reports)
     leader_id, term = common_leader(reports)

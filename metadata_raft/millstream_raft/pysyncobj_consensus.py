@@ -277,7 +277,7 @@ class PySyncObjConsensus:
         if self._queue.withdraw(proposal):
             self._fail(proposal, NotProposed(f"not proposed within {timeout_ms} ms", leader))
         else:
-            self._fail(proposal, OutcomeUnknown(f"no answer within {timeout_ms} ms", leader))
+            self._fail(proposal, OutcomeUnknown(f"no result within {timeout_ms} ms", leader))
 
     def _fail(self, proposal: Proposal, error: NotProposed | OutcomeUnknown) -> None:
         if not proposal.waiter.done():

@@ -131,8 +131,8 @@ def _check_entries(term: int, previous: Position | None, entries: Sequence[LogEn
             raise MalformedMessage(f"entry {entry.index} follows entry {index}")
         if not entry_term <= entry.term <= term:
             raise MalformedMessage(
-                f"entry {entry.index} has term {entry.term}, which is not from {entry_term} to "
-                f"{term}"
+                f"entry {entry.index} has term {entry.term}, which is not between {entry_term} "
+                f"and {term}"
             )
         index, entry_term = entry.index, entry.term
     _number(index, "index")

@@ -230,7 +230,7 @@ class RaftDriver:
                 return  # it already ended as unknown, when the leadership was lost
             if results is None:
                 hint = self._core.leader_id
-                self._end_under_way(NotProposed("another leader's entry replaced it", hint))
+                self._end_under_way(NotProposed("a new leader overwrote the entry", hint))
             else:
                 self._answer(batch, results)
 

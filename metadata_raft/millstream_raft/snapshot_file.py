@@ -84,7 +84,7 @@ class SnapshotFile:
         if first_entry.index > max(reached, 1):
             raise DirectoryDamaged(
                 f"the journal begins at entry {first_entry.index}, but the snapshot {self._path} "
-                f"reaches only {reached}: it was lost or replaced by an older one"
+                f"ends at entry {reached}: the snapshot was lost or replaced by an older one"
             )
 
     def take(self) -> Snapshot | None:

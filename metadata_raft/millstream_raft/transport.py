@@ -163,7 +163,7 @@ class Link:
             except (grpc.RpcError, grpc.aio.UsageError, asyncio.InvalidStateError):
                 pass  # the other voter is stopping or restarting
             except TimeoutError:
-                self._tell_outage("no answer")
+                self._tell_outage("no response")
             except Exception:  # noqa: BLE001 - this task must go on, or the voter is cut off
                 _log.exception("connection to a metadata node failed", peer_id=self._peer_id)
             finally:

@@ -113,7 +113,7 @@ def test_replaced_disk_as_documented(quorum: Quorum) -> None:
     quorum.kill(other.name)
     refused = millstream(*documented_command(lost))
     assert refused.returncode == 1
-    assert f"metadata node {other.node_id} does not answer" in refused.stderr
+    assert f"metadata node {other.node_id} does not respond" in refused.stderr
     assert not (lost.folder / "data/metadata").exists()
     quorum.restart(other.name)
     wait_until(lambda: is_ready("127.0.0.1", other.admin_port), "the other one is back")

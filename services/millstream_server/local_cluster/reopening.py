@@ -37,7 +37,7 @@ def stored_layout(folder: Path, counts: Mapping[str, int]) -> StoredLayout | Non
         )
         cluster_id = str(document["clusterId"])
     except (ValueError, KeyError, TypeError):
-        raise ClusterShapeError(f"{folder / CONNECTION_FILE} is damaged") from None
+        raise ClusterShapeError(f"{folder / CONNECTION_FILE} is corrupt") from None
     if found != Counter(counts):
         shape = ", ".join(f"{count} {role}" for role, count in found.items())
         raise ClusterShapeError(f"{folder} contains a cluster of {shape}")

@@ -212,7 +212,7 @@ class LocalCluster:
         while waiting:
             for node in waiting:
                 if not self.is_running(node.name):
-                    raise ClusterStartError(self._failure(node, "ended before it was ready"))
+                    raise ClusterStartError(self._failure(node, "exited before it was ready"))
             waiting = [node for node in waiting if not self._ready(node)]
             progress(len(self.plan.nodes) - len(waiting), len(self.plan.nodes))
             if waiting and time.monotonic() >= deadline:
@@ -281,7 +281,9 @@ class LocalCluster:
         """Release the cluster without stopping its processes. Raises RuntimeError unless it was
         created with ``outlive_parent``."""
         if not self._outlive_parent:
-            raise RuntimeError("these nodes end with this process: create with outlive_parent")
+            raise RuntimeError(
+                "the nodes cannot outlive this process: create the cluster with outlive_parent=True"
+            )
         with self._lock:
             self._processes.clear()
         self._release()

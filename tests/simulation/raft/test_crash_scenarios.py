@@ -264,5 +264,5 @@ def test_layer_refuses_a_damaged_journal():
     files = cluster[A].files
     content = files.content("/raft/journal")
     files.change("/raft/journal", content.replace(b"value05", b"VALUE05"))
-    with pytest.raises(DirectoryDamaged, match="damaged at byte"):
+    with pytest.raises(DirectoryDamaged, match="corrupt at byte"):
         LayeredNode(cluster, A, files)

@@ -155,7 +155,7 @@ def test_journal_cut_below_what_was_noted_is_refused():
     for _ in range(12):  # until it is noted again how much is synced
         cluster.step()
     files = without_its_end(cluster, C, 1)
-    with pytest.raises(DirectoryDamaged, match="journal is damaged at byte"):
+    with pytest.raises(DirectoryDamaged, match="journal is corrupt at byte"):
         LayeredNode(cluster, C, files)
 
 

@@ -86,7 +86,7 @@ def test_log_without_identity_is_not_formatted():
     journal.append(LogEntry(b"\0", 2, 1))
     journal.close()
     files.remove("/raft/identity")
-    with pytest.raises(AlreadyFormatted, match="identity is missing"):
+    with pytest.raises(AlreadyFormatted, match="identity file is missing"):
         format_node("/raft", "cluster", 1, (1, 2, 3), files)
 
 

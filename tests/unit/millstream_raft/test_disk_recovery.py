@@ -42,8 +42,8 @@ def test_entries_that_the_leader_adds_later_need_not_be_committed():
 @pytest.mark.parametrize(
     ("reports", "reason"),
     [
-        ({1: GOOD}, "node 2 does not answer"),
-        ({}, "node 1, 2 does not answer"),
+        ({1: GOOD}, "node 2 does not respond"),
+        ({}, "node 1, 2 does not respond"),
         ({1: GOOD, 2: replace(GOOD, cluster_id="d")}, "node 2 belongs to cluster d, not to c"),
         ({1: GOOD, 2: replace(GOOD, connected=frozenset((1, 3)))}, "node 2 is connected to node 3"),
         ({1: GOOD, 2: replace(GOOD, term=6)}, "do not follow the same leader"),
@@ -76,5 +76,5 @@ def test_a_voter_that_never_ran_need_not_be_up():
     with pytest.raises(NotRecoverable, match="report a second time"):
         disk.take(reports)
     assert disk.take(reports) == RecoveryPoint(1, term=5, index=20, unseen=frozenset((4,)))
-    with pytest.raises(NotRecoverable, match="node 4 does not answer"):
+    with pytest.raises(NotRecoverable, match="node 4 does not respond"):
         disk.take({**reports, 2: GOOD})

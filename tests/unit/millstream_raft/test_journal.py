@@ -238,7 +238,7 @@ def test_rewritten_file_is_covered_by_its_header():
     append(journal, 2, 20)
     journal.trim_to(10)
     files.change(PATH, files.content(PATH)[:-1])
-    with pytest.raises(DirectoryDamaged, match="damaged at byte"):
+    with pytest.raises(DirectoryDamaged, match="corrupt at byte"):
         load(files)
 
 

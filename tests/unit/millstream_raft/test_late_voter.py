@@ -41,9 +41,9 @@ def test_voters_of_older_versions_count_as_having_messages_from_all():
 @pytest.mark.parametrize(
     ("reports", "reason"),
     [
-        ({}, "node 1, 2, 3, 5 does not answer"),
-        ({1: FIRST, 2: FIRST}, "node 3 does not answer"),
-        ({3: replace(FIRST, unseen=frozenset((2, 4, 5)))}, "node 1 does not answer"),
+        ({}, "node 1, 2, 3, 5 does not respond"),
+        ({1: FIRST, 2: FIRST}, "node 3 does not respond"),
+        ({3: replace(FIRST, unseen=frozenset((2, 4, 5)))}, "node 1 does not respond"),
         ({**REPORTS, 2: replace(FIRST, cluster_id="d")}, "node 2 belongs to cluster d, not to c"),
         ({**REPORTS, 2: replace(FIRST, connected=frozenset((1, 4)))}, "connected to node 4"),
         ({**REPORTS, 2: replace(FIRST, term=6)}, "do not follow the same leader"),

@@ -190,7 +190,7 @@ async def test_damaged_journal_does_not_start(single, tmp_path):
     content = bytearray(path.read_bytes())
     content[len(content) // 2] ^= 1
     path.write_bytes(content)
-    with pytest.raises(DirectoryDamaged, match="damaged at byte"):
+    with pytest.raises(DirectoryDamaged, match="corrupt at byte"):
         await single.make(1, Ledger()).start()
 
 

@@ -76,11 +76,11 @@ def test_journal_that_begins_after_the_snapshot_is_refused():
     files = CrashFiles()
     store = load(files)
     store.check_reaches(LogEntry(b"\1", 1, 0))
-    with pytest.raises(DirectoryDamaged, match="reaches only 0"):
+    with pytest.raises(DirectoryDamaged, match="ends at entry 0"):
         store.check_reaches(LogEntry(b"\0", 9, 1))
     store.write(snapshot(10))
     store.check_reaches(LogEntry(b"\0", 9, 2))
-    with pytest.raises(DirectoryDamaged, match="reaches only 10"):
+    with pytest.raises(DirectoryDamaged, match="ends at entry 10"):
         store.check_reaches(LogEntry(b"\0", 11, 2))
 
 

@@ -240,7 +240,7 @@ class Channel(grpc.aio.Channel):
                 async with asyncio.timeout(max(self._connect_s, self._backoff_s)):
                     self._connection = await self._open()
             except TimeoutError:
-                self._failure = f"{self._address}: no connection in time"
+                self._failure = f"{self._address}: the connection attempt timed out"
             except OSError as error:
                 self._failure = f"{self._address}: {error}"
             else:
@@ -259,7 +259,7 @@ class Channel(grpc.aio.Channel):
 
     async def _open(self) -> ClientConnection:
         """Connect to the first address that answers. Raises OSError."""
-        failure = OSError("the name has no address")
+        failure = OSError("the host name resolves to no address")
         for family, place in await resolve(self._host, self._port):
             try:
                 return await self._open_to(family, place)
@@ -300,7 +300,7 @@ class Channel(grpc.aio.Channel):
         try:
             await ready
             if connection.draining:
-                raise ConnectionError(connection.ended or "the server takes no more calls")
+                raise ConnectionError(connection.ended or "the server accepts no more calls")
         except BaseException:
             connection.close()
             raise

@@ -303,7 +303,7 @@ class ClientCall:
         except (grpc.aio.AioRpcError, asyncio.InvalidStateError):
             pass  # the call is over, and says why
         except Exception:  # noqa: BLE001 - the application's own, whatever it is
-            _log.exception("the requests of a call failed")
+            _log.exception("the request iterator of a call failed")
             self.cancel()
 
     # Responses
@@ -347,7 +347,7 @@ class ClientCall:
                 _S.INTERNAL,
                 grpc.aio.Metadata(),
                 grpc.aio.Metadata(),
-                details="the server sent no answer",
+                details="the server sent no response",
             )
         return self._deserialize(data) if self._deserialize is not None else data
 

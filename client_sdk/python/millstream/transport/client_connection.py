@@ -122,7 +122,7 @@ class ClientConnection(Connection):
     def _check_known(self, stream_id: int, what: str) -> None:
         if not stream_id & 1 or stream_id >= self._next_id:
             raise ConnectionFault(
-                ErrorCode.PROTOCOL_ERROR, f"{what} for stream {stream_id}, which never began"
+                ErrorCode.PROTOCOL_ERROR, f"{what} for stream {stream_id}, which was never opened"
             )
 
     def _setting_received(self, key: int, value: int) -> None:
@@ -131,7 +131,7 @@ class ClientConnection(Connection):
             self._on_room()
 
     def _goaway_received(self, last_stream_id: int, code: int, message: str) -> None:
-        reason = message or "the server takes no more calls"
+        reason = message or "the server accepts no more calls"
         for stream_id in [one for one in self.streams if one > last_stream_id]:
             self.streams.pop(stream_id).lost(ErrorCode.REFUSED_STREAM, reason)
         self._drain(reason)

@@ -185,7 +185,7 @@ class Connection(asyncio.BufferedProtocol):
             self._flushing = True
             self.loop.call_soon(self._flush)
         elif self.outbox.control_bytes > _UNREAD_CONTROL_BYTES_MAX and self.outbox.full:
-            self.close(ErrorCode.ENHANCE_YOUR_CALM, "answers are not read")
+            self.close(ErrorCode.ENHANCE_YOUR_CALM, "the peer does not read its responses")
 
     def _flush(self) -> None:
         self._flushing = False
@@ -245,7 +245,8 @@ class Connection(asyncio.BufferedProtocol):
             raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "the first frame is not SETTINGS")
         if (self._block is not None) != (kind == CONTINUATION):
             raise ConnectionFault(
-                ErrorCode.PROTOCOL_ERROR, "a header block is interrupted, or continues nothing"
+                ErrorCode.PROTOCOL_ERROR,
+                "a header block is interrupted, or a CONTINUATION frame follows no HEADERS frame",
             )
         try:
             if kind == WINDOW_UPDATE:
@@ -268,7 +269,9 @@ class Connection(asyncio.BufferedProtocol):
 
     def _connection_frame(self, kind: int, flags: int, stream_id: int, payload: bytes) -> None:
         if stream_id:
-            raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "a frame of the connection on a stream")
+            raise ConnectionFault(
+                ErrorCode.PROTOCOL_ERROR, "a connection-level frame has a stream id"
+            )
         if kind == SETTINGS:
             self._take_settings(flags, payload)
         elif kind == PING:
@@ -286,7 +289,7 @@ class Connection(asyncio.BufferedProtocol):
     def _take_settings(self, flags: int, payload: bytes) -> None:
         if flags & ACK:
             if payload:
-                raise ConnectionFault(ErrorCode.FRAME_SIZE_ERROR, "SETTINGS: an ACK with settings")
+                raise ConnectionFault(ErrorCode.FRAME_SIZE_ERROR, "SETTINGS: an ACK has a payload")
             return
         self._floods.idle_frame(self.loop.time(), "SETTINGS")
         for key, value in read_settings(payload):
@@ -333,7 +336,7 @@ class Connection(asyncio.BufferedProtocol):
 
     def _check_priority(self, stream_id: int, payload: bytes) -> None:
         if not stream_id:
-            raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "PRIORITY of stream 0")
+            raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "PRIORITY on stream 0")
         self._floods.idle_frame(self.loop.time(), "PRIORITY")
         if len(payload) != 5:
             raise StreamFault(
@@ -346,12 +349,12 @@ class Connection(asyncio.BufferedProtocol):
 
     def _begin_block(self, flags: int, stream_id: int, payload: bytes) -> None:
         if not stream_id:
-            raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "HEADERS of stream 0")
+            raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "HEADERS on stream 0")
         block = without_padding(flags, payload)
         if flags & WITH_PRIORITY:
             if len(block) < 5:
                 raise ConnectionFault(
-                    ErrorCode.FRAME_SIZE_ERROR, "HEADERS: the priority is cut off"
+                    ErrorCode.FRAME_SIZE_ERROR, "HEADERS: the priority field is truncated"
                 )
             if int.from_bytes(block[:4], "big") & 0x7FFF_FFFF == stream_id:
                 raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "a stream depends on itself")
@@ -366,12 +369,14 @@ class Connection(asyncio.BufferedProtocol):
         assert self._block is not None
         expected, end_stream, block = self._block
         if stream_id != expected:
-            raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "a header block changes its stream")
+            raise ConnectionFault(
+                ErrorCode.PROTOCOL_ERROR, "a header block continues on another stream"
+            )
         self._floods.idle_frame(self.loop.time(), "CONTINUATION", 40)
         block += payload
         if len(block) > _BLOCK_BYTES_MAX:
             raise ConnectionFault(
-                ErrorCode.ENHANCE_YOUR_CALM, f"headers take more than {_BLOCK_BYTES_MAX} bytes"
+                ErrorCode.ENHANCE_YOUR_CALM, f"the headers exceed {_BLOCK_BYTES_MAX} bytes"
             )
         if flags & END_HEADERS:
             self._block = None
@@ -411,7 +416,7 @@ class Connection(asyncio.BufferedProtocol):
                 with suppress(OSError):  # the peer is gone
                     transport.write_eof()
                 self.loop.call_later(_LAST_WORDS_S, transport.abort)
-        self._end(message or "the connection was closed here")
+        self._end(message or "the connection was closed locally")
 
     def _end(self, reason: str) -> None:
         if self.ended:
@@ -444,7 +449,7 @@ class Connection(asyncio.BufferedProtocol):
             return
         if self.transport is not None:
             self.transport.abort()
-        self._end("the peer does not answer")
+        self._end("the peer does not respond to keepalive pings")
 
     # What differs between the ends
 

@@ -36,4 +36,6 @@ class Floods:
             self._spent = max(cost, self._spent - (now_s - self._since_s) * _FREE_PER_S)
             self._since_s = now_s
             if self._spent > _FREE:
-                raise ConnectionFault(ErrorCode.ENHANCE_YOUR_CALM, f"too many frames of {what}")
+                raise ConnectionFault(
+                    ErrorCode.ENHANCE_YOUR_CALM, f"too many frames without data: {what}"
+                )

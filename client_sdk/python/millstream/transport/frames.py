@@ -116,7 +116,7 @@ def read_settings(payload: bytes) -> Iterator[tuple[int, int]]:
     """Pairs of setting and value, checked. Raises ConnectionFault."""
     if len(payload) % 6:
         raise ConnectionFault(
-            ErrorCode.FRAME_SIZE_ERROR, "SETTINGS: the length is no multiple of 6"
+            ErrorCode.FRAME_SIZE_ERROR, "SETTINGS: the length is not a multiple of 6"
         )
     for key, value in _setting.iter_unpack(payload):
         if key == ENABLE_PUSH and value > 1:

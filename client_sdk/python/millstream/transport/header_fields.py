@@ -94,7 +94,7 @@ class FieldDecoder:
             ]
         except OversizedHeaderListError:
             raise ConnectionFault(
-                ErrorCode.ENHANCE_YOUR_CALM, f"headers take more than {_DECODED_BYTES_MAX} bytes"
+                ErrorCode.ENHANCE_YOUR_CALM, f"the headers exceed {_DECODED_BYTES_MAX} bytes"
             ) from None
         except (HPACKError, ValueError, IndexError) as error:
             raise ConnectionFault(
@@ -116,7 +116,7 @@ def metadata_fields(metadata: Metadata) -> Fields:
     for key, value in metadata:
         name = key.lower()
         if not _NAME.fullmatch(name) or name.encode() in _OWN:
-            raise ValueError(f"metadata: {key!r} is no valid key")
+            raise ValueError(f"metadata: {key!r} is not a valid key")
         if name.endswith("-bin"):
             data = value.encode() if isinstance(value, str) else bytes(value)
             fields.append((name.encode(), base64.b64encode(data).rstrip(b"=")))
@@ -205,4 +205,4 @@ def _status_of_http(found: dict[bytes, bytes]) -> tuple[grpc.StatusCode, str]:
     if status == b"200" or not status:
         return grpc.StatusCode.UNKNOWN, "the server sent no grpc-status"
     code = _CODE_BY_HTTP.get(status, grpc.StatusCode.UNKNOWN)
-    return code, f"the server answered with HTTP status {status.decode('latin-1')}"
+    return code, f"the server responded with HTTP status {status.decode('latin-1')}"

@@ -144,4 +144,4 @@ def _why(error: OSError) -> str:
         return error.verify_message
     if isinstance(error, ssl.SSLError) and error.reason:
         return error.reason.replace("_", " ").lower()
-    return str(error) or "no handshake in time"
+    return str(error) or "the handshake timed out"

@@ -48,7 +48,7 @@ def gunzip(data: bytes, bytes_max: int) -> bytes:
     if len(out) > bytes_max:
         raise too_large(len(out), bytes_max)
     if not decompressor.eof:
-        raise MessageFault(grpc.StatusCode.INTERNAL, "a compressed message is cut off")
+        raise MessageFault(grpc.StatusCode.INTERNAL, "a compressed message is truncated")
     return out
 
 
@@ -131,10 +131,12 @@ class MessageReader:
         if self._want > self._bytes_max:
             raise too_large(self._want, self._bytes_max)
         if flag > 1:
-            raise MessageFault(grpc.StatusCode.INTERNAL, f"a message has the flag {flag}")
+            raise MessageFault(
+                grpc.StatusCode.INTERNAL, f"a message has the invalid compression flag {flag}"
+            )
         if flag and self._decompress is None:
             raise MessageFault(
-                grpc.StatusCode.INTERNAL, "a message is compressed, but no grpc-encoding was named"
+                grpc.StatusCode.INTERNAL, "a message is compressed, but grpc-encoding is not set"
             )
 
     def _end(self, message: bytes) -> bytes:

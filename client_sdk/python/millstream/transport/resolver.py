@@ -88,5 +88,5 @@ def split_address(address: str) -> tuple[str, int]:
     """(host, port) of ``host:port`` or ``[IPv6]:port``. Raises ValueError."""
     host, mark, port = address.rpartition(":")
     if not mark or not port.isdigit():
-        raise ValueError(f"{address!r} is no host:port")
+        raise ValueError(f"{address!r} is not host:port")
     return host.removeprefix("[").removesuffix("]"), int(port)

@@ -128,7 +128,9 @@ class ServerConnection(Connection, Accepted):
         self._timer = self.loop.call_later(_GREETING_S, self._too_late)
 
     def _too_late(self) -> None:
-        self.close(ErrorCode.SETTINGS_TIMEOUT, "the client sent no settings in time")
+        self.close(
+            ErrorCode.SETTINGS_TIMEOUT, "the client did not send its HTTP/2 settings in time"
+        )
 
     def _greeting(self) -> bytes:
         return settings_frame(
@@ -186,17 +188,21 @@ class ServerConnection(Connection, Accepted):
         stream = self.streams.get(stream_id)
         if stream is not None:
             if stream.peer_ended:
-                raise StreamFault(stream_id, ErrorCode.STREAM_CLOSED, "headers after the end")
+                raise StreamFault(
+                    stream_id, ErrorCode.STREAM_CLOSED, "HEADERS after the end of the stream"
+                )
             if not end_stream:
-                raise StreamFault(stream_id, ErrorCode.PROTOCOL_ERROR, "headers within a request")
+                raise StreamFault(
+                    stream_id, ErrorCode.PROTOCOL_ERROR, "HEADERS in the middle of a request"
+                )
             stream.data_received(_NO_DATA, 0, True)  # trailers of a request only end it
             return
         if not stream_id & 1:
             raise ConnectionFault(
-                ErrorCode.PROTOCOL_ERROR, f"a client's stream {stream_id} is even"
+                ErrorCode.PROTOCOL_ERROR, f"the client used the even stream id {stream_id}"
             )
         if stream_id <= self._newest_id:
-            raise ConnectionFault(ErrorCode.STREAM_CLOSED, f"stream {stream_id} is over")
+            raise ConnectionFault(ErrorCode.STREAM_CLOSED, f"stream {stream_id} is closed")
         if stream_id > self._last_id:
             raise StreamFault(stream_id, ErrorCode.REFUSED_STREAM, "the server is stopping")
         self._newest_id = stream_id
@@ -221,7 +227,7 @@ class ServerConnection(Connection, Accepted):
             self._answer(stream_id, [(b":status", status)], end_stream)
             return
         if list_bytes(fields) > HEADER_LIST_BYTES_MAX:
-            details = f"the metadata takes more than {HEADER_LIST_BYTES_MAX} bytes"
+            details = f"the metadata exceeds {HEADER_LIST_BYTES_MAX} bytes"
             self._refuse(stream_id, grpc.StatusCode.RESOURCE_EXHAUSTED, details, end_stream)
             return
         encoding = found.get(b"grpc-encoding", b"identity")
@@ -233,7 +239,7 @@ class ServerConnection(Connection, Accepted):
         if b"grpc-timeout" in found:
             timeout_s = read_timeout(found[b"grpc-timeout"])
             if timeout_s is None:
-                details = "grpc-timeout is no time"
+                details = "grpc-timeout is not a valid duration"
                 self._refuse(stream_id, grpc.StatusCode.INTERNAL, details, end_stream)
                 return
         call = ServerCall(self, found[b":path"].decode("latin-1"), fields, timeout_s)
@@ -300,7 +306,7 @@ class ServerConnection(Connection, Accepted):
     def _check_known(self, stream_id: int, what: str) -> None:
         if not stream_id or stream_id > self._newest_id:
             raise ConnectionFault(
-                ErrorCode.PROTOCOL_ERROR, f"{what} for stream {stream_id}, which never began"
+                ErrorCode.PROTOCOL_ERROR, f"{what} for stream {stream_id}, which was never opened"
             )
 
     # ``CallConnection``
@@ -418,10 +424,10 @@ def _checked(stream_id: int, fields: Fields) -> dict[bytes, bytes]:
             if name in _CONNECTION_FIELDS or name != name.lower():
                 raise _malformed(stream_id, f"the field {name.decode('latin-1')!r} is not allowed")
             if name == b"te" and value != b"trailers":
-                raise _malformed(stream_id, "te is not trailers")
+                raise _malformed(stream_id, "the te header must be 'trailers'")
         found[name] = value
     if not (found.get(b":method") and found.get(b":scheme") and found.get(b":path")):
-        raise _malformed(stream_id, "the request has no method, scheme or path")
+        raise _malformed(stream_id, "the request lacks :method, :scheme or :path")
     return found
 
 

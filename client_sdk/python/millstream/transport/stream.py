@@ -86,7 +86,9 @@ class Stream:
         """A piece of the stream. Raises ConnectionFault or StreamFault."""
         self._window.received(flow_bytes)
         if self.peer_ended:
-            raise StreamFault(self.stream_id, ErrorCode.STREAM_CLOSED, "data after the end")
+            raise StreamFault(
+                self.stream_id, ErrorCode.STREAM_CLOSED, "DATA after the end of the stream"
+            )
         owner = self.owner
         if self._refused or owner is None:
             if end_stream:

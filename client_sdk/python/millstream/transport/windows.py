@@ -91,7 +91,8 @@ class ConnectionWindow:
         self.left -= size
         if self.left < 0:
             raise ConnectionFault(
-                ErrorCode.FLOW_CONTROL_ERROR, "more bytes than the window of the connection"
+                ErrorCode.FLOW_CONTROL_ERROR,
+                "the peer exceeded the flow-control window of the connection",
             )
 
     def add(self, size: int) -> None:
@@ -172,7 +173,7 @@ class StreamWindow:
         if self._left < 0 or connection.left < 0:
             whose = f"of stream {self.stream_id}" if self._left < 0 else "of the connection"
             raise ConnectionFault(
-                ErrorCode.FLOW_CONTROL_ERROR, f"more bytes than the window {whose}"
+                ErrorCode.FLOW_CONTROL_ERROR, f"the peer exceeded the flow-control window {whose}"
             )
 
     def hold(self, complete: int, partial: int) -> None:

@@ -130,7 +130,7 @@ class AdminServer:
         if path == b"/readyz":
             if self._is_ready():
                 refusal = self._refusal()
-                text = f"ready, but takes no records: {refusal}\n" if refusal else "ready\n"
+                text = f"ready, but rejects writes: {refusal}\n" if refusal else "ready\n"
                 return HTTPStatus.OK, _TEXT, text.encode()
             return HTTPStatus.SERVICE_UNAVAILABLE, _TEXT, b"not ready\n"
         return HTTPStatus.NOT_FOUND, _TEXT, b"try /metrics, /healthz, /startupz or /readyz\n"

@@ -70,7 +70,7 @@ class NodeTls:
         client = _context(ssl.PROTOCOL_TLS_CLIENT, files)
         presented = _presented(server, client, files)
         if read_files(files) != contents:
-            raise TlsError("the files of tls.* changed while the node read them: try again")
+            raise TlsError("the tls.* files changed while the node was reading them: try again")
         names = [name for kind, name in presented.get("subjectAltName", ()) if kind == "DNS"]
         wanted = NodeName(cluster_id, node_id)
         if named_node(names) != wanted:
@@ -139,7 +139,7 @@ def _presented(server: ssl.SSLContext, client: ssl.SSLContext, files: TlsFiles) 
                 return dict(sides[1].getpeercert() or {})
     except ssl.SSLCertVerificationError as error:
         raise TlsError(
-            f"other nodes would refuse tls.certificate.file {files.certificate} with tls.ca.file "
+            f"other nodes would reject tls.certificate.file {files.certificate} with tls.ca.file "
             f"{files.ca}: {error.verify_message}"
         ) from None
     except ssl.SSLError as error:
@@ -163,7 +163,7 @@ def _context(protocol: int, files: TlsFiles) -> ssl.SSLContext:
             f"tls.key.file {files.key} is not the key of tls.certificate.file {files.certificate}"
             if mismatch
             else f"tls.certificate.file {files.certificate} and tls.key.file {files.key} must be "
-            "a certificate and its key as PEM, the key without a password"
+            "a certificate and its key in PEM format, and the key must not have a password"
         ) from None
     try:
         context.load_verify_locations(files.ca)

@@ -73,7 +73,7 @@ def read_checkpoint(files: Files, path: str) -> bytes | None:
     try:
         size = file.size()
         if size > CHECKPOINT_BYTES_MAX:
-            raise CorruptCheckpointError(f"{size} bytes are too many for a checkpoint")
+            raise CorruptCheckpointError(f"the file is too large for a checkpoint: {size} bytes")
         return decode_checkpoint(file.read(0, size))
     finally:
         file.close()

@@ -27,7 +27,7 @@ def decode_text(data: bytes, *, fallback: str = "") -> str:
     """
     encoding, start = marked_encoding(data) or ("utf-8", 0)
     if not start and b"\0" in data:
-        raise ValueError("it is UTF-16 without a byte-order mark, or no text; save it as UTF-8")
+        raise ValueError("it is binary, or UTF-16 without a byte-order mark; save it as UTF-8")
     try:
         return data[start:].decode(encoding)
     except UnicodeDecodeError as error:

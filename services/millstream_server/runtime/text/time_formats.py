@@ -55,7 +55,7 @@ def parse_moment_ms(text: str, now_ms: int) -> int:
         raise ValueError(
             f"{text!r} is not a time: write for example 2026-01-31T12:00, yesterday 14:00, -1h for "
             "an hour ago, or milliseconds since 1970; a zone may follow, such as +01:00, "
-            "Europe/Berlin or local, else it is UTC"
+            "Europe/Berlin or local, and the default is UTC"
         ) from None
 
 

@@ -80,12 +80,12 @@ BEGUN = frame(HEADERS, END_HEADERS, 1, REQUEST)
     ("data", "code", "message"),
     [
         (frame(PING, 0, 0, b"short"), ErrorCode.FRAME_SIZE_ERROR, "PING"),
-        (frame(PING, 0, 1, bytes(8)), ErrorCode.PROTOCOL_ERROR, "on a stream"),
-        (frame(DATA, 0, 1, b"x"), ErrorCode.PROTOCOL_ERROR, "never began"),
+        (frame(PING, 0, 1, bytes(8)), ErrorCode.PROTOCOL_ERROR, "has a stream id"),
+        (frame(DATA, 0, 1, b"x"), ErrorCode.PROTOCOL_ERROR, "was never opened"),
         (frame(HEADERS, END_HEADERS, 2, REQUEST), ErrorCode.PROTOCOL_ERROR, "even"),
         (frame(HEADERS, END_HEADERS, 1, b"\xff\xff\xff\xff\xff"), ErrorCode.COMPRESSION_ERROR, ""),
         (frame(HEADERS, 0, 1, REQUEST) + frame(PING, 0, 0, bytes(8)), 1, "interrupted"),
-        (frame(CONTINUATION, 0, 1, REQUEST), ErrorCode.PROTOCOL_ERROR, "continues nothing"),
+        (frame(CONTINUATION, 0, 1, REQUEST), ErrorCode.PROTOCOL_ERROR, "follows no HEADERS"),
         (window_update(0, WINDOW_MAX), ErrorCode.FLOW_CONTROL_ERROR, "overflows"),
         (settings_frame({4: WINDOW_MAX + 1}), ErrorCode.FLOW_CONTROL_ERROR, "INITIAL_WINDOW"),
         (BEGUN + window_update(1, 9) + settings_frame({4: WINDOW_MAX}), 3, "overflows"),
@@ -126,12 +126,12 @@ async def test_a_silent_client_is_closed(port: int, monkeypatch: pytest.MonkeyPa
 )
 async def test_floods_are_stopped(port: int, data: bytes, what: str) -> None:
     found = await refusal(port, data * 20_000)
-    assert found == (ErrorCode.ENHANCE_YOUR_CALM, f"too many frames of {what}")
+    assert found == (ErrorCode.ENHANCE_YOUR_CALM, f"too many frames without data: {what}")
 
 
 async def test_a_flood_of_empty_data_is_stopped(port: int) -> None:
     found = await refusal(port, BEGUN + frame(DATA, 0, 1) * 20_000)
-    assert found == (ErrorCode.ENHANCE_YOUR_CALM, "too many frames of empty data")
+    assert found == (ErrorCode.ENHANCE_YOUR_CALM, "too many frames without data: empty data")
 
 
 async def test_streams_that_are_reset_at_once_are_stopped(port: int) -> None:
@@ -140,7 +140,7 @@ async def test_streams_that_are_reset_at_once_are_stopped(port: int) -> None:
         frame(HEADERS, END_HEADERS, number, REQUEST) + reset_stream(number, ErrorCode.CANCEL)
         for number in range(1, 4001, 2)
     )
-    assert (await refusal(port, data))[1] == "too many frames of RST_STREAM"
+    assert (await refusal(port, data))[1] == "too many frames without data: RST_STREAM"
 
 
 async def test_streams_that_we_are_made_to_reset_are_stopped(port: int) -> None:
@@ -152,7 +152,10 @@ async def test_streams_that_we_are_made_to_reset_are_stopped(port: int) -> None:
     )
     code, message = await refusal(port, data)
     assert code == ErrorCode.ENHANCE_YOUR_CALM
-    assert message in ("too many frames of broken streams", "too many frames of WINDOW_UPDATE")
+    assert message in (
+        "too many frames without data: broken streams",
+        "too many frames without data: WINDOW_UPDATE",
+    )
 
 
 async def test_headers_without_end_are_stopped(port: int) -> None:
@@ -161,7 +164,7 @@ async def test_headers_without_end_are_stopped(port: int) -> None:
     assert (await refusal(port, begin + frame(CONTINUATION, 0, 1) * 1_000))[0] == 11
     code, message = await refusal(port, begin + frame(CONTINUATION, 0, 1, bytes(10_000)) * 5)
     assert code == ErrorCode.ENHANCE_YOUR_CALM
-    assert "headers take more than" in message
+    assert "the headers exceed" in message
 
 
 async def test_headers_that_unpack_to_very_much_are_stopped(port: int) -> None:

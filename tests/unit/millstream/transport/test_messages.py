@@ -70,7 +70,7 @@ def test_compressed_messages_are_unpacked_when_they_are_read(compress: object) -
     with pytest.raises(MessageFault) as caught:
         MessageReader(999, gunzip).unpack(message)
     assert caught.value.code is S.RESOURCE_EXHAUSTED
-    with pytest.raises(MessageFault, match="no grpc-encoding"):
+    with pytest.raises(MessageFault, match="grpc-encoding is not set"):
         MessageReader(1000).feed(memoryview(data))
 
 

@@ -37,5 +37,5 @@ def test_another_shape_is_refused_with_the_stored_one(tmp_path: Path):
 @pytest.mark.parametrize("content", ["", "{}", '{"nodes": [{}]}', "[1]"])
 def test_a_damaged_file_is_named(tmp_path: Path, content: str):
     (tmp_path / CONNECTION_FILE).write_text(content)
-    with pytest.raises(ClusterShapeError, match="damaged"):
+    with pytest.raises(ClusterShapeError, match="corrupt"):
         stored_layout(tmp_path, COUNTS)

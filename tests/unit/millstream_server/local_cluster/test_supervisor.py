@@ -150,7 +150,7 @@ def test_a_node_that_ends_at_once_is_reported_with_its_log(tmp_path: Path):
     plan = plan_cluster(
         tmp_path, range(1, 7), cluster_id="c", metadata=1, brokers=1, coordinators=1
     )
-    with pytest.raises(ClusterStartError, match=r"(?s)ended before.*no space left on the disk"):
+    with pytest.raises(ClusterStartError, match=r"(?s)exited before.*no space left on the disk"):
         LocalCluster(plan, command=failing, ready=ready, prepare=prepare).start()
 
 

@@ -69,7 +69,7 @@ async def test_a_lost_disk_is_refused_at_once() -> None:
 @pytest.mark.parametrize(
     ("others", "reason"),
     [
-        (Others({1: GOOD}), "node 2 does not answer"),
+        (Others({1: GOOD}), "node 2 does not respond"),
         (
             Others({1: GOOD, 2: GOOD}, refusals=9),
             "the metadata nodes have no leader with a majority",
