@@ -1,4 +1,4 @@
-"""Reports of a broker to the controller about its logs, repeated until they are known there."""
+"""Reports the state of a broker's logs to the controller, and retries until it succeeds."""
 
 import asyncio
 from collections.abc import Mapping
@@ -11,7 +11,7 @@ from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.broker.replicas.context import BrokerContext
 
 _log = structlog.get_logger()
-# As many as the controller takes at once.
+# The most logs that the controller accepts in one report.
 _LOGS_PER_REPORT = 1_000
 _RETRY_FIRST_S = 0.1
 _RETRY_MAX_S = 2.0
@@ -21,27 +21,29 @@ Report = TypeVar("Report")
 
 
 class LogEnd(NamedTuple):
-    """How far a log reaches: the epoch of its last record, and its synced end."""
+    """The end of a log: its latest leader epoch and its synced end offset."""
 
     last_epoch: int
     synced_end_offset: int
 
 
 class Damage(NamedTuple):
-    """A log that is damaged: the partition epoch at which its replica has a place still, and what
-    was found."""
+    """A report of corruption: the partition epoch to which it applies, and a description."""
 
     partition_epoch: int
     reason: str
 
 
 class LogReports:
-    """Two kinds of report: logs that are damaged, whose replicas must leave every set (invariants 6
-    and 34), and how far logs reach when one of them has to be elected (invariant 7).
+    """Sends two kinds of reports to the controller.
 
-    The reconciler goes by the image, and reports again while something is missing there, so only
-    what is on its way is kept here. A report of damage counts only at the partition epoch that it
-    names: a late one would hit a replica that was repaired since.
+    A corruption report removes the replica from the ISR and the ELR (invariant 6, eligible
+    replicas, and invariant 34, recovery). A log end report lets the controller elect the replica
+    with the longest log (invariant 7, unclean restarts).
+
+    The reconciler repeats a report as long as the image does not reflect it, so this class keeps
+    only the pending reports. A corruption report is valid only for the partition epoch that it
+    names. Otherwise a delayed report could affect a replica that has already been repaired.
     """
 
     def __init__(self, context: BrokerContext) -> None:
@@ -51,12 +53,13 @@ class LogReports:
         self._wake = asyncio.Event()
 
     def damaged(self, key: Key, damage: Damage) -> None:
-        """A log is damaged where it was synced."""
+        """Report that a log has corruption in data that had been synced."""
         self._damaged[key] = damage
         self._wake.set()
 
     def recovered(self, key: Key, end: LogEnd) -> None:
-        """A replica that lost its place is whole up to here."""
+        """Report the end of an intact log whose replica lost its eligibility in an unclean
+        restart."""
         self._recovered[key] = end
         self._wake.set()
 
@@ -75,7 +78,7 @@ class LogReports:
             except ServiceError as error:
                 if error.reason == Reason.STALE_NODE_EPOCH:
                     if self._context.cluster.node_epoch != node_epoch:
-                        self._wake.set()  # the reports may have come in under the new one
+                        self._wake.set()  # the reports may belong to the new node epoch
                         continue
                     # The reconciler checks everything again once the image shows the new
                     # registration.
@@ -94,7 +97,7 @@ class LogReports:
             await self._send_ends()
 
     async def _send_damage(self) -> None:
-        # A newer report for a key may come in meanwhile; it must not be dropped with this one.
+        # A newer report for a partition may arrive during the call, and must stay pending.
         sent = dict(list(self._damaged.items())[:_LOGS_PER_REPORT])
         request = pb.ExecuteRequest()
         report = request.report_damaged_logs

@@ -1,4 +1,4 @@
-"""From a topic's configuration to the settings of its logs."""
+"""Derives the settings of a log from its topic's configuration."""
 
 from dataclasses import replace
 
@@ -14,15 +14,20 @@ _SEGMENT_BYTES_MIN = 64 * 1024
 # unsynced record, and up to a second between the end of the interval and the next check.
 _FLUSH_LEAD_MS = 2000
 _SEGMENT_MS_MIN = 1000
-# A coordinator that takes over a shard reads all of it, and open segments are not compacted.
+# A coordinator that takes over a shard reads its whole log, and the active segment is never
+# compacted.
 _OFFSETS_SEGMENT_BYTES = 512 * 1024
 
 
 def log_config(
     defaults: LogConfig, settings: TopicSettings, topic: TopicState, state: PartitionState
 ) -> LogConfig:
-    """The settings of one log. The flush mode is partition state (invariant 1), and fences of
-    ``__consumer_offsets`` never expire (invariant 28)."""
+    """Return the settings of one log.
+
+    The flush mode comes from the partition's state (invariant 1, partition changes). Producer ids
+    in ``__consumer_offsets`` never expire, because they fence former coordinators (invariant 28,
+    shard ownership).
+    """
     is_offsets_topic = topic.name == OFFSETS_TOPIC
     retention_ms = _limit(settings, settings.retention_ms)
     retention_bytes = _limit(settings, settings.retention_bytes)
@@ -48,7 +53,7 @@ def log_config(
         background_flush_interval_ms=None
         if flush_ms is None
         else max(0, flush_ms - _FLUSH_LEAD_MS),
-        max_message_bytes=BATCH_BYTES_MAX,  # the broker itself measures single records
+        max_message_bytes=BATCH_BYTES_MAX,  # the broker checks each record's size itself
         log_append_time=settings.original_log_append_time,
         was_retyped=settings.was_retyped,
         compacted=settings.cleanup_compact,

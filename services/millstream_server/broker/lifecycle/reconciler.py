@@ -1,12 +1,13 @@
-"""Brings the replicas in line with the image: which logs exist here, and which are led.
+"""Applies the image to this broker's replicas: which logs exist, and which of them lead.
 
-Changes are collected by the partitions they touch and worked off some hundred at a time: their logs
-are made one after another, and their epochs begin with one sync. No partition is among them twice,
-so that the newest image counts and the disk is never asked for two things of one log at once. All
-brokers keep the same order, so leader and followers of a partition are ready at about the same
-time: writes wait for all of them. Data is never removed because the metadata lacks it: only a
-deletion that was seen as such takes a log out of use, and what was set aside stays on the disk for
-a while.
+Changes are collected per partition and applied in groups of up to 200 partitions. A group's logs
+are created one after another, and its new leader epochs share one sync. A partition appears only
+once in a group, so the newest image is applied, and a log never has two concurrent disk operations.
+All brokers use the same order, so a partition's leader and followers are ready at about the same
+time. This matters because writes wait for all of them.
+
+Data is never removed just because the metadata lacks it. A log is set aside as deleted only if the
+broker has seen the deletion itself, and it then stays on the disk for a while.
 """
 
 import asyncio
@@ -34,13 +35,15 @@ from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.errors import LogDamagedError, StorageError
 
 _log = structlog.get_logger()
-# Partitions worked on at once: enough to share syncs, few enough to serve the first ones soon.
+# The number of partitions that are processed together. It is large enough to share syncs, and small
+# enough that the first partitions are served soon.
 _TOGETHER = 200
 _Key = tuple[bytes, int]
 
 
 class Reconciler:
-    """Everything runs on the event loop but disk work."""
+    """Opens, leads, follows, repairs and deletes replicas. Only disk work runs off the event
+    loop."""
 
     def __init__(
         self,
@@ -51,30 +54,31 @@ class Reconciler:
         *,
         on_led: Callable[[_Key], None],
     ) -> None:
-        """``on_led`` is called for every partition that is led here from now on, or that still is
-        when something else about it changed."""
+        """``on_led`` is called when this broker becomes a partition's leader, and whenever a
+        partition that it leads changes."""
         self._replicas = replicas
         self._context = replicas.context
         self._followed = followed
         self._reports = reports
         self._on_led = on_led
         self._upkeep, self._node_id = upkeep, replicas.context.node_id
-        # In the order in which they changed.
+        # The partitions to reconcile, in the order in which they changed.
         self._changed: dict[_Key, None] = {}
         self._removed: list[TopicState] = []
-        # Partitions with rot in the log here, and their epochs when it was met.
+        # Partitions whose local log is corrupt, each with its partition epoch at the detection.
         self._damage_met: dict[_Key, int] = {}
-        # Partitions whose damaged log here the image knows of, until it is sound again.
+        # Partitions whose local log the image has listed as corrupt, until the log is repaired.
         self._damage_known: dict[_Key, None] = {}
-        # Partitions that the disk refused to open or to begin an epoch in, for example for lack of
-        # space, or that failed unexpectedly; and deleted topics whose logs were not set aside.
+        # Work to retry. ``_refused`` has the partitions that failed unexpectedly, or could not open
+        # their log or begin an epoch, for example on a full disk. ``_undeleted`` has the deleted
+        # topics whose logs could not be set aside.
         self._refused: dict[_Key, None] = {}
         self._undeleted: dict[bytes, TopicState] = {}
         self._wake = asyncio.Event()
         self._orphans_reported = False
 
     def image_changed(self, delta: Delta) -> None:
-        """Note what a step of the image touches. A subscriber of the cluster."""
+        """Queue the partitions that a delta affects. The cluster calls this for every new image."""
         touched = set(delta.changed_partitions)
         if self._node_id in delta.changed_node_ids:
             for topic, state in delta.image.partitions_of_node(self._node_id):
@@ -85,7 +89,7 @@ class Reconciler:
                 keys = ((topic_id, number) for number in range(len(topic.partitions)))
                 touched.update(key for key in keys if key in self._replicas.by_key)
         for topic in delta.removed_topics:
-            if delta.reset:  # the image lacks it; that alone is no deletion
+            if delta.reset:  # a topic's absence from a full image does not prove a deletion
                 touched.update(key for key in self._replicas.by_key if key[0] == topic.topic_id)
             else:
                 self._removed.append(topic)
@@ -97,14 +101,14 @@ class Reconciler:
         self._wake.set()
 
     def try_again(self) -> None:
-        """Try again what the disk refused; there may be space now."""
+        """Retry the operations that failed, since the disk may have free space now."""
         if self._refused or self._undeleted:
             self._changed.update(self._refused)
             self._removed.extend(self._undeleted.values())
             self._wake.set()
 
     async def run(self) -> None:
-        """Work off what changed, until cancelled."""
+        """Apply the queued changes until the task is cancelled."""
         while True:
             await self._wake.wait()
             self._wake.clear()
@@ -124,8 +128,9 @@ class Reconciler:
         return some
 
     async def _make_logs(self, keys: Sequence[_Key]) -> None:
-        """Make the logs that are missing as one job: a job for each costs more than its log.
-        What fails here fails again, and is logged, when the partition is opened."""
+        """Create all missing logs in one job, because a job's overhead exceeds the cost of creating
+        a log. Errors are ignored here: they occur again, and are logged, when the partition is
+        opened."""
         if self._context.disk.offline is not None or not self._registered():
             return
         directory = self._context.directory
@@ -159,7 +164,8 @@ class Reconciler:
             self._refused[key] = None
 
     def _place(self, key: _Key) -> dict[str, Any]:
-        """Topic and partition as log lines name them; the id of a topic that is gone."""
+        """Return the topic and partition as fields for a log line. A deleted topic is shown by
+        id."""
         topic = self.image.topics.get(key[0])
         return {"topic": topic.name if topic is not None else key[0].hex(), "partition": key[1]}
 
@@ -169,7 +175,8 @@ class Reconciler:
         return self._context.cluster.image
 
     def _registered(self) -> bool:
-        """True once the image holds this broker's own registration (invariant 3)."""
+        """Return True if the image has this broker's current, unfenced registration (invariant 3,
+        node sessions)."""
         node = self.image.node(self._node_id)
         epoch = self._context.cluster.node_epoch
         return node is not None and epoch > 0 and node.epoch == epoch and not node.fenced
@@ -199,7 +206,8 @@ class Reconciler:
         elif isinstance(replica.log.failure, LogDamagedError):
             replica = await self._repair(replica, topic, state)
         elif self._node_id in state.last_known_elr and state.leader_id is None:
-            # The longest log is elected once all that lost their place have reported (invariant 7).
+            # The controller elects the longest log after all of the last ISR and ELR members have
+            # reported (invariant 7, unclean restarts).
             log = replica.log
             end = LogEnd(log.epochs.latest or 0, log.synced_end_offset)
             self._reports.recovered(key, end)
@@ -209,15 +217,15 @@ class Reconciler:
             self._follow(replica, state)
 
     async def _mark(self, key: _Key) -> None:
-        """Mark the damage on the disk, in case the process ends before the repair is done. Raises
-        StorageError."""
+        """Mark the log as corrupt on the disk, in case the process exits before the repair is
+        complete. Raises StorageError."""
         await run_job(self._upkeep, partial(self._context.directory.mark_damaged_log, *key))
 
     async def _repair(self, replica: Replica, topic: TopicState, state: PartitionState) -> Replica:
-        """Repair a log in which rot was found: it never leads and is never cut (invariant 34)."""
+        """Repair a corrupt log. It never leads and is not truncated (invariant 34, recovery)."""
         try:
             await self._mark((topic.topic_id, state.number))
-        except StorageError:  # the disk is asked again
+        except StorageError:  # writing the marker is retried later
             await self._leave_damaged(replica, topic, state)
             raise
         return await self._leave_damaged(replica, topic, state)
@@ -225,12 +233,12 @@ class Reconciler:
     async def _leave_damaged(
         self, replica: Replica, topic: TopicState, state: PartitionState
     ) -> Replica:
-        """First the replica leaves every set, so that it no longer counts; then its log is set
-        aside and copied again.
+        """Have a corrupt replica removed from the ISR and the ELR. Once the image shows this, set
+        its log aside and replicate the partition again.
 
-        A replica that is in no set may be proposed by its leader at this moment, because of what
-        this log was before. The report makes the partition epoch go up, so such a proposal is
-        refused.
+        The corruption is reported even if the replica is in neither set, because its leader may be
+        proposing to add it to the ISR on the basis of its old log. The report increments the
+        partition epoch, so the controller rejects such a proposal.
         """
         own = replica.state
         key = (own.topic_id, own.number)
@@ -238,13 +246,16 @@ class Reconciler:
         places = (*state.isr, *state.elr, *state.last_known_elr)
         has_place = self._node_id in places or self._node_id == state.leader_id
         if state.leader_id is None and not has_place:
-            return replica  # it may be all that is left: the operator decides (invariant 5)
+            # This log may be the last one, so an operator decides (invariant 5, clean elections).
+            return replica
         if has_place or state.partition_epoch == met_at:
             damage = Damage(state.partition_epoch, str(replica.log.failure))
             self._reports.damaged(key, damage)
             return replica
         self._drop(replica)
-        self._damage_met[key] = met_at  # in case the disk refuses: it cannot be proposed any more
+        # Keep the epoch in case the next step fails. The retry needs no new report, because the
+        # leader can no longer propose this replica.
+        self._damage_met[key] = met_at
         await run_job(
             self._upkeep, partial(self._context.directory.set_aside_log, *key, damaged=True)
         )
@@ -253,8 +264,9 @@ class Reconciler:
         return await self._open(topic, state)
 
     def _may_cut(self, key: _Key, state: PartitionState) -> bool:
-        """True if this replica was elected although the image knew of damage in its log: only an
-        operator can have ordered that, by naming it (invariants 5 and 34)."""
+        """Return True if this replica was elected although the image listed its log as corrupt.
+        Only an operator can order that, by naming the replica (invariant 5, clean elections, and
+        invariant 34, recovery)."""
         if self._node_id in state.damaged:
             self._damage_known[key] = None
             return False
@@ -266,7 +278,7 @@ class Reconciler:
     async def _cut_damage(
         self, replica: Replica, topic: TopicState, state: PartitionState
     ) -> Replica:
-        """Cut the log where the damage begins, and take up what is sound."""
+        """Truncate the log where the corruption starts, and reopen the intact part."""
         key = (topic.topic_id, state.number)
         error = str(replica.log.failure or "no corruption was detected since the broker started")
         log = await run_job(self._upkeep, partial(self._context.directory.cut_damaged_log, *key))
@@ -305,7 +317,8 @@ class Reconciler:
             on_log_failed=self._log_failed,
         )
         replica.internal = topic.internal
-        replica.state.resign(state)  # until it leads or follows it answers by the newest epochs
+        # Until the replica leads or follows, its responses use the image's newest epochs.
+        replica.state.resign(state)
         self._replicas.by_key[key] = replica
         return replica
 
@@ -320,7 +333,7 @@ class Reconciler:
         own = replica.state
         if replica.log.failure is not None:
             return
-        # An epoch that is still being begun here is one that the disk refused to begin.
+        # If the role is still STARTING, an earlier attempt to begin the epoch failed on the disk.
         if own.role is Role.LEADING and own.leader_epoch == state.leader_epoch:
             replica.deliver(own.update(state))
             self._sync_if_behind(replica)
@@ -356,11 +369,12 @@ class Reconciler:
         )
 
     def _sync_if_behind(self, replica: Replica) -> None:
-        """In fsync mode everything written before it must be synced once (invariant 10)."""
+        """In fsync mode, sync any earlier writes so that they count (invariant 10, the high
+        watermark)."""
         log, own = replica.log, replica.state
         if not own.fsync:
             return
-        # What was synced in the background before the mode became fsync counts at once.
+        # Records that were synced in the background before the mode became fsync count at once.
         replica.deliver(own.written(log.written_end_offset, log.synced_end_offset))
         if log.synced_end_offset >= log.end_offset:
             return
@@ -385,13 +399,13 @@ class Reconciler:
         if led:
             _log.info("no longer the leader of a partition", topic=own.topic, partition=own.number)
         try:
-            # Those who read from the leader should look for the nearest replica again.
+            # Consumers that read from the former leader should look for the nearest replica again.
             (replica.check_readable if led else partial(replica.check_fetchable, None))()
         except ServiceError as refusal:
             replica.lose_readers(refusal)
 
     def _drop(self, replica: Replica) -> None:
-        """The partition is no longer here; its data stays."""
+        """Stop serving a partition. Its data stays on the disk."""
         own = replica.state
         key = (own.topic_id, own.number)
         self._replicas.by_key.pop(key, None)
@@ -403,7 +417,7 @@ class Reconciler:
         )
 
     async def _delete(self, topic: TopicState) -> None:
-        """A topic was deleted: take its logs out of use; they are removed after a while."""
+        """Set aside the logs of a deleted topic. Their files are removed after a delay."""
         known = self._undeleted.pop(topic.topic_id, None) is not None
         for number in range(len(topic.partitions)):
             key = (topic.topic_id, number)
@@ -424,7 +438,7 @@ class Reconciler:
             _log.info("log of a deleted topic set aside", topic=topic.name, partition=number)
         if self._context.directory.offline_reason is not None:
             self._context.disk.go_offline(self._context.directory.offline_reason)
-        if topic.name not in self.image.topic_ids:  # else another has its name by now
+        if topic.name not in self.image.topic_ids:  # otherwise a new topic already has this name
             self._context.counters.topics.pop(topic.name, None)
 
     def _storage_failed(self, key: _Key, error: StorageError) -> None:
@@ -435,7 +449,7 @@ class Reconciler:
         if replica is not None:
             replica.note_failure(error)
             return
-        # Others may lead what cannot be opened here.
+        # Record the disk failure, so that other brokers can take over the leadership.
         refused = self._context.disk.note_refusal(error)
         if not refused and self._context.directory.offline_reason is not None:
             self._context.disk.go_offline(self._context.directory.offline_reason)
@@ -452,7 +466,7 @@ class Reconciler:
             )
 
     def orphans(self) -> list[_Key]:
-        """Logs of partitions that the image does not know, or not here."""
+        """Return the logs of partitions that the image lacks, or does not assign to this broker."""
         image, node_id = self.image, self._node_id
         return [
             log.key

@@ -1,6 +1,7 @@
-"""When a broker may be restarted without harm: after its start, others may rely on it only once its
-replicas are in sync again; before its stop, other brokers should be able to take over. So a rolling
-restart takes no partition below ``min.insync.replicas``. Pure.
+"""Pure functions that keep a rolling restart from taking partitions below their minimum ISR size.
+
+After it starts, a broker is ready only when its replicas have rejoined their ISRs. Before it stops,
+enough other replicas should be in each ISR to satisfy ``min.insync.replicas``.
 """
 
 from collections.abc import Mapping
@@ -9,7 +10,7 @@ from millstream_metadata.image import Image, NodeState, PartitionState
 
 
 def still_copying(image: Image, node_id: int) -> int:
-    """How many replicas of a node have to copy before they are in sync again.
+    """Count the replicas of a node that must still catch up to rejoin the ISR.
 
     Replicas that a reassignment removes, or that do not count towards the replication factor yet,
     are ignored. So are partitions without a leader and a failed disk, since waiting would not help.
@@ -27,8 +28,8 @@ def still_copying(image: Image, node_id: int) -> int:
 
 
 def short_without(image: Image, node_id: int) -> int:
-    """How many partitions would have fewer in-sync replicas than they need if a node stopped now,
-    and enough a little later: a replica elsewhere is on its way."""
+    """Count the partitions that would fall below ``min.insync.replicas`` if the node stopped now,
+    but have a replica on another available broker that is about to join the ISR."""
     return sum(
         partition.leader_id is not None
         and node_id in partition.isr

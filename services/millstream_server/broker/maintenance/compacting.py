@@ -1,7 +1,7 @@
-"""Compacts the logs of a broker, one at a time, the one with the largest new part first.
+"""Compacts the logs of a broker one at a time, starting with the highest dirty ratio.
 
-Reading, decoding and writing run on a thread of their own, in steps of a few milliseconds. While
-records arrive a pause follows each step, so that they do not wait for it.
+Reading, decoding and writing run on a dedicated thread, in steps of a few milliseconds. While the
+broker receives records, compaction pauses after each step so that it does not delay them.
 """
 
 import asyncio
@@ -19,10 +19,10 @@ from millstream_server.storage.log.log import Log
 from millstream_server.storage.model.errors import LogChangedError, LogGoneError, StorageError
 
 _log = structlog.get_logger()
-# Pauses in relation to steps while records arrive.
+# While the broker receives records, a pause lasts up to this many times as long as its step.
 _PAUSES = 9
-# However busy the machine is, compaction goes on at this rate, and at twice the rate of the new
-# records: otherwise it would never catch up.
+# Pauses are shortened so that they do not limit compaction to less than this rate, or to less than
+# twice the rate of incoming records. Otherwise it would never catch up on a busy broker.
 _BYTES_PER_S_MIN = 4 * 1024 * 1024
 _TIMES_NEW = 2
 
@@ -36,14 +36,14 @@ class _Candidate(NamedTuple):
 
     @classmethod
     def of(cls, replica: Replica) -> "_Candidate":
-        """As things are now."""
+        """Capture the replica's current state."""
         state = replica.state
         everybody = state.in_sync.committed >= frozenset(state.replicas)
         return cls(replica, state.high_watermark, everybody)
 
 
 class Compacting:
-    """See the module's docstring. On the event loop."""
+    """Schedules the compaction steps. It runs on the event loop."""
 
     def __init__(self, replicas: Replicas, thread: Executor) -> None:
         self._replicas = replicas
@@ -51,7 +51,7 @@ class Compacting:
         self._thread = thread
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Compact the logs periodically until the task is cancelled."""
         interval_s = self._context.config.compaction_interval_ms / 1000
         while True:
             await asyncio.sleep(interval_s)
@@ -64,7 +64,7 @@ class Compacting:
             for replica in self._replicas.by_key.values()
             if replica.log.config.compacted and replica.log.segment_count > 1
         ]
-        # It needs room before it makes some.
+        # Compaction needs free disk space before it can release any.
         while candidates and not self._context.disk.refuses:
             now_ms = self._context.clock.wall_ms()
             logs = [_Candidate.of(replica) for replica in candidates if not replica.log.failure]
@@ -76,7 +76,7 @@ class Compacting:
             try:
                 await self._compact(replica, plan, now_ms)
             except (LogGoneError, LogChangedError):
-                continue  # another time
+                continue  # retry in the next pass
             except StorageError as error:
                 _log.warning(
                     "a log cannot be compacted",
@@ -124,14 +124,14 @@ class Compacting:
 
 
 def _dirtiest(candidates: list[_Candidate], now_ms: int) -> tuple[Replica, CompactionPlan] | None:
-    """The log that needs compaction most, with what there is to do. Reads timestamps of segments
-    from the disk where they matter."""
+    """Return the replica with the highest dirty ratio and its compaction plan, or None. This may
+    read segment timestamps from the disk."""
     best: tuple[Replica, CompactionPlan] | None = None
     for replica, high_watermark, all_in_sync in candidates:
         try:
             plan = replica.log.plan_compaction(now_ms, high_watermark, all_in_sync=all_in_sync)
         except StorageError:
-            continue  # whoever reads or writes there next reports it
+            continue  # the next read or write of this log reports the error
         if plan is not None and (best is None or plan.dirty_ratio > best[1].dirty_ratio):
             best = replica, plan
     return best

@@ -1,7 +1,8 @@
-"""Reads the logs of a broker slowly, from the front to what was synced, and verifies every byte.
+"""Slowly reads each log of a broker up to its recovery point, and verifies all checksums.
 
-Damage to records that are never read would be found only when they are needed, perhaps after the
-last good copy went (invariant 31). What is found here is repaired from the leader like other rot.
+Without the scrub, corruption in records that are never read would be found only when they are
+needed, possibly after the last intact replica is gone (invariant 31, checksums). A corrupt log that
+the scrub finds is repaired from the leader, like any other.
 """
 
 import asyncio
@@ -16,23 +17,23 @@ from millstream_server.broker.replicas.runs import Run, measure
 from millstream_server.storage.model.errors import LogGoneError, OffsetOutOfRangeError, StorageError
 
 _log = structlog.get_logger()
-# Bytes of one read: small, because other readers wait behind it.
+# The size of one read. It is small because other readers queue behind it.
 _READ_BYTES = 128 * 1024
-# The first round begins later: a node that starts is busy.
+# The first pass is delayed, because a node is busy after it starts.
 _FIRST_MS = 10 * 60 * 1000
 _PAUSE_MS_MIN = 100
 
 
 class Scrub:
-    """Goes over all logs again and again, at most once per interval. On the event loop; the reads
-    run on the read pool."""
+    """Verifies all logs repeatedly, at most once per interval. It runs on the event loop, and its
+    reads run on the read pool."""
 
     def __init__(self, replicas: Replicas) -> None:
         self._replicas = replicas
         self._context = replicas.context
 
     async def run(self) -> None:
-        """Until cancelled; returns at once where it is switched off."""
+        """Scrub until the task is cancelled. Return immediately if the scrub is disabled."""
         interval_ms = self._context.config.scrub_interval_ms
         if interval_ms is None:
             return
@@ -44,7 +45,7 @@ class Scrub:
             wait_ms = interval_ms - (self._context.clock.monotonic_ms() - began_ms)
 
     async def go_over_all(self) -> None:
-        """Verify every log that is here now."""
+        """Verify every log that this broker currently has."""
         clock = self._context.clock
         rate = ByteRate(self._context.config.scrub_bytes_per_s, clock.monotonic_ms())
         for key in sorted(self._replicas.by_key):
@@ -64,7 +65,7 @@ class Scrub:
                 run = await self._read(replica, offset)
             except OffsetOutOfRangeError:
                 if offset >= log.start_offset:
-                    return  # it was cut; the next time sees all of it
+                    return  # the log was truncated; the next pass verifies all of it
                 offset = log.start_offset  # records were deleted meanwhile
                 continue
             except LogGoneError:

@@ -1,4 +1,4 @@
-"""What a broker does at intervals: retention, recovery points, removal of what was deleted."""
+"""A broker's periodic tasks: retention, recovery points and the removal of deleted files."""
 
 import asyncio
 from functools import partial
@@ -18,7 +18,8 @@ _ANSWERED_POLL_S = 0.02
 
 
 class Upkeep:
-    """Looks after the logs of one broker, on the event loop; disk work runs on threads."""
+    """Maintains the logs of one broker. It runs on the event loop, and disk work runs on
+    threads."""
 
     def __init__(
         self,
@@ -35,7 +36,7 @@ class Upkeep:
         self._retained_ms = replicas.context.clock.monotonic_ms()
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Run the periodic tasks until the task is cancelled."""
         interval_s = self._context.config.upkeep_interval_ms / 1000
         while True:
             try:
@@ -45,7 +46,7 @@ class Upkeep:
             await asyncio.sleep(interval_s)
 
     async def turn(self) -> None:
-        """Do what is due now."""
+        """Run the tasks that are due."""
         context = self._context
         offline = context.directory.offline_reason
         if offline is not None:
@@ -69,8 +70,8 @@ class Upkeep:
                 self._retain(replica)
 
     async def free_disk(self) -> None:
-        """Remove what was set aside, until cancelled. After each step the disk has as much time for
-        others as the step took."""
+        """Remove deleted files until the task is cancelled. After each step, pause for as long as
+        the step took, to leave disk time for other work."""
         context = self._context
         while True:
             began_ms = context.clock.monotonic_ms()
@@ -84,7 +85,7 @@ class Upkeep:
             await asyncio.sleep((took_ms + 1 if more else context.config.upkeep_interval_ms) / 1000)
 
     def _retain(self, replica: Replica) -> None:
-        """Drop old segments, and notify readers."""
+        """Apply retention to a log, and notify its readers."""
         context = self._context
         log = replica.log
         if log.failure is not None:
@@ -101,7 +102,7 @@ class Upkeep:
         context.writer.run(log, job, done)
 
     async def answered(self) -> None:
-        """Wait until every append is answered. Polls, since only the stop needs it."""
+        """Wait until every append has its result. This polls, since only shutdown needs it."""
         while self._anything_waits():  # noqa: ASYNC110
             await asyncio.sleep(_ANSWERED_POLL_S)
 

@@ -1,1 +1,1 @@
-"""How the logs of OpenTelemetry become records. Pure; ``otlp_export.py`` publishes them."""
+"""Receives OpenTelemetry logs over OTLP, converts them to records and publishes them."""

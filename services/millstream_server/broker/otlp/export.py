@@ -1,8 +1,9 @@
-"""OTLP's `Export`: decodes log records one at a time, and responds in OTLP's three ways.
+"""Serves OTLP's `Export`, decoding one log record at a time.
 
-Records that can never be stored are counted in a partial success, and the others are stored. A
-temporary error fails the export as UNAVAILABLE, so the exporter retries it, and the records that
-were stored until then are stored twice. An export of which nothing can be stored fails permanently.
+An export can fail in three ways. If some records can never be stored, the response counts them in a
+partial success, and the others are stored. If no record can be stored, the export fails
+permanently. A temporary error fails the export with UNAVAILABLE. The exporter then retries it,
+which duplicates the records that were already stored.
 """
 
 import asyncio
@@ -126,12 +127,12 @@ class _Export:
                 raise delivery.first_error
             response.partial_success.rejected_log_records = delivery.rejected
             response.partial_success.error_message = delivery.first_error.message
-        elif self._pruned:  # without rejected records, OTLP takes the message as a warning
+        elif self._pruned:  # Without rejected records, OTLP treats the message as a warning.
             response.partial_success.error_message = f"values were replaced with {TOO_DEEP}"
         return response
 
     async def _checked_count(self, request: memoryview) -> int:
-        """The number of records. Checks the structure and the limits before anything is stored."""
+        """Check the structure and the limits before anything is stored, and count the records."""
         count = repeated_bytes = 0
         try:
             async for resource in self._resources(request):
@@ -185,7 +186,7 @@ class _Export:
                 await self._add_scope(target, scope)
 
     async def _target(self, resource: memoryview) -> _Target | ServiceError:
-        """The target of a resource, or the reason why its records can never be stored."""
+        """Return a resource's target, or the error that permanently rejects its records."""
         try:
             attributes = await self._convert(Resource, resource, attributes_of)
         except ServiceError as error:
@@ -227,8 +228,7 @@ class _Export:
             await self._delivery.add(target.topic, target.partition, record)
 
     def _check(self, target: _Target, value: bytes, timestamp_ms: int | None) -> None:
-        """Raises ServiceError for a record that the leader would reject together with its
-        portion."""
+        """Raise ServiceError for a record that would make the leader reject its whole portion."""
         check_record_size(target.shared_bytes + len(value), target.settings.max_message_bytes)
         bounds = target.settings.timestamp_bounds
         if bounds is None or timestamp_ms is None:

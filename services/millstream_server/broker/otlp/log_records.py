@@ -1,7 +1,7 @@
-"""Turns OpenTelemetry's log records into ours. Pure.
+"""Converts OpenTelemetry log records to Millstream records. Does no I/O.
 
-The value is a line of JSON that begins like those of ``millstream.logging``, so that one program
-can read both.
+A record's value is a line of JSON. It starts with the same fields as the lines that
+``millstream.logging`` writes, so that one program can read both.
 """
 
 import json
@@ -15,25 +15,25 @@ from opentelemetry.proto.common.v1.common_pb2 import AnyValue, InstrumentationSc
 from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord
 from opentelemetry.proto.resource.v1.resource_pb2 import Resource
 
-# Each stands for four severity numbers, from 1 on.
+# Each level covers four severity numbers, starting at 1.
 _LEVELS = ("TRACE", "DEBUG", "INFO", "WARN", "ERROR", "FATAL")
 _encode = json.JSONEncoder(ensure_ascii=False).encode
 
 
 def attributes_of(resource: Resource) -> dict[str, bytes | None]:
-    """The attributes of a resource as values of headers."""
+    """Convert the attributes of a resource to header values."""
     return {one.key: _header_value(one.value) for one in resource.attributes}
 
 
 def fields_of(scope: InstrumentationScope) -> dict[str, object]:
-    """The fields that a scope adds to each of its lines."""
+    """Return the fields that a scope adds to each of its lines."""
     return _given(
         logger=scope.name, scope_version=scope.version, scope_attributes=_object(scope.attributes)
     )
 
 
 def line_of(scope_fields: Mapping[str, object], record: LogRecord) -> tuple[bytes, int | None]:
-    """The value of a log record, and its timestamp in milliseconds if it has one."""
+    """Return the JSON line for a log record, and its timestamp in milliseconds if it has one."""
     time_ns = record.time_unix_nano or record.observed_time_unix_nano
     line = {
         **_given(time=_time(time_ns), level=_level(record), logger=scope_fields.get("logger")),
@@ -73,7 +73,7 @@ def _time(time_ns: int) -> str:
     return f"{_second(seconds)}.{rest_ns:09}Z"
 
 
-@lru_cache(maxsize=256)  # the records of an export are from a few seconds
+@lru_cache(maxsize=256)  # the records of one export usually span only a few seconds
 def _second(seconds: int) -> str:
     return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%S}"
 
@@ -84,7 +84,8 @@ def _object(pairs: Iterable[KeyValue]) -> dict[str, object]:
 
 
 def _plain(value: AnyValue) -> object:
-    """A value for JSON. What that lacks becomes text, as in Protobuf's own JSON."""
+    """Convert a value to a JSON type. Bytes and non-finite numbers become strings, as in Protobuf's
+    JSON mapping."""
     match kind := value.WhichOneof("value"):
         case "array_value":
             return [_plain(one) for one in value.array_value.values]

@@ -1,4 +1,4 @@
-r"""Decodes OTLP messages, including those that Protobuf's parser rejects for one value. Pure.
+r"""Decodes OTLP messages, even if Protobuf's parser rejects one of their values. Does no I/O.
 
 Collectors pass on the bytes of log files as they are, so strings are often not UTF-8. Each invalid
 byte is written as ``\xNN``, which keeps its value. Values that are nested deeper than the parser
@@ -22,8 +22,8 @@ _Message = TypeVar("_Message", bound=Message)
 
 
 def decode(message_type: type[_Message], data: memoryview) -> tuple[_Message, bool]:
-    """The message, and whether a value in it was replaced with ``TOO_DEEP``. Raises ValueError if
-    the bytes are not a message of this type."""
+    """Return the message, and whether a value in it was replaced with ``TOO_DEEP``. Raises
+    ValueError if the bytes are not a message of this type."""
     try:
         return message_type.FromString(bytes(data)), False
     except DecodeError:

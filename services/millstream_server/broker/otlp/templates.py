@@ -1,4 +1,4 @@
-"""Topics and keys that depend on who logs, such as ``logs.{service.name}``. Pure."""
+"""Expands topic and key templates such as ``logs.{service.name}`` with resource attributes."""
 
 import re
 from collections.abc import Mapping
@@ -11,7 +11,7 @@ _NOT_IN_TOPICS = re.compile(rb"[^a-zA-Z0-9._-]")
 
 
 def topic_of(template: str, attributes: Mapping[str, bytes | None]) -> str:
-    """The topic of a resource. An attribute that it lacks is ``unknown``."""
+    """Return the topic for a resource. A missing attribute expands to ``unknown``."""
 
     def part(found: re.Match[bytes]) -> bytes:
         return _NOT_IN_TOPICS.sub(b"_", attributes.get(found[1].decode()) or b"unknown")
@@ -20,20 +20,20 @@ def topic_of(template: str, attributes: Mapping[str, bytes | None]) -> str:
 
 
 def key_of(template: str, attributes: Mapping[str, bytes | None]) -> bytes | None:
-    """The key of a resource's records. An attribute that it lacks is left out."""
+    """Return the key for a resource's records. A missing attribute expands to nothing."""
     key = _ATTRIBUTE.sub(lambda found: attributes.get(found[1].decode()) or b"", template.encode())
     return key or None
 
 
 def check_key_template(template: str) -> str:
-    """Returns the template. Raises ValueError."""
+    """Validate a key template and return it. Raises ValueError."""
     if re.search(rb"[{}]", key_of(template, {}) or b""):
         raise ValueError("braces must enclose the name of an attribute, as in {service.name}")
     return template
 
 
 def check_topic_template(template: str) -> str:
-    """Returns the template, which may be empty. Raises ValueError."""
+    """Validate a topic template, which may be empty, and return it. Raises ValueError."""
     if check_key_template(template):
         try:
             check_topic_name(topic_of(template, {}))

@@ -1,4 +1,4 @@
-"""Finds the fields of an encoded Protobuf message without copying or decoding them. Pure.
+"""Finds the fields of an encoded Protobuf message without copying or decoding them.
 
 Protobuf's parser decodes a whole message in one step and fails on the first bad value. With this
 module, an export is decoded one log record at a time.
@@ -15,7 +15,7 @@ def delimited_tag(number: int) -> int:
 
 
 def fields(data: memoryview) -> Iterator[tuple[int, int, int]]:
-    """The tag of each field, and where its value begins and ends. Raises ValueError."""
+    """Yield each field's tag and the start and end positions of its value. Raises ValueError."""
     at, size = 0, len(data)
     while at < size:
         tag = data[at]
@@ -42,7 +42,8 @@ def fields(data: memoryview) -> Iterator[tuple[int, int, int]]:
 
 
 def _varint(data: memoryview, at: int) -> tuple[int, int]:
-    """A number and the position after it. Some encoders pad lengths, so any form is accepted."""
+    """Return a varint and the position after it. Padded varints are accepted, because some encoders
+    pad lengths."""
     value = shift = 0
     size = len(data)
     while at < size and shift < 64:

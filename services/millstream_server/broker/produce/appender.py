@@ -1,8 +1,8 @@
-"""The one way into the logs: checks a request for one partition, then appends it.
+"""The single entry point for writes: validates the batches for one partition and appends them.
 
-`Produce`, `Publish` and everything else that writes comes through ``Appender.submit``. Payloads
-that are slow to check are checked on a thread; what comes later for the same partition queues
-behind, so that order holds (invariant 20).
+`Produce`, `Publish` and all other writes go through ``Appender.submit``. Payloads that are slow to
+validate are validated on a thread. Later appends to the same partition then queue behind them,
+which preserves their order (invariant 20, offsets).
 """
 
 from functools import partial
@@ -27,12 +27,12 @@ from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.storage.model.appends import IncomingBatch
 
-# By the values of the topic's compression.type, but for "producer".
+# The codec for each value of the topic setting compression.type, except "producer".
 _CODECS = {**CODEC_NUMBERS, "uncompressed": NONE}
 
 
 def _passes_quickly(append: Append, record_bytes_max: int, codec: int | None) -> bool:
-    """Check the payloads; False if that is work for a thread. Raises ServiceError."""
+    """Validate the payloads, or return False if that needs a thread. Raises ServiceError."""
     if append.from_kafka:
         return kafka_intake.passes_quickly(append.batches, record_bytes_max, codec)
     if codec is not None or any_slow_to_check(append.batches):
@@ -42,7 +42,7 @@ def _passes_quickly(append: Append, record_bytes_max: int, codec: int | None) ->
 
 
 class Appender:
-    """Checks and appends. Everything runs on the event loop but the checking of payloads."""
+    """Validates and appends batches. Only slow payload validation runs off the event loop."""
 
     def __init__(self, replicas: Replicas) -> None:
         self._replicas = replicas
@@ -53,22 +53,23 @@ class Appender:
         self._closed = False
 
     def close(self) -> None:
-        """Refuse everything from now on; what was taken in goes on."""
+        """Reject all new appends. Appends that were already accepted continue."""
         self._closed = True
 
     def check_open(self) -> None:
-        """Refuse when the broker is stopping."""
+        """Raise ServiceError NODE_SHUTTING_DOWN if the broker is stopping."""
         if self._closed:
             raise ServiceError(Reason.NODE_SHUTTING_DOWN, "the broker is stopping")
 
     def newest_epoch(self, topic_id: bytes, partition: int) -> int:
-        """Newest leader epoch known here."""
+        """Return the partition's newest leader epoch that this broker knows."""
         return self._replicas.newest_epoch(topic_id, partition)
 
     def submit(self, append: Append) -> None:
-        """Check and append; ``append.done`` is called once, with a ServiceError on failure."""
+        """Validate and append. ``append.done`` is called once, with a ServiceError on failure."""
         try:
-            self.check_open()  # a publish may have waited for its leader since it was taken in
+            # The broker may have begun to stop while a `Publish` was waiting for a leader.
+            self.check_open()
             replica = self._replicas.find_any(append.topic_id, append.partition)
             replica.check_append(append)
             self._check_batches(replica, append)
@@ -111,8 +112,9 @@ class Appender:
             self._check_internal(replica, append)
 
     def _check_internal(self, replica: Replica, append: Append) -> None:
-        """Only the owner of a shard writes its partition (invariant 28); the log itself knows the
-        newest epoch. The producer id alone proves nothing: every reader of the topic sees it."""
+        """Check that the writer owns the partition's shard (invariant 28, shard ownership). The
+        log's producer state has the newest epoch. The producer id alone proves nothing, because
+        every reader of the topic can see it."""
         if not append.from_node:
             raise ServiceError(
                 Reason.INTERNAL_TOPIC, f"only nodes may write to {replica.state.topic}"
@@ -160,7 +162,7 @@ class Appender:
                 )
             assert batches is not None
             append.batches = batches
-            replica.check_append(append)  # much may have changed while a thread checked
+            replica.check_append(append)  # the partition may have changed during the validation
             self._append(replica, append)
         except ServiceError as refusal:
             append.done(append, refusal)

@@ -1,12 +1,12 @@
-"""Takes in the batches of Kafka's producers: wraps them for the log, and checks them. Pure.
+"""Validates batches from Kafka producers, and wraps them in the log's batch format. Does no I/O.
 
-To take every record apart would cost more than all else that a broker does for it. So of most
-batches these are checked: the checksum, the decompression, the lengths of all records against their
-number, and the first and the last record in full, where a faulty encoder shows. What becomes of a
-malformed record between them: ``kafka_records.decode``.
+Decoding every record would cost more than all of the broker's other work for it. For most batches,
+the broker therefore checks only the checksum, that the batch decompresses, that the record lengths
+match the record count, and the first and the last record in full, which reveals a faulty encoder.
+``kafka_records.decode`` describes how readers handle a malformed record between these two.
 
-CORRUPT_BATCH is for bytes that may have been damaged on their way, INVALID_REQUEST for a batch
-that is as its producer made it.
+CORRUPT_BATCH means that the bytes may have been corrupted in transit. INVALID_REQUEST means that
+the producer created an invalid batch.
 """
 
 from collections.abc import Sequence
@@ -43,10 +43,11 @@ from millstream_server.storage.batches.kafka_batches import (
 )
 from millstream_server.storage.model.appends import IncomingBatch
 
-# Clients send one for a partition.
+# The most batches per partition in one request. Kafka clients send only one.
 _BATCHES_MAX = 64
-# What is checked on the event loop, in a millisecond or two. The ratio keeps a small request for
-# many partitions from being much work there. Compressed bytes may be very many empty blocks.
+# Batches within these limits are validated on the event loop, in a millisecond or two. The limit on
+# the compression ratio keeps a small request for many partitions from causing much work there. The
+# compressed size has a lower limit, because the data may consist of very many empty blocks.
 _QUICK_RECORDS = 1 << 14
 _QUICK_BYTES = 1024 * 1024
 _QUICK_COMPRESSED_BYTES = 32 * 1024
@@ -55,8 +56,8 @@ _QUICK_HEADERS = 64
 
 
 def wrap(records: memoryview | bytes) -> list[bytes]:
-    """Our batches for the ``records`` of one partition in a Produce request, with Kafka's checksums
-    verified. Raises ServiceError."""
+    """Verify the checksums of one partition's ``records`` in a Produce request, and wrap each Kafka
+    batch in a Millstream batch. Raises ServiceError."""
     rest = memoryview(records)
     batches: list[bytes] = []
     while rest:
@@ -81,7 +82,7 @@ def wrap(records: memoryview | bytes) -> list[bytes]:
                 f"the batch header gives an invalid size of {end} bytes, with {len(rest)} bytes "
                 "available",
             )
-        covered = bytes(rest[CHECKED_FROM:end])  # the library takes no view
+        covered = bytes(rest[CHECKED_FROM:end])  # google_crc32c does not accept a memoryview
         if google_crc32c.value(covered) != crc:
             raise ServiceError(Reason.CORRUPT_BATCH, "crc does not match")
         header = kafka_batches.read_header(rest, 0)
@@ -139,8 +140,8 @@ def _wrapped(header: KafkaHeader, *pieces: bytes) -> bytes:
 def passes_quickly(
     batches: Sequence[IncomingBatch], record_bytes_max: int, codec: int | None
 ) -> bool:
-    """True if wrapped batches can be stored as they are, and it takes little time to see that.
-    Otherwise ``checked`` decides, on a thread."""
+    """Return True if a quick check shows that the wrapped batches can be stored unchanged.
+    Otherwise the caller must run ``checked`` on a thread."""
     data, header = batches[0]
     if (
         len(batches) > 1
@@ -162,8 +163,8 @@ def passes_quickly(
 def checked(
     batches: Sequence[IncomingBatch], record_bytes_max: int, codec: int | None
 ) -> list[IncomingBatch]:
-    """Wrapped batches as they are to be stored: with this codec, unless it is None, and with the
-    largest timestamp put right. Raises ServiceError."""
+    """Validate wrapped batches and return them in the form to store: with a correct maximum
+    timestamp, and recompressed with ``codec`` unless it is None. Raises ServiceError."""
     out = []
     bytes_left = UNCOMPRESSED_BYTES_MAX
     for batch in batches:
@@ -188,8 +189,8 @@ def checked(
 def _is_plain(
     data: bytes, start: int, header: BatchHeader, record_bytes_max: int, headers_max: int
 ) -> bool:
-    """The check of every batch; False if it takes all records to know their sizes or their largest
-    timestamp. Raises CorruptRecordsError."""
+    """Run the checks that apply to every batch. Return False if all records must be decoded to
+    check their sizes or to find the maximum timestamp. Raises CorruptRecordsError."""
     last_start, longest = kafka_records.walk(data, start, header.record_count)
     first = last = kafka_records.read_record(data, start, headers_max)
     if last_start != start:
@@ -205,7 +206,7 @@ def _is_plain(
 
 
 def _check_all(records: bytes, header: BatchHeader, record_bytes_max: int) -> int:
-    """Check every record; returns the largest timestamp. Raises ServiceError,
+    """Check every record, and return the maximum timestamp. Raises ServiceError or
     CorruptRecordsError."""
     kept = kafka_records.NAMES_KEPT
     keys, values, times, headers, _ = kafka_records.decode(

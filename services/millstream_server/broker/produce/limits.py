@@ -1,15 +1,16 @@
-"""How many produced bytes may be unanswered, per broker and per connection (invariant 40)."""
+"""Limits in-flight produce bytes per broker and per connection (invariant 40, bounded
+resources)."""
 
 from millstream_protocol.errors import Reason, ServiceError
 
-# While more than this is unanswered on a broker, each connection sends one request at a time, as on
-# Kafka. A longer queue would add no throughput: it would only make every request wait longer.
+# While a broker has this much in flight, each connection may have only one request in flight, as in
+# Kafka. A longer queue would add no throughput, and would make every request wait longer.
 _PIPELINED_REQUESTS_MAX = 1_024
 _PIPELINED_BYTES_MAX = 64 * 1024 * 1024
 
 
 class ByteBudget:
-    """Counts bytes against a limit, and against the limit of the budget above it."""
+    """Counts bytes against its own limit and against the limit of its parent budget."""
 
     __slots__ = ("_limit", "_parent", "_what", "requests", "throttled", "used")
 
@@ -19,13 +20,14 @@ class ByteBudget:
         self._parent = parent
         self.used = 0
         self.requests = 0
-        # How often the budget refused.
+        # The number of requests that this budget has rejected.
         self.throttled = 0
 
     def take(self, size: int, retry_after_ms: int) -> None:
-        """Take bytes here and above, or raise ServiceError THROTTLED and take none.
+        """Reserve bytes in this budget and its parent, or reserve none and raise THROTTLED.
 
-        A budget that is empty gives way to one request of any size, or it could never be served.
+        An unused budget accepts one request of any size. Otherwise a request that is larger than
+        the limit could never be served.
         """
         if self.used and self.used + size > self._limit:
             self.throttled += 1
@@ -42,20 +44,20 @@ class ByteBudget:
 
     @property
     def may_pipeline(self) -> bool:
-        """False if the connection's next request should wait until its others are answered."""
+        """False if the connection's next request should wait until its earlier ones complete."""
         broker = self._parent or self
         return not self.requests or (
             broker.requests < _PIPELINED_REQUESTS_MAX and broker.used < _PIPELINED_BYTES_MAX
         )
 
     def has_room(self, size: int) -> bool:
-        """True if ``take`` would not refuse."""
+        """Return True if ``take`` would succeed."""
         if self.used and self.used + size > self._limit:
             return False
         return self._parent is None or self._parent.has_room(size)
 
     def give_back(self, size: int) -> None:
-        """Return the bytes of one request."""
+        """Release the bytes that one request reserved."""
         if size > self.used:
             raise ValueError(f"cannot release {size} bytes: only {self.used} are reserved")
         self.used -= size

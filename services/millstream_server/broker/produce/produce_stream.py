@@ -1,8 +1,9 @@
-"""One `Produce` stream: requests with batches in, coalesced results out.
+"""Serves one `Produce` stream: reads requests with batches, and sends their results.
 
-The call's own task reads; one task writes. A request becomes one append per partition. What is
-answered within one turn of the loop is sent as one message. What waits for its answer is counted in
-bytes, per connection and per broker, and refused beyond (invariant 40).
+The call's own task reads the requests, and a second task writes the results. A request becomes one
+append per partition. All results of one event loop iteration are sent in one message. The bytes of
+in-flight requests are limited per connection and per broker, and requests above a limit are
+rejected (invariant 40, bounded resources).
 """
 
 import asyncio
@@ -21,12 +22,12 @@ from millstream_server.broker.replicas.appends import Append
 from millstream_server.runtime.rpc.requests import unknown_field_at_top
 
 _ACKS = frozenset(pb.Acks.values())
-# How often a stream with acks none looks whether the broker has room again.
+# How often a stream with acks=0 checks whether the in-flight budget has capacity again.
 _ROOM_RETRY_S = 0.05
 
 
 class _Pending:
-    """A request with unanswered partitions; holds its bytes of the budgets."""
+    """A request with partitions that have no result yet. It holds its bytes in the budgets."""
 
     __slots__ = ("correlation_id", "left", "received_at_s", "silent", "size")
 
@@ -44,7 +45,7 @@ class ProduceStream:
     """The state of one stream. Everything runs on the event loop."""
 
     def __init__(self, appender: Appender, peer: str, *, from_node: bool) -> None:
-        """``from_node``: the caller is a node of the cluster."""
+        """``from_node`` is True if the caller is a node of the cluster."""
         self._appender = appender
         self._from_node = from_node
         self._config = appender.config
@@ -102,7 +103,7 @@ class ProduceStream:
                 await self._taken.wait()
 
     async def _wait_for_room(self, size: int) -> None:
-        """A producer that gets no answers is slowed down instead of refused."""
+        """Wait for the budget. With acks=0, a producer would never see a THROTTLED error."""
         while not self._budget.has_room(size):
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(_ROOM_RETRY_S):
@@ -110,7 +111,7 @@ class ProduceStream:
                     await self._taken.wait()
 
     def handle(self, size: int, request: Any) -> None:
-        """Take in one request of so many bytes (a ``RawProduceRequest``)."""
+        """Process one ``RawProduceRequest`` of ``size`` bytes."""
         now_s = self._loop.time()
         silent = request.acks == pb.ACKS_NONE
         pending = _Pending(request.correlation_id, 0, len(request.partitions), silent, now_s)

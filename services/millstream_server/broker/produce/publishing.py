@@ -1,4 +1,7 @@
-"""`Publish`: plain records in, batches built here, forwarded one hop where another broker leads."""
+"""Serves `Publish`, which takes plain records and builds the batches on the broker.
+
+Records for a partition that another broker leads are forwarded to that broker, at most once.
+"""
 
 import asyncio
 from collections.abc import Collection, Coroutine, Sequence
@@ -30,7 +33,7 @@ _Result = TypeVar("_Result")
 
 
 def key_of(record: pb.PublishRecord) -> bytes | None:
-    """The key of a record as bytes; None for null."""
+    """Return the key of a record as bytes, or None if it is null."""
     kind = record.WhichOneof("key_form")
     if kind is None:
         return None
@@ -38,7 +41,7 @@ def key_of(record: pb.PublishRecord) -> bytes | None:
 
 
 def value_of(record: pb.PublishRecord) -> bytes | None:
-    """The value of a record as bytes; None for null."""
+    """Return the value of a record as bytes, or None if it is null."""
     kind = record.WhichOneof("value_form")
     if kind is None:
         return None
@@ -98,14 +101,14 @@ class Publishing:
         return _merge(len(request.records), groups.values(), answers)
 
     async def writable_topic(self, name: str) -> TopicState:
-        """The topic that a `Publish` would write to. Raises ServiceError; UNKNOWN_TOPIC only if
-        the controller has confirmed that the topic does not exist."""
+        """Return the topic that a `Publish` would write to. Raises ServiceError, with UNKNOWN_TOPIC
+        only if the controller has confirmed that the topic does not exist."""
         if self._routing.image.topic(name) is None:
             await self._routing.refresh()
         return await self._find_or_create(name)
 
     def partition_for(self, topic: TopicState, key: bytes | None) -> int:
-        """The partition of a key; a random one without a key."""
+        """Return the partition for a key, or a random partition if the key is null or empty."""
         count = len(topic.partitions)
         return crc32(key) % count if key else self._random.randrange(count)
 
@@ -155,7 +158,7 @@ class Publishing:
                 raise ServiceError(Reason.INVALID_REQUEST, "records.timestamp_ms: out of range")
 
     def _partition(self, request: pb.PublishRequest, topic: TopicState) -> dict[int, list[int]]:
-        """Indexes of the records by partition, in order."""
+        """Group the indexes of the records by partition, keeping their order."""
         if request.HasField("partition"):
             self._routing.partition(topic, request.partition)
             return {request.partition: list(range(len(request.records)))}
@@ -174,7 +177,8 @@ class Publishing:
         indexes: Sequence[int],
         request: pb.PublishRequest,
     ) -> pb.PublishResponse:
-        """Publish; give leaders that are being elected, or open their logs, a bounded time."""
+        """Publish to one partition. Wait a limited time if its leader is still being elected or is
+        opening its log."""
         end_ms = self._clock.monotonic_ms() + self._config.leader_wait_ms
         while True:
             try:
@@ -244,11 +248,11 @@ class Publishing:
         self, topic_id: bytes, number: int, batches: list[bytes], request: pb.PublishRequest
     ) -> Append:
         loop = asyncio.get_running_loop()
-        # The append is not its result, which would make a reference cycle of every call.
+        # The future does not hold the append, since that would create a reference cycle per call.
         future: asyncio.Future[None] = loop.create_future()
 
         def done(append: Append, refusal: ServiceError | None) -> None:
-            if future.done():  # the caller went away
+            if future.done():  # the caller was cancelled
                 return
             if refusal is not None:
                 future.set_exception(refusal)
@@ -259,7 +263,7 @@ class Publishing:
             topic_id,
             number,
             batches,
-            # The call needs an answer, so "none" waits for the leader too.
+            # A unary call needs a response, so acks=0 is treated as acks=1.
             acks=pb.ACKS_LEADER if request.acks == pb.ACKS_NONE else request.acks,
             timeout_ms=request.timeout_ms,
             received_at_s=loop.time(),
@@ -273,7 +277,7 @@ class Publishing:
 def _build_batches(
     records: Sequence[pb.PublishRecord], times: Sequence[int], request: pb.PublishRequest
 ) -> list[bytes]:
-    """One batch, or more where timestamps are too far apart for one."""
+    """Build one batch, or several if the timestamps are too far apart for a single batch."""
     batches = []
     begin = 0
     for end in range(1, len(records) + 1):
@@ -323,7 +327,7 @@ def _merge(
     groups: Collection[list[int]],
     answers: Sequence[pb.PublishResponse],
 ) -> pb.PublishResponse:
-    """Answers in the order of the records; the least durability."""
+    """Merge the partitions' responses in the order of the records, with the lowest durability."""
     placed: list[pb.PublishedRecord | None] = [None] * count
     durability: int = max(pb.Durability.values())
     for indexes, answer in zip(groups, answers, strict=True):

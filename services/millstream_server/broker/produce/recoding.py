@@ -1,4 +1,4 @@
-"""Gives batches the codec that their topic demands. Decompresses and compresses: on a thread."""
+"""Recompresses batches with their topic's codec. This is slow, so callers run it on a thread."""
 
 from collections.abc import Sequence
 
@@ -8,7 +8,7 @@ from millstream_server.storage.model.appends import IncomingBatch
 
 
 def with_codec(batches: Sequence[IncomingBatch], codec: int) -> list[IncomingBatch]:
-    """The same batches, whose payloads were checked before, with this codec."""
+    """Return the batches compressed with ``codec``. Their payloads must already be validated."""
     return [one if one.header.codec == codec else _recoded(one, codec) for one in batches]
 
 

@@ -1,9 +1,10 @@
-"""What a broker checks of a batch before it may enter a log (docs/storage.md, invariant 31).
+"""Validates a batch before it is appended to a log (docs/storage.md; invariant 31, checksums).
 
-Everything that would poison a log is checked: canonical header, checksum, attributes, counts,
-columns, sizes; a batch that no consumer can decode would stop them all. That costs some 10 ns a
-record, and more only for batches so large that one record could exceed the limit. Compressed
-payloads cost a decompression: if ``any_slow_to_check``, check them on a thread.
+A batch that cannot be decoded would block every consumer of the partition. The broker therefore
+checks the header's canonical form, the checksum, the attributes, the counts, the columns and the
+sizes. This costs about 10 ns per record, and more only if a batch is so large that one of its
+records could exceed the size limit. Compressed payloads must also be decompressed, so callers check
+them on a thread if ``any_slow_to_check`` returns True.
 """
 
 from array import array
@@ -33,18 +34,19 @@ from millstream.record.compression import CODEC_NAMES
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.storage.model.appends import IncomingBatch
 
-# Beyond the year 5000; a timestamp outside cannot be a time, and would upset retention by time.
+# This is after the year 5000. A larger timestamp is a mistake, and would break time-based
+# retention.
 TIMESTAMP_MS_MAX = 100_000_000_000_000
 _PRODUCER_ID_MAX = (1 << 63) - 1
-# Records without keys and values take no bytes, but memory wherever they are decoded.
+# Records without keys and values take no space in a batch, but need memory when they are decoded.
 RECORD_COUNT_MAX = 1 << 20
 _RECORDS_CHECKED_AT_ONCE = 1 << 15
 _TOP_BIT = b"\0\0\0\x80"
 
 
 def check_conditions(request: Any) -> None:
-    """Refuse requests with conditions, which are not supported yet: to append in spite of one would
-    be worse. Raises ServiceError UNSUPPORTED."""
+    """Reject conditional appends, which are not supported yet. Ignoring the condition would be
+    worse than failing. Raises ServiceError UNSUPPORTED."""
     for name in ("expected_offset", "fencing_token"):
         if request.HasField(name):
             raise ServiceError(
@@ -53,8 +55,8 @@ def check_conditions(request: Any) -> None:
 
 
 def parse_batches(encoded: Sequence[bytes]) -> list[IncomingBatch]:
-    """Read the headers; cheap. Raises ServiceError CORRUPT_BATCH, UNSUPPORTED or
-    INVALID_REQUEST."""
+    """Parse only the batch headers, which is cheap. Raises ServiceError CORRUPT_BATCH, UNSUPPORTED
+    or INVALID_REQUEST."""
     if not encoded:
         raise ServiceError(
             Reason.INVALID_REQUEST, "batches: the request has no batch for the partition"
@@ -141,8 +143,8 @@ def _check_producer(header: BatchHeader, acks_all: bool) -> None:
 
 
 def any_slow_to_check(batches: Sequence[IncomingBatch]) -> bool:
-    """True if checking the payloads means to decompress, or may mean to measure very many records:
-    too long for the event loop."""
+    """Return True if a payload is compressed or has very many records, so that checking it could
+    block the event loop for too long."""
     return any(
         header.attributes & CODEC_MASK or header.record_count > _RECORDS_CHECKED_AT_ONCE
         for _, header in batches
@@ -171,7 +173,7 @@ def check_payloads(batches: Sequence[IncomingBatch], record_bytes_max: int) -> N
 
 
 def _check_columns(records: Any) -> None:
-    """Checks that ``parse_records`` leaves to readers, which would fail again and again."""
+    """Run the checks that ``parse_records`` leaves to readers, which would fail on every read."""
     if not (_ascend(records.key_ends) and _ascend(records.value_ends)):
         raise CorruptRecordsError("end positions are not in ascending order")
     for ends, nulls in (
@@ -190,11 +192,11 @@ def _check_columns(records: Any) -> None:
 
 
 def _ascend(column: bytes) -> bool:
-    """True if the numbers of a column of ends never go down; the last one is below 2^31.
+    """Return True if a column of end positions never decreases. The last must be below 2^31.
 
-    All are compared at once, as digits of two large integers one place apart: the top bit of each
-    digit is set before the subtraction, and is still set after it unless that digit was the smaller
-    one.
+    All positions are compared at once, as the digits of two large integers that are shifted by one
+    digit. The top bit of each digit is set before the subtraction. It stays set unless that
+    position is smaller than its predecessor.
     """
     if len(column) < 8:
         return True
@@ -222,7 +224,7 @@ def _check_record_sizes(records: Any, count: int, record_bytes_max: int) -> None
 
 
 def check_record_size(size: int, record_bytes_max: int) -> None:
-    """Raises ServiceError if key, value and headers of a record have too many bytes together."""
+    """Raise ServiceError if the total size of a record's key, value and headers is too large."""
     if size > record_bytes_max:
         raise ServiceError(
             Reason.RECORD_TOO_LARGE,
@@ -254,7 +256,8 @@ def _ends(column: bytes) -> Sequence[int]:
 
 
 def _picked(of_record: Sequence[int], ends: Sequence[int]) -> list[int]:
-    """Cumulative bytes up to each record, from cumulative headers and the ends of each header."""
+    """Return the cumulative header bytes at the end of each record, given the cumulative header
+    count of each record and the end position of each header."""
     if of_record and max(of_record) > len(ends):
         raise CorruptRecordsError("header counts are not in ascending order")
     return [ends[index - 1] if index else 0 for index in of_record]

@@ -1,7 +1,7 @@
-"""The limit on what a leader pushes to replicas that a reassignment adds, for all of them together.
+"""Throttles replication to the replicas that reassignments add. They share one limit per leader.
 
-It holds on the lane for catching up only: once little is missing, a copy that were held back would
-fall behind again with every record, and never be in sync.
+The limit applies only to the catch-up lane. If a replica that has nearly caught up were still
+throttled, it would fall behind again with every new record and never join the ISR.
 """
 
 from millstream_metadata.image import Image
@@ -10,13 +10,15 @@ from millstream_server.broker.replication.transfers import Lane
 
 
 class AddedCopies:
-    """Pure; times are monotonic milliseconds."""
+    """The reassignment throttle of one leader. It does no I/O, and times are monotonic
+    milliseconds."""
 
     def __init__(self) -> None:
         self._rate: ByteRate | None = None
 
     def limit(self, image: Image, key: tuple[bytes, int], follower_id: int, lane: Lane) -> int:
-        """Bytes per second that this copy shares with all other added ones; 0: no limit."""
+        """Return the bytes per second that this replica shares with all other added replicas, or 0
+        if it is not throttled."""
         bytes_per_s = image.reassignment_bytes_per_s
         if not bytes_per_s or lane is not Lane.CATCH_UP:
             return 0
@@ -25,12 +27,13 @@ class AddedCopies:
         return bytes_per_s if added else 0
 
     def wait_ms(self, bytes_per_s: int, now_ms: int) -> int:
-        """Milliseconds until another push is allowed under this limit; 0: now."""
+        """Return the milliseconds until this limit allows another push, or 0 if it allows one
+        now."""
         if self._rate is None or self._rate.bytes_per_s != bytes_per_s:
             self._rate = ByteRate(bytes_per_s, now_ms)
         return self._rate.wait_ms(now_ms)
 
     def pushed(self, size_bytes: int) -> None:
-        """So many bytes were pushed under the limit."""
+        """Count pushed bytes against the limit."""
         if self._rate is not None:
             self._rate.take(size_bytes)

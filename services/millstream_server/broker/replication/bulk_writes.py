@@ -1,9 +1,9 @@
-"""How much of what replicas copy in bulk waits for the disk at a time.
+"""Limits the bytes that replicas which are catching up have queued for the disk.
 
-All writes of a log directory share its thread and its syncs. A broker that has to copy gigabytes
-would keep that thread busy for a second at a time. Appends to partitions that are in sync again,
-and take live writes, would wait for it. So bulk goes in portions that the disk takes within a
-fraction of that, and partitions take turns.
+All writes to a log directory share its thread and its syncs. A broker that has to replicate
+gigabytes would keep that thread busy for a second at a time, and would delay live appends to the
+partitions that are already back in the ISR. Catch-up data is therefore written in portions that
+take a fraction of that time, and the partitions take turns.
 """
 
 from collections.abc import Callable
@@ -12,27 +12,27 @@ from millstream_server.runtime.system.interfaces import Clock
 from millstream_server.storage.model.appends import AppendDone
 from millstream_server.storage.model.errors import StorageError
 
-# A portion should be on the disk after this long, with what was written before it.
+# The target time for a portion to reach the disk, including the writes queued before it.
 _GOAL_MS = 50
 _PORTION_MIN = 512 * 1024
 _PORTION_MAX = 16 * 1024 * 1024
 
 
 class BulkWrites:
-    """The portions of one log directory. A writer is identified by the function that
-    makes it write."""
+    """Schedules the catch-up writes of one log directory. Each writer is identified by the callback
+    that makes it write."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._portion = _PORTION_MIN
         self._under_way = 0
         self._waiting: dict[Callable[[], None], None] = {}
-        # Whose turn it is, while it is asked to write.
+        # The writer whose callback is running, and which may therefore submit one append.
         self._called: Callable[[], None] | None = None
 
     def has_turn(self, write: Callable[[], None]) -> bool:
-        """True if one more append may be submitted now. If not, ``write`` is called when it may,
-        and has to ask again."""
+        """Return True if one more append may be submitted now. Otherwise ``write`` is called later,
+        and must then call this method again."""
         if write == self._called:
             self._called = None
             return True
@@ -42,7 +42,7 @@ class BulkWrites:
         return False
 
     def begun(self, size: int, done: AppendDone) -> AppendDone:
-        """An append of so many bytes is submitted: what to call when it is done."""
+        """Count a submitted append of ``size`` bytes, and return its completion callback."""
         self._under_way += size
         began_ms = self._clock.monotonic_ms()
 

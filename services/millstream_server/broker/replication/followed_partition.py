@@ -1,12 +1,13 @@
-"""One partition that this broker copies: begin, pushes, truncation, reports.
+"""Replicates one partition from its leader: appends pushes, truncates and reports positions.
 
-A round begins with a ``begin`` that gives the leader the end of this log. The leader answers with
-a divergence, which is cut away before the next round, or with pushes. Whatever does not fit ends
-the round, and the next one begins from what this log then holds. The phases::
+A round starts with a ``begin`` message that gives the leader this replica's log end offset. If the
+logs diverge, the leader responds with the point of divergence, and the follower truncates its log
+before the next round. Otherwise the leader pushes records. A push that does not match the log ends
+the round, and the next round starts from the log end offset. The phases are::
 
-    RESTING   nothing is asked of the leader: no session, a pause, or work on the log to wait for
-    BEGUN     the round is reported, or about to be; its pushes are taken
-    CUTTING   the log is being cut back
+    RESTING   no round is active: waiting for a session, a retry or pending disk work
+    BEGUN     the round's ``begin`` has been sent or is about to be; its pushes are accepted
+    CUTTING   the log is being truncated
 """
 
 import enum
@@ -39,11 +40,11 @@ from millstream_server.storage.model.errors import (
 from millstream_server.storage.model.follower import EpochRun, take_frames
 
 _log = structlog.get_logger()
-# Until the leader's image, or this one, has caught up with the other; longer each time, for a
-# leader that opens thousands of partitions has better things to do than to refuse.
+# The backoff while the leader's image or this broker's image is behind. It grows with each retry,
+# so that a leader that is opening thousands of partitions does not spend its time rejecting rounds.
 _EPOCH_RETRY_S = 0.03
 _EPOCH_RETRY_S_MAX = 1.0
-# After what will not be over so soon: a full disk, a damaged push, a leader without its log.
+# The backoff after a problem that lasts longer, such as a full disk or a leader without its log.
 _TROUBLE_RETRY_S = 0.5
 _EPOCH_REASONS = frozenset(
     {
@@ -56,7 +57,7 @@ _EPOCH_REASONS = frozenset(
 
 
 class Phase(enum.Enum):
-    """See the module's docstring."""
+    """Whether a followed partition is waiting, replicating or truncating."""
 
     RESTING = "resting"
     BEGUN = "begun"
@@ -64,17 +65,17 @@ class Phase(enum.Enum):
 
 
 class LeaderSession(Protocol):
-    """The connection to the leader, as a followed partition sees it."""
+    """The part of the replication session that a followed partition uses."""
 
     def next_round(self) -> int:
-        """A number for a round that no other round of the session has."""
+        """Return a round number that is unique within the session."""
 
     def report_soon(self, followed: "FollowedPartition") -> None:
-        """Ask for ``position`` before long."""
+        """Schedule a call of ``followed.position``, and send its result to the leader."""
 
 
 class FollowedPartition:
-    """The copying of one partition under one leader epoch. Everything runs on the event loop."""
+    """Replicates one partition during one leader epoch. All methods run on the event loop."""
 
     def __init__(
         self, replica: Replica, context: BrokerContext, bulk_writes: BulkWrites, leader_epoch: int
@@ -83,55 +84,56 @@ class FollowedPartition:
         self.leader_epoch = leader_epoch
         self.phase = Phase.RESTING
         self.round = 0
-        # Partition epoch known here when the round began.
+        # The partition epoch that this broker knew when the round began.
         self._begun_at = 0
         self._context = context
         self._bulk_writes = bulk_writes
         self._fsync = replica.state.fsync
         self._log = replica.log
         self._session: LeaderSession | None = None
-        # Goes up when results of earlier work no longer apply: at a new session, at the end of a
-        # round, at the end of following.
+        # Increases whenever the results of pending work become obsolete: when a session starts,
+        # when a round ends, and when this broker stops following.
         self._turn = 0
         self._begin_due = False
-        # Rounds in a row that were refused because one of the images was behind.
+        # The number of consecutive rounds that the leader rejected because an image was behind.
         self._refusals = 0
-        # (start, written end, synced end) reported last.
+        # The log start offset, written end offset and synced end offset of the last report.
         self._reported = (-1, -1, -1)
-        # The end of the log once everything taken is staged, the epoch of the record before it
-        # and the newest epoch.
+        # The log end offset after all accepted records are staged, the leader epoch of the last of
+        # these records, and the log's latest leader epoch.
         self._end = 0
         self._end_epoch: int | None = None
         self._newest_epoch: int | None = None
-        # Taken and not yet staged, each with its lane and the bytes of credit to give back.
+        # Runs that are accepted but not yet staged, each with its lane and the credit to return.
         self._runs: deque[tuple[EpochRun, FollowerLane, int]] = deque()
-        # The leader's high watermark and log start, as received last.
+        # The leader's high watermark and log start offset, from its latest push.
         self._mark = 0
         self._leader_start = 0
         self._start_moving = False
-        # Where an empty log began when it last took over what producers had sent before.
+        # The offset at which this log, while empty, last loaded the leader's producer snapshot.
         self._producers_at = -1
 
     @property
     def key(self) -> tuple[bytes, int]:
-        """Topic id and number."""
+        """The topic id and the partition number."""
         return self.replica.state.topic_id, self.replica.state.number
 
     # The session
 
     def attach(self, session: LeaderSession) -> None:
-        """A session with the leader is there: begin."""
+        """Begin a round in a newly established session with the leader."""
         self._session = session
         self._begin_now()
 
     def detach(self) -> None:
-        """The session is over, or this leader epoch is. What was staged stays staged."""
+        """Stop replicating because the session or the leader epoch has ended. Records that are
+        already staged are still written."""
         self._session = None
         self._rest()
 
     def mode_may_have_changed(self) -> None:
-        """Check the flush mode. What was written before it became fsync must be synced once and
-        reported, or it never counts at the leader (invariant 10)."""
+        """Handle a change of the flush mode to fsync. Earlier writes must then be synced and
+        reported, or the leader never counts them (invariant 10, the high watermark)."""
         before, self._fsync = self._fsync, self.replica.state.fsync
         if before or not self._fsync:
             return
@@ -145,15 +147,16 @@ class FollowedPartition:
         self._context.writer.run(self._log, self._log.flush, synced)
 
     def place_may_have_changed(self) -> None:
-        """Outside of the in-sync set, begin another round whenever the partition epoch went up:
-        reports of a round that began before do not let a replica join (invariant 12)."""
+        """Begin a new round if this replica is not in the ISR and the partition epoch has
+        increased. Reports from an older round do not let a replica join (invariant 12, joining the
+        ISR)."""
         state = self.replica.state
         stepped = self._begun_at < state.in_sync.partition_epoch
         if stepped and self.phase is Phase.BEGUN and state.node_id not in state.in_sync.committed:
             self._begin_now()
 
     def position(self) -> pb.FollowerPosition | None:
-        """The next report to the leader; None if it has the latest already."""
+        """Return the next report for the leader, or None if nothing has changed since the last."""
         log = self._log
         if self.phase is not Phase.BEGUN:
             return None
@@ -187,7 +190,7 @@ class FollowedPartition:
             lane.give_back(size)
 
     def _begin(self) -> None:
-        """Begin a round once nothing is under way to the disk any more."""
+        """Begin a round as soon as the log has no pending disk work."""
         turn = self._turn
         log = self._log
         if log.failure is not None:
@@ -199,16 +202,17 @@ class FollowedPartition:
 
         behind = self.replica.state.fsync and log.synced_end_offset < log.end_offset
         if log.in_flight or self._context.writer.has_jobs(log) or behind:
-            # A cut that an earlier leader asked for lowers the end that would be reported. In fsync
-            # mode what was written before must be synced once, or it never counts.
-            # Else only the writer's turn is waited for.
+            # Wait for pending jobs, since a truncation for an earlier leader would lower the log
+            # end offset after it was reported. In fsync mode, also sync any earlier writes, or the
+            # leader never counts them.
             self._context.writer.run(log, log.flush if behind else lambda: None, settled)
         else:
             self._round_begins(self._session)
 
     def _round_begins(self, session: LeaderSession | None) -> None:
         log = self._log
-        if session is None or log.failure is not None:  # rot may have been met while this waited
+        # Corruption may have been detected while the round was waiting for the disk.
+        if session is None or log.failure is not None:
             return
         self.phase = Phase.BEGUN
         self.round = session.next_round()
@@ -237,9 +241,9 @@ class FollowedPartition:
     # Pushes
 
     def take(self, push: Any, lane: FollowerLane) -> None:
-        """Take in a ``ReplicatedPartition``. Every byte of credit it used is given back, now or
-        when the bytes are written."""
-        frames = push.frames  # each look at the field copies it
+        """Process a ``ReplicatedPartition`` message. All credit that it used is returned, either
+        immediately or when its records are written."""
+        frames = push.frames  # every access to the field copies it
         size = len(frames)
         if self.phase is not Phase.BEGUN or self._begin_due or push.round != self.round:
             lane.give_back(size)
@@ -247,7 +251,7 @@ class FollowedPartition:
         if push.error:
             self._refused(Reason.of_number(push.error), push)
         elif push.leader_epoch != self.leader_epoch:
-            # One of the two images is behind; the image decides who leads.
+            # The leader's image or this broker's is behind. Only the image determines the leader.
             lane.give_back(size)
             self._begin_later(_EPOCH_RETRY_S)
         elif push.HasField("divergence"):
@@ -301,7 +305,8 @@ class FollowedPartition:
         self._stage()
 
     def _stage(self) -> None:
-        """Stage what was taken; a new epoch is begun durably before its first append (9)."""
+        """Stage the accepted runs. A new leader epoch is made durable before its first append
+        (invariant 9, durable epochs)."""
         log, writer, bulk = self._log, self._context.writer, self._bulk_writes
         while self._runs and not log.epoch_pending:
             run, lane, size = self._runs[0]
@@ -353,12 +358,12 @@ class FollowedPartition:
         self.replica.copied(
             log.end_offset, log.written_end_offset, log.synced_end_offset, self._mark
         )
-        # Records that the leader deleted go here too, as far as they are committed.
+        # Delete the records that the leader has deleted, but only below the high watermark.
         start = min(self._leader_start, self.replica.state.high_watermark)
         if start > log.start_offset and not self._start_moving:
             self._move_start(start)
         elif log.start_offset > self._reported[0] and self._session is not None:
-            self._session.report_soon(self)  # its own retention moved it
+            self._session.report_soon(self)  # local retention moved the log start offset
 
     def _move_start(self, start: int) -> None:
         self._start_moving = True
@@ -373,16 +378,16 @@ class FollowedPartition:
                 self.replica.note_failure(error)
                 self._context.call_later(_TROUBLE_RETRY_S, again)
             elif self.phase is Phase.BEGUN and self._session is not None:
-                self._tell_partition()  # it may have moved on meanwhile
+                self._tell_partition()  # the leader's log start offset may have advanced again
                 self._session.report_soon(self)
 
         self._context.writer.run(self._log, partial(self._log.delete_before, start), moved)
 
-    # Answers other than records
+    # Errors and truncation
 
     def _ended(self, turn: int, error: StorageError | None) -> bool:
-        """True if work that was begun in a turn failed, or no longer applies. Its error counts in
-        any case: it may be the only sign that the log is damaged."""
+        """Return True if work that began in ``turn`` has failed or is obsolete. The error of
+        obsolete work is still recorded, because it may be the only sign that the log is corrupt."""
         if turn == self._turn and error is not None:
             self._trouble(error)
         elif error is not None and not isinstance(error, LogGoneError):
@@ -397,8 +402,9 @@ class FollowedPartition:
         log, start = self._log, push.log_start_offset
         empty = log.start_offset == log.end_offset
         if reason == Reason.OFFSET_OUT_OF_RANGE and (empty or start >= log.end_offset):
-            # The leader has deleted what would come next here, or everything that is here; or an
-            # empty log began in a batch, or knows epochs that the leader has forgotten.
+            # Discard the log and restart at the leader's offset. Either the leader has deleted all
+            # records that this log has or needs next, or this log is empty and starts inside a
+            # batch or has leader epochs that the leader no longer knows.
             self._run_cut(partial(log.restart, start))
             return
         soon = reason in _EPOCH_REASONS
@@ -412,7 +418,7 @@ class FollowedPartition:
         self._begin_later(delay_s)
 
     def _place(self) -> dict[str, Any]:
-        """Topic and partition as log lines name them."""
+        """Return the topic and the partition as fields for a log line."""
         return {"topic": self.replica.state.topic, "partition": self.replica.state.number}
 
     def _cut(self, to: Any) -> None:
@@ -429,9 +435,9 @@ class FollowedPartition:
             try:
                 check_truncation(target, state.high_watermark, recovering=recovering)
             except TruncationBelowMarkError as error:
-                # Most likely it slept through a recovery. What it has may be all that is left of
-                # something: it is set aside for people to look at, and the log is copied from the
-                # start.
+                # This replica most likely missed an election that lost data. Its log may hold the
+                # last remaining committed records, so it is set aside for an operator to inspect,
+                # and the partition is replicated again from the start.
                 self._rest()
                 apart = LogDamagedError(str(error), offset=target, path=self._log.path)
                 self._log.fail(apart)
@@ -443,9 +449,9 @@ class FollowedPartition:
         before = self._log.end_offset
 
         def cut(_: object, error: StorageError | None) -> None:
-            # The ends are read from the log, since a job may fail after its cut.
+            # Read the offsets from the log, because a job can fail after it has truncated.
             if self._log.end_offset < state.high_watermark:
-                # Other records will be written there, so readers must not simply go on.
+                # Different records will get the truncated offsets, so readers must not continue.
                 lost = ServiceError(
                     Reason.OFFSET_NOT_AVAILABLE, "the log was truncated after a data loss"
                 )

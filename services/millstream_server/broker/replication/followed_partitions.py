@@ -1,4 +1,4 @@
-"""Everything that this broker copies from others: one link per leader."""
+"""The follower's side of replication on one broker, with one link to each leader."""
 
 import asyncio
 from random import Random
@@ -12,7 +12,7 @@ from millstream_server.broker.replication.leader_link import Connect, LeaderLink
 
 
 class FollowedPartitions:
-    """All copying of one broker. Everything runs on the event loop."""
+    """All partitions that this broker follows. All methods run on the event loop."""
 
     def __init__(
         self, context: BrokerContext, cluster_id: str, connect: Connect, random: Random
@@ -27,7 +27,7 @@ class FollowedPartitions:
         self._closing: set[asyncio.Task[None]] = set()
 
     def follow(self, replica: Replica, state: PartitionState) -> None:
-        """Copy a partition from its leader, which is another node."""
+        """Replicate a partition from its leader, which must be another node."""
         assert state.leader_id is not None
         key = (replica.state.topic_id, replica.state.number)
         known = self._followed.get(key)
@@ -45,8 +45,9 @@ class FollowedPartitions:
         link.follow(followed)
 
     def leave(self, key: tuple[bytes, int], *, but: LeaderLink | None = None) -> None:
-        """Stop copying a partition; what was staged is still written. A link without partitions is
-        closed, except ``but``, which is about to get another one."""
+        """Stop replicating a partition. Records that are already staged are still written. A link
+        that has no partitions left is closed, unless it is ``but``, which is about to get
+        another."""
         known = self._followed.pop(key, None)
         if known is None:
             return
@@ -67,7 +68,7 @@ class FollowedPartitions:
         return link
 
     async def close(self) -> None:
-        """End all sessions."""
+        """Close the sessions with all leaders."""
         links, self._links = list(self._links.values()), {}
         self._followed.clear()
         await asyncio.gather(*(link.close() for link in links), *self._closing)

@@ -1,22 +1,23 @@
-"""One lane of the session with a leader, as the follower keeps it."""
+"""The follower's state for one lane, which is one of the two streams of a replication session."""
 
 import asyncio
 
 
 class FollowerLane:
-    """The credit to give back, and when to send something. On the event loop."""
+    """Tracks the credit to return to the leader, and wakes the lane's writer. It is used only on
+    the event loop."""
 
     def __init__(self, credit_bytes: int, *, bulk: bool = False) -> None:
-        # What the leader may have under way.
+        # The number of bytes that the leader may have in flight.
         self.credit_bytes = credit_bytes
-        # True: much may come here, and it is not urgent; see ``BulkWrites``.
+        # True if the lane carries large amounts of data that are not urgent (see ``BulkWrites``).
         self.bulk = bulk
         self.wake = asyncio.Event()
         self._credit_due = 0
 
     def give_back(self, size: int) -> None:
-        """The leader may use so many bytes again. This is reported once it is worth a message,
-        or with the next one; never if the session is over."""
+        """Return ``size`` bytes of credit to the leader. The credit is sent with the next message,
+        or by itself once enough has accumulated. After the session has ended, it is dropped."""
         if not size:
             return
         self._credit_due += size
@@ -24,6 +25,6 @@ class FollowerLane:
             self.wake.set()
 
     def take_credit(self) -> int:
-        """Bytes to be given back with the next message."""
+        """Return the credit to send with the next message, and reset it."""
         due, self._credit_due = self._credit_due, 0
         return due

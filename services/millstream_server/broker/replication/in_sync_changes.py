@@ -1,11 +1,12 @@
-"""Which in-sync set a leader asks for, by what it knows of its followers (invariants 4, 7, 12).
+"""Decides which ISR a leader proposes, based on the progress of its followers.
 
-Pure; times are monotonic milliseconds.
+The functions do no I/O, and times are monotonic milliseconds. They implement invariants 4 (ISR
+changes), 7 (unclean restarts) and 12 (joining the ISR).
 
-A member that has not reported under this leader epoch may be the previous leader: a live broker
+An ISR member that has not reported in this leader epoch may be the former leader: a live broker
 that lost the leadership to a reassignment, a drain or a preferred election, and does not know it
-yet. It goes on answering until its session ends, and until then the high watermark has to wait for
-it (invariant 3).
+yet. That broker keeps responding to clients until its node session expires, so the high watermark
+must wait for it until then (invariant 3, node sessions).
 """
 
 from collections.abc import Mapping
@@ -20,16 +21,17 @@ from millstream_server.broker.replicas.partition import Partition
 class Brokers:
     """The brokers as the leader's image shows them."""
 
-    # Node epochs of those that may be in sync: neither fenced nor stopping (invariant 12).
+    # The node epochs of the brokers that may join an ISR, because they are neither fenced nor
+    # shutting down (invariant 12, joining the ISR).
     eligible: Mapping[int, int]
-    # Node ids of those that stop, or should.
+    # The ids of the brokers that are being drained.
     draining: frozenset[int] = frozenset()
-    # Time-outs of the sessions.
+    # The session timeout of each broker.
     session_ms: Mapping[int, int] = field(default_factory=dict)
 
     @classmethod
     def of(cls, image: Image) -> Self:
-        """Those of an image."""
+        """Collect the state of the brokers from an image."""
         nodes = image.nodes.values()
         return cls(
             {node.node_id: node.epoch for node in nodes if node.may_lead},
@@ -41,7 +43,7 @@ class Brokers:
 def wanted_in_sync(
     partition: Partition, brokers: Brokers, now_ms: int, lag_ms_max: int
 ) -> tuple[int, ...] | None:
-    """The members to ask for; None to leave the set as it is."""
+    """Return the ISR to propose, or None if the ISR should stay as it is."""
     if partition.recovering:
         return _end_of_recovery(partition, brokers.eligible, now_ms, lag_ms_max)
     committed = partition.in_sync.committed
@@ -57,10 +59,10 @@ def wanted_in_sync(
     ]
     target = partition.target
     enough = len(target.intersection(wanted)) >= partition.target_in_sync_min
-    # Where not all of the target are needed: those that are there.
+    # Even if fewer target replicas would be enough, wait for all that are available.
     enough = enough and all(one in wanted or one not in brokers.eligible for one in target)
     if enough and partition.node_id in target < set(partition.replicas):
-        # The end of the reassignment.
+        # Complete the reassignment: remove the old replicas, except a possible former leader.
         wanted = [one for one in wanted if one in target or not _heard(partition, one)]
     return tuple(wanted) if committed != frozenset(wanted) else None
 
@@ -68,8 +70,9 @@ def wanted_in_sync(
 def _joins(
     partition: Partition, node_id: int, brokers: Brokers, now_ms: int, lag_ms_max: int
 ) -> bool:
-    """While the high watermark stands still, a follower that lags may have reached it: it would be
-    put out again at once."""
+    """Return True if a follower may join the ISR. While the high watermark is stalled, a lagging
+    follower can reach it. Without the check of its lag, it would join and be removed again at
+    once."""
     return (
         partition.followers.is_known(node_id, brokers.eligible)
         and partition.may_join(node_id)
@@ -87,15 +90,19 @@ def _stays(
 
 
 def _heard(partition: Partition, node_id: int) -> bool:
-    """True if a follower copies, or did, and so knows who leads."""
+    """Return True if a follower has reported in this leader epoch, and so knows the leader."""
     return partition.followers.node_epoch(node_id) > 0
 
 
 def _end_of_recovery(
     partition: Partition, eligible: Mapping[int, int], now_ms: int, lag_ms_max: int
 ) -> tuple[int, ...] | None:
-    """Until the leader's first change of the set, its followers may cut what was committed (7, 14):
-    those that are connected get the time for it."""
+    """Return the ISR that ends the partition's recovery, or None if it is too early.
+
+    Followers may truncate committed records only until the leader's first ISR update (invariant 7,
+    unclean restarts, and invariant 14, divergence). The leader therefore gives the available
+    followers up to ``lag_ms_max`` to truncate.
+    """
     looked_ms = partition.followers.looked_ms
     if looked_ms is None:
         return None

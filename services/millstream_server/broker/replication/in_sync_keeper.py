@@ -1,8 +1,10 @@
-"""Keeps the in-sync sets of the partitions led here: asks the controller for what should change.
+"""Maintains the ISRs of the partitions that this broker leads, by proposing changes to the
+controller.
 
-Proposals of many partitions travel together, one request at a time. A request whose fate is not
-known leaves its proposals standing until the image passes them (KIP-497); asking again against the
-same partition epoch is harmless, since at most one of them can be accepted.
+One request carries the proposals of many partitions, and only one request is in flight at a time.
+If the outcome of a request is unknown, its proposals stay pending until the image shows a newer
+partition epoch (KIP-497). Proposing again with the same partition epoch is safe, because the
+controller accepts at most one proposal per epoch.
 """
 
 import asyncio
@@ -21,10 +23,10 @@ from millstream_server.broker.replication.in_sync_changes import Brokers, wanted
 
 _log = structlog.get_logger()
 _PROPOSALS_MAX = 1_000
-# Nothing of the request was done; after any other error that is not known.
+# After these errors, the request had no effect. After any other error, its outcome is unknown.
 _DEFINITE = frozenset({Reason.INVALID_REQUEST, Reason.STALE_NODE_EPOCH, Reason.UNSUPPORTED})
-# The partition is at a newer epoch, or the controller at an older one: an earlier
-# try of this call may have taken effect, and its answer been lost (invariant 8).
+# These errors mean that the partition has a newer epoch, or that the controller is outdated. An
+# earlier attempt may then have succeeded and lost its response (invariant 8, the maximal ISR).
 _UNDECIDED = frozenset(
     {Reason.FENCED_LEADER_EPOCH, "INVALID_UPDATE_VERSION", Reason.NOT_CONTROLLER}
 )
@@ -39,27 +41,28 @@ class _Proposal(NamedTuple):
 
 
 class InSyncKeeper:
-    """See the module's docstring. Everything runs on the event loop."""
+    """Checks the followers' progress and proposes ISR changes. It runs on the event loop."""
 
     def __init__(self, replicas: Replicas) -> None:
         self._replicas = replicas
         self._context = replicas.context
         self._config = replicas.context.config
-        # Led partitions to look at, in the order in which they came up.
+        # The led partitions that are due for a check, oldest first.
         self._due: dict[Replica, None] = {}
-        # Partitions whose last proposal was no success: not before this time, monotonic.
+        # For each partition that is backing off, the monotonic time at which it may propose again.
         self._held_until_ms: dict[Replica, int] = {}
         self._wake = asyncio.Event()
         self._look_at_all = True
-        # In-sync sets as last seen in the image.
+        # Each partition's ISR in the last image.
         self._known: dict[_Key, frozenset[int]] = {}
         self._brokers_of: tuple[Image | None, Brokers] = (None, Brokers({}))
 
-    # News
+    # Notifications
 
     def candidate_reported(self, replica: Replica) -> None:
-        """See ``CandidateWatch``: the high watermark waits for one that joins from now on, and it
-        is asked into the set, or out of it, as soon as it may be."""
+        """Check a partition after a follower's report (implements ``CandidateWatch``). If the
+        follower is about to join the ISR, the high watermark waits for it from now on. Its addition
+        or removal is proposed as soon as possible."""
         state = replica.state
         if not state.leading:
             return
@@ -69,7 +72,8 @@ class InSyncKeeper:
             self._wake.set()
 
     def image_changed(self, delta: Delta) -> None:
-        """Count what changed, and look who may join now. A subscriber of the cluster."""
+        """Count ISR shrinks and expansions, and check all partitions again if a node has changed.
+        The cluster calls this for every new image."""
         for key in delta.changed_partitions:
             self._count(key, delta.image)
         for topic in delta.removed_topics:
@@ -91,10 +95,10 @@ class InSyncKeeper:
             self._context.counters.isr_shrinks += bool(before - members)
             self._context.counters.isr_expands += bool(members - before)
 
-    # Looking
+    # Checking the followers
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Check the followers and send proposals until the task is cancelled."""
         loop = asyncio.get_running_loop()
         interval_s = self._config.in_sync_check_ms / 1000
         next_look_s = loop.time()
@@ -112,7 +116,7 @@ class InSyncKeeper:
                 await self._propose(batch)
 
     def look_at_all(self) -> None:
-        """Note who lags and who has caught up, everywhere."""
+        """Update the lag of the followers of every partition that this broker leads."""
         now_ms = self._context.clock.monotonic_ms()
         self._held_until_ms = {
             replica: until_ms
@@ -134,7 +138,7 @@ class InSyncKeeper:
         )
 
     def _brokers(self) -> Brokers:
-        """By the newest image."""
+        """Return the state of the brokers in the newest image."""
         image, brokers = self._brokers_of
         newest = self._context.cluster.image
         if image is not newest:
@@ -142,10 +146,11 @@ class InSyncKeeper:
             self._brokers_of = (newest, brokers)
         return brokers
 
-    # Asking
+    # Proposing changes
 
     def _collect(self) -> list[_Proposal]:
-        """Proposals for what is due; those held back for a while come up at the next look."""
+        """Return proposals for the due partitions. Partitions that are backing off are skipped
+        until the next check."""
         now_ms = self._context.clock.monotonic_ms()
         brokers = self._brokers()
         batch: list[_Proposal] = []
@@ -196,7 +201,7 @@ class InSyncKeeper:
                 self._failed(proposal, definite=answer.reason not in _UNDECIDED)
             else:
                 _log.info("in-sync replicas changed", **place, replica_ids=sorted(proposal.members))
-                self._hold(proposal)  # should an earlier one be in doubt still
+                self._hold(proposal)  # an earlier proposal may still be in doubt
 
     def _encode(self, proposal: _Proposal) -> pb.InSyncProposal:
         state = proposal.replica.state
@@ -226,7 +231,7 @@ class InSyncKeeper:
         self._hold(proposal)
 
     def _hold(self, proposal: _Proposal) -> None:
-        """Do not ask for a while, unless the image has passed the proposal meanwhile."""
+        """Back off before the next proposal, unless the partition epoch has already changed."""
         if proposal.replica.state.in_sync.partition_epoch == proposal.partition_epoch:
             now_ms = self._context.clock.monotonic_ms()
             self._held_until_ms[proposal.replica] = now_ms + self._config.in_sync_retry_ms

@@ -16,7 +16,7 @@ _log = structlog.get_logger()
 
 @dataclass(frozen=True, slots=True)
 class Hello:
-    """Who opens a lane; see the proto."""
+    """Identifies the follower and the session that open a lane (``ReplicationHello``)."""
 
     cluster_id: str
     follower_id: int
@@ -27,7 +27,7 @@ class Hello:
 
 
 class Leader:
-    """The sessions of this broker's followers, at most one each. On the event loop."""
+    """Holds at most one session for each follower. It runs on the event loop."""
 
     def __init__(self, replicas: Replicas, cluster_id: str, watch: CandidateWatch) -> None:
         self._replicas = replicas
@@ -39,20 +39,21 @@ class Leader:
         self._added_copies = AddedCopies()
 
     def led(self, key: tuple[bytes, int]) -> None:
-        """This broker leads a partition from now on, or still does in a newer image."""
+        """Notify the sessions that this broker has become a partition's leader, or is still its
+        leader after a change to the partition."""
         for session in self.sessions.values():
             session.led(key)
 
     @property
     def node_epoch(self) -> int:
-        """This broker's registration."""
+        """This broker's current node epoch."""
         return self._context.cluster.node_epoch
 
     def open(self, hello: Hello) -> FollowerSession:
-        """Add a lane to the follower's session, or begin a new one in place of an older (13).
+        """Add a lane to the follower's session. A new session id replaces the older session.
 
-        Raises ServiceError CLUSTER_MISMATCH, INVALID_REQUEST, STALE_NODE_EPOCH,
-        NODE_SHUTTING_DOWN, and UNAVAILABLE while the image here does not hold the follower's
+        Raises ServiceError CLUSTER_MISMATCH, INVALID_REQUEST, STALE_NODE_EPOCH or
+        NODE_SHUTTING_DOWN, or UNAVAILABLE if this broker's image does not contain the follower's
         registration yet.
         """
         if self._stopping:
@@ -111,15 +112,15 @@ class Leader:
             )
 
     def close(self, session: FollowerSession, reason: ServiceError) -> None:
-        """One lane of a session ended, so all of it does."""
+        """Close a whole session, for example because one of its lanes has closed."""
         if self.sessions.get(session.follower_id) is session:
             del self.sessions[session.follower_id]
             _log.info("follower disconnected", follower_id=session.follower_id, reason=str(reason))
         session.end(reason)
 
     def image_changed(self, delta: Delta) -> None:
-        """End the sessions of registrations that are over (KIP-903). A subscriber of the
-        cluster."""
+        """Close the sessions of followers whose node epoch is no longer current (KIP-903). The
+        cluster calls this for every new image."""
         for session in list(self.sessions.values()):
             node = delta.image.node(session.follower_id)
             if node is None or node.epoch != session.node_epoch:
@@ -129,7 +130,7 @@ class Leader:
                 self.close(session, reason)
 
     def stop(self) -> None:
-        """End all sessions, and refuse new ones."""
+        """Close all sessions, and reject new ones."""
         self._stopping = True
         for session in list(self.sessions.values()):
             self.close(session, ServiceError(Reason.NODE_SHUTTING_DOWN, "the broker is stopping"))

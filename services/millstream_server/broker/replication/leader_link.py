@@ -1,4 +1,4 @@
-"""The session with one leader: two streams, opened again for as long as it leads something."""
+"""A follower's connection to one leader. It reconnects while any partition follows that leader."""
 
 import asyncio
 from collections.abc import Callable
@@ -22,14 +22,15 @@ _log = structlog.get_logger()
 _LANES = (pb.REPLICATION_LANE_TAIL, pb.REPLICATION_LANE_CATCH_UP)
 _RETRY_FIRST_S = 0.02
 _RETRY_MAX_S = 1.0
-# Positions in one message: it stays far below the limit of a message.
+# The most positions per message, which keeps a message far below the size limit.
 _POSITIONS_MAX = 2_000
 
 Connect = Callable[[int], "pb_grpc.ReplicationServiceAsyncStub"]
 
 
 class LeaderLink:
-    """See the module's docstring. Everything runs on the event loop; a ``LeaderSession``."""
+    """Runs the two streams of a replication session, and implements ``LeaderSession``. All methods
+    run on the event loop."""
 
     def __init__(
         self,
@@ -39,7 +40,7 @@ class LeaderLink:
         connect: Connect,
         random: Random,
     ) -> None:
-        """``connect`` gives the stub of a node, or raises ServiceError while it has no address."""
+        """``connect`` returns a node's stub, or raises ServiceError if its address is unknown."""
         self.leader_id = leader_id
         self._context = context
         self._cluster_id = cluster_id
@@ -51,21 +52,22 @@ class LeaderLink:
         # Partitions with something to report, oldest first.
         self._dirty: dict[FollowedPartition, None] = {}
         self._left: list[pb.FollowerPosition] = []
-        # Of the present session; what is written later than it lasts gives back to its own.
+        # The lanes of the current session. A write that finishes after its session has ended
+        # returns its credit to that session's lane, not to these.
         self._lanes = self._new_lanes()
-        # Node epoch that the session was opened under.
+        # This broker's node epoch when the session was opened.
         self._node_epoch = 0
         self._task: asyncio.Task[None] | None = None
 
     @property
     def idle(self) -> bool:
-        """True if nothing is followed here."""
+        """True if no partition is replicated from this leader."""
         return not self._followed
 
     # Partitions
 
     def follow(self, followed: FollowedPartition) -> None:
-        """Copy a partition; takes the place of an earlier leader epoch's copying."""
+        """Replicate a partition. This replaces its replication in an earlier leader epoch."""
         self._followed[followed.key] = followed
         if self._task is None:
             self._task = asyncio.create_task(self._run(), name=f"follow-node-{self.leader_id}")
@@ -73,7 +75,7 @@ class LeaderLink:
             followed.attach(self)
 
     def leave(self, followed: FollowedPartition) -> None:
-        """Stop copying a partition."""
+        """Stop replicating a partition."""
         if self._followed.get(followed.key) is not followed:
             return
         del self._followed[followed.key]
@@ -92,7 +94,7 @@ class LeaderLink:
         followed.detach()
 
     def check_node_epoch(self) -> None:
-        """Begin a new session if this broker registered again (invariant 13)."""
+        """Open a new session if this broker has registered again, with a new node epoch."""
         if self._connected and self._node_epoch != self._context.cluster.node_epoch:
             self._restart()
 
@@ -103,7 +105,7 @@ class LeaderLink:
         self._task = asyncio.create_task(self._run(), name=f"follow-node-{self.leader_id}")
 
     async def close(self) -> None:
-        """End the session."""
+        """Close the session."""
         task, self._task = self._task, None
         self._disconnect()
         if task is not None:
@@ -113,12 +115,12 @@ class LeaderLink:
     # Session
 
     def next_round(self) -> int:
-        """See ``LeaderSession``."""
+        """Return a round number that is unique within the session."""
         self._rounds += 1
         return self._rounds
 
     def report_soon(self, followed: FollowedPartition) -> None:
-        """See ``LeaderSession``."""
+        """Include the partition's position in the next message to the leader."""
         self._dirty[followed] = None
         self._lanes[pb.REPLICATION_LANE_TAIL].wake.set()
 
@@ -141,7 +143,7 @@ class LeaderLink:
                 reason = "the leader closed the session"
             except (grpc.aio.AioRpcError, ServiceError) as error:
                 reason = str(error if isinstance(error, ServiceError) else error_of(error))
-            except Exception as error:  # noqa: BLE001 - one bad answer must not end all copying
+            except Exception as error:  # noqa: BLE001 - a bad response must not stop replication
                 _log.exception("copying from a leader failed", leader_id=self.leader_id)
                 reason = type(error).__name__
             if self._connected:
@@ -161,7 +163,8 @@ class LeaderLink:
             followed.detach()
 
     async def _hold_session(self) -> None:
-        """Keep both streams until one ends. Raises what ended it."""
+        """Open both streams and run them until one of them closes. Raises the error that closed
+        it."""
         stub = self._connect(self.leader_id)
         self._node_epoch = self._context.cluster.node_epoch
         session_id = self._random.getrandbits(63)
@@ -248,7 +251,7 @@ class LeaderLink:
 
 
 async def _write_to(call: Any, request: pb.ReplicateRequest) -> bool:
-    """False if the call is over already: reading it raises the reason."""
+    """Send a request. Return False if the call has ended; reading from it then raises the error."""
     try:
         await call.write(request)
     except asyncio.InvalidStateError:

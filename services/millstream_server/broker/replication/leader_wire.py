@@ -1,4 +1,4 @@
-"""A `ReplicateResponse` put together from file bytes, without parsing them (docs/storage.md)::
+"""Builds a `ReplicateResponse` from segment bytes without parsing them (docs/storage.md)::
 
 ReplicateResponse   entry…
 entry               0x12  varint length  header  [0x7a  varint length  frames]
@@ -15,7 +15,7 @@ from millstream_server.storage.model.epochs import EpochEnd
 
 _ENTRY_TAG = b"\x12"
 _FRAMES_TAG = b"\x7a"
-# Room that an entry takes at most beside its frames, so that a message stays near its size.
+# An upper bound for an entry's size without its frames. It keeps a message near its size limit.
 ENTRY_BYTES = 96
 
 Key = tuple[bytes, int]
@@ -28,7 +28,7 @@ def progress_entry(
     log_start_offset: int,
     producers: bytes = b"",
 ) -> tuple[bytes, ...]:
-    """High watermark and log start without records."""
+    """Encode an entry with the high watermark and the log start offset, but without records."""
     return _entry(
         pb.ReplicatedPartition(
             topic_id=key[0],
@@ -52,7 +52,7 @@ def push_entry(
     log_start_offset: int,
     producers: bytes = b"",
 ) -> tuple[bytes, ...]:
-    """Records from ``transfer.next_offset`` on."""
+    """Encode an entry with the records that start at ``transfer.next_offset``."""
     header = pb.ReplicatedPartition(
         topic_id=key[0],
         partition=key[1],
@@ -77,7 +77,7 @@ def divergence_entry(
     high_watermark: int,
     log_start_offset: int,
 ) -> tuple[bytes, ...]:
-    """Where the follower's log parts from this one."""
+    """Encode an entry that says where the follower's log diverges from the leader's."""
     return _entry(
         pb.ReplicatedPartition(
             topic_id=key[0],
@@ -94,7 +94,7 @@ def divergence_entry(
 def error_entry(
     key: Key, round_number: int, leader_epoch: int, refusal: ServiceError, log_start_offset: int
 ) -> tuple[bytes, ...]:
-    """Why nothing is pushed."""
+    """Encode an entry with the error that prevents the partition from being replicated."""
     return _entry(
         pb.ReplicatedPartition(
             topic_id=key[0],
@@ -109,7 +109,7 @@ def error_entry(
 
 
 def welcome_message(leader_node_epoch: int) -> bytes:
-    """The first message of each lane."""
+    """Encode the leader's first message on a lane."""
     encoded: bytes = pb.ReplicateResponse(
         welcome=pb.ReplicationWelcome(leader_node_epoch=leader_node_epoch)
     ).SerializeToString()
@@ -117,7 +117,7 @@ def welcome_message(leader_node_epoch: int) -> bytes:
 
 
 def join_entries(entries: Sequence[tuple[bytes, ...]]) -> bytes:
-    """The serialised `ReplicateResponse` that holds the entries."""
+    """Return the serialised `ReplicateResponse` that contains the entries."""
     return b"".join([piece for entry in entries for piece in entry])
 
 

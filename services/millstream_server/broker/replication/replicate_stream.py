@@ -1,5 +1,4 @@
-"""One `Replicate` stream, a lane of a follower's session: reads into the session and writes its
-messages. At most one message is on its way to gRPC at any time."""
+"""Serves one `Replicate` stream, which is one lane of a follower's session."""
 
 import asyncio
 import contextlib
@@ -17,12 +16,14 @@ from millstream_server.runtime.rpc.callers import Callers
 
 _Context = grpc.aio.ServicerContext[Any, Any]
 _HELLO_TIMEOUT_S = 5.0
-# Answers that need no credit and that the follower has not taken: beyond it, it is not read.
+# The leader stops reading from a follower while this many errors and divergences are waiting to be
+# sent to it. Credit does not limit these entries.
 _BACKLOG_MAX = 10_000
 
 
 class ReplicateStream:
-    """See the module's docstring."""
+    """Passes the follower's requests to its session, and writes the session's messages. At most one
+    write to gRPC is in progress at any time."""
 
     def __init__(self, leader: Leader, callers: Callers) -> None:
         self._leader = leader
@@ -67,7 +68,7 @@ class ReplicateStream:
                 if session.ended is not None:
                     raise session.ended
                 if reading.done():
-                    reading.result()  # raises what ended the reading
+                    reading.result()  # raises the error that stopped the reader, if any
                     return
                 message = session.next_message(lane)
                 if message is not None:

@@ -1,9 +1,10 @@
-"""What a leader pushes of one partition to one follower: whether it may begin, and how far it is.
+"""A transfer is the leader's state for pushing one partition to one follower.
 
-Pure. A transfer begins where the follower's log ends, if both logs agree up to there; it ends with
-the leader epoch, the session, or an error. Within it offsets only grow::
+This module does no I/O. A transfer starts at the follower's log end offset, if both logs match up
+to that offset. It ends with the leader epoch, with the session, or with an error. Within a
+transfer, offsets only increase::
 
-    reported_end ≤ next_offset ≤ the leader's written end
+    reported_end ≤ next_offset ≤ the leader's written end offset
 """
 
 import enum
@@ -14,44 +15,47 @@ from millstream_server.storage.model.epochs import EpochEnd, EpochHistory
 
 
 class Lane(enum.IntEnum):
-    """Which stream of a session; the numbers are those of the wire."""
+    """One of the two streams of a session. The values match ``ReplicationLane`` in the proto."""
 
     TAIL = 1
     CATCH_UP = 2
 
 
 class LaneBounds(NamedTuple):
-    """A transfer that is further behind than ``enter`` goes on the lane for catching up, and leaves
-    it again when less than ``leave`` is missing. Bytes."""
+    """A transfer moves to the catch-up lane when it is more than ``enter`` bytes behind, and
+    returns to the tail lane when it is at most ``leave`` bytes behind."""
 
     enter: int
     leave: int
 
 
 class LeaderLog(NamedTuple):
-    """The leader's log as the beginning of a transfer sees it."""
+    """The state of the leader's log that is needed to start a transfer."""
 
     epochs: EpochHistory
     start_offset: int
-    # What may be pushed.
+    # Records below this offset may be pushed.
     end_offset: int
 
 
 def divergence_of(
     last_epoch: int | None, end_offset: int, log: LeaderLog, *, complete: bool = False
 ) -> EpochEnd | None:
-    """Where a follower's log, which ends at ``end_offset`` and whose newest epoch is
-    ``last_epoch``, parts from the leader's (invariant 14); None if it does not. ``complete``: the
-    follower is known to hold everything committed, and so what was deleted here up to its end.
-    Raises BeginElsewhere if that cannot be known, because what the follower has was deleted
-    here."""
+    """Return where a follower's log diverges from the leader's, or None if it does not.
+
+    The follower's log ends at ``end_offset``, and its latest leader epoch is ``last_epoch``
+    (invariant 14, divergence). ``complete`` means that the follower is known to have all committed
+    records, so its log matches the records that the leader has deleted. Raises BeginElsewhere if
+    the logs cannot be compared, because the leader has deleted all records that the follower has.
+    """
     if last_epoch is None:
-        # An empty log; one that begins beyond this one's end has nothing to do with it.
+        # The follower's log is empty. It diverges only if it starts after the leader's log end.
         return EpochEnd(0, log.end_offset) if end_offset > log.end_offset else None
     found = log.epochs.end_of(last_epoch, log.end_offset)
     if found is None:
-        # All epochs known here are newer: the logs can meet only where this one begins. What the
-        # follower has below may differ from what stood there, down to where the batches begin.
+        # All of the leader's epochs are newer, so the logs can meet only at the leader's log start
+        # offset. Below that offset, the follower's records and even its batch boundaries may differ
+        # from those that the leader deleted.
         if end_offset > log.start_offset:
             return EpochEnd(last_epoch, log.start_offset)
         if end_offset and not (complete and end_offset == log.start_offset):
@@ -63,9 +67,12 @@ def divergence_of(
 
 
 class BeginElsewhere(ServiceError):
-    """The follower's end is no place to push from: records are missing there, it lies within a
-    batch, or it is not known whether the logs agree up to there. ``offset`` is where an empty log
-    may begin, at a batch of which only the last records may be left."""
+    """The leader cannot push from the follower's log end offset.
+
+    Either the leader has no records at that offset, or the offset is inside a batch, or the logs
+    cannot be compared up to it. ``offset`` is where the follower can restart with an empty log. It
+    is the start of a batch, whose first records may already have been deleted.
+    """
 
     def __init__(self, end_offset: int, offset: int) -> None:
         super().__init__(
@@ -77,7 +84,7 @@ class BeginElsewhere(ServiceError):
 
 
 class Transfer:
-    """See the module's docstring."""
+    """Tracks how far one partition has been pushed to one follower, and on which lane."""
 
     __slots__ = (
         "lane",
@@ -94,14 +101,14 @@ class Transfer:
         self.round = round_number
         self.leader_epoch = leader_epoch
         self.lane = Lane.TAIL
-        # What to push next.
+        # The offset of the next record to push.
         self.next_offset = end_offset
         self.reported_end = end_offset
         self.reported_synced_end = synced_end_offset
 
     def choose_lane(self, behind_bytes: int, bounds: LaneBounds) -> Lane | None:
-        """The lane for the next push; None while pushes on the other lane are under way, which
-        this one could overtake."""
+        """Return the lane for the next push. Return None if the transfer must change lanes while
+        earlier pushes are still in flight, because the next push could overtake them."""
         on_tail = self.lane is Lane.TAIL
         wanted = (
             Lane.CATCH_UP
@@ -115,7 +122,7 @@ class Transfer:
         return wanted
 
     def pushed(self, next_offset: int) -> None:
-        """Everything below an offset is on its way."""
+        """Record that all records below ``next_offset`` have been sent."""
         if next_offset <= self.next_offset:
             raise ValueError(
                 f"a push must end after offset {self.next_offset}, not at {next_offset}"
@@ -123,8 +130,8 @@ class Transfer:
         self.next_offset = next_offset
 
     def reported(self, end_offset: int, synced_end_offset: int) -> None:
-        """The follower has it up to here. Raises ServiceError INVALID_REQUEST for what cannot
-        be."""
+        """Record the follower's written and synced end offsets. Raises ServiceError INVALID_REQUEST
+        if they are impossible."""
         if not self.reported_end <= end_offset <= self.next_offset:
             raise ServiceError(
                 Reason.INVALID_REQUEST,
