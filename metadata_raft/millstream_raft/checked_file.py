@@ -6,7 +6,8 @@
                     '---------------- covered by the crc ---------'   plus content
 
 A file is written under a temporary name, synced and renamed, and then its directory is synced
-(invariant 35). So after a crash it is the old file or the new one, never a mixture.
+(invariant 35, checkpoints). After a crash, the file therefore has either its old or its new
+content, never a mixture.
 """
 
 import os.path
@@ -30,8 +31,8 @@ def encode_checked(magic: bytes, content: bytes) -> bytes:
 
 
 def decode_checked(magic: bytes, data: bytes, name: str) -> bytes:
-    """Decode a file and return its content. Raises DirectoryDamaged or NewerFormat, which name the
-    file ``name``."""
+    """Decode a file and return its content. Raises DirectoryDamaged or NewerFormat, with ``name``
+    as the file name in the message."""
     if len(data) < _HEADER.size:
         raise DirectoryDamaged(f"{name} is truncated: it has only {len(data)} bytes")
     found, version, length, crc = _HEADER.unpack_from(data)
@@ -51,7 +52,8 @@ def decode_checked(magic: bytes, data: bytes, name: str) -> bytes:
 
 
 def replace_file(files: Files, path: str, pieces: list[bytes]) -> None:
-    """Replace the content of a file in one step. Durable on return. May raise OSError."""
+    """Replace the content of a file atomically. The change is durable on return. May raise
+    OSError."""
     temporary = path + TEMPORARY_SUFFIX
     file = files.open(temporary, create=True)
     try:
@@ -65,8 +67,8 @@ def replace_file(files: Files, path: str, pieces: list[bytes]) -> None:
 
 
 def read_from_disk(files: Files, path: str) -> bytes:
-    """Read a file from the disk, not from the page cache: after a crash the two may differ
-    (invariant 34). May raise OSError."""
+    """Read a file from the disk instead of the page cache, because the two may differ after a crash
+    (invariant 34, recovery). May raise OSError."""
     file = files.open(path)
     try:
         file.sync()

@@ -1,8 +1,9 @@
-"""The folder of a metadata node: created once by ``format_node``, checked at every start.
+"""The folder of a metadata node: created once by ``format_node``, and checked at every start.
 
 A node never creates its folder by itself. An empty folder may mean that the disk was lost, and a
-voter that lost what it acknowledged can elect a leader that lacks committed entries (invariant 37).
-If other voters already have a log, ``late_voter`` tells a new voter from a lost disk.
+voter that lost acknowledged entries can elect a leader that lacks committed entries (invariant 37,
+empty folders). If other voters already have a log, ``late_voter`` distinguishes a new voter from
+one that lost its disk.
 """
 
 import os.path
@@ -49,7 +50,7 @@ class RaftIdentity:
 
 @dataclass(frozen=True, slots=True)
 class PeerLog:
-    """What another voter reports about its log; see ``format_node``."""
+    """Another voter's report about its log, which ``format_node`` checks."""
 
     node_id: int
     cluster_id: str
@@ -64,9 +65,10 @@ def format_node(
     files: Files,
     peer_logs: Sequence[PeerLog] = (),
 ) -> None:
-    """Create the folder of a new cluster's voter, with an empty log. ``peer_logs`` are the answers
-    of the other voters that could be reached. Durable on return; after a crash before that, the
-    folder can be formatted again. Raises AlreadyFormatted, PeerHasLog, ValueError or OSError."""
+    """Create the folder of a new cluster's voter, with an empty log. ``peer_logs`` are the
+    responses of the other voters that could be reached. The folder is durable on return; after a
+    crash before that, it can be formatted again. Raises AlreadyFormatted, PeerHasLog, ValueError or
+    OSError."""
     for peer in peer_logs:
         if peer.last_index > FIRST_ENTRY.index:
             raise PeerHasLog(
@@ -86,8 +88,8 @@ def format_late_voter(
     point: RecoveryPoint,
 ) -> None:
     """Create the folder of a voter that starts for the first time when the others already have a
-    log. Like one with a replaced disk, it does not vote at first; see ``late_voter``. Durable on
-    return. Raises AlreadyFormatted, ValueError or OSError."""
+    log. Like a voter with a replaced disk, it is non-voting at first; see ``late_voter``. The
+    folder is durable on return. Raises AlreadyFormatted, ValueError or OSError."""
     identity = RaftIdentity(cluster_id, node_id, frozenset(voters))
     _make_folder(path, identity, replace(_silent(point), unseen=_others(identity)), files)
 
@@ -100,14 +102,14 @@ def format_replacement(
     files: Files,
     point: RecoveryPoint,
 ) -> None:
-    """Create the folder of a voter that lost its disk. It has an empty log, and the promise not to
-    vote until the log has everything that the voter may have acknowledged; see ``disk_recovery``.
-    Durable on return. Raises AlreadyFormatted, ValueError or OSError."""
+    """Create the folder of a voter that lost its disk. The log is empty, and the voter is
+    non-voting until the log has every entry that it may have acknowledged; see ``disk_recovery``.
+    The folder is durable on return. Raises AlreadyFormatted, ValueError or OSError."""
     _make_folder(path, RaftIdentity(cluster_id, node_id, frozenset(voters)), _silent(point), files)
 
 
 def _silent(point: RecoveryPoint) -> Promises:
-    # It may have voted for the leader of this term, so it must not vote for another node.
+    # The node may have voted for the leader of this term, so it must not vote for another node.
     return Promises(
         point.term,
         voted_for=point.leader_id,

@@ -6,10 +6,10 @@ RaftDirectoryError
 ├── PeerHasLog        ``format`` while another voter already has a log
 ├── ForeignDirectory  belongs to another cluster, node or set of voters
 ├── NewerFormat       written by a later version of Millstream
-└── DirectoryDamaged  a file lacks something that was durably written to it
+└── DirectoryDamaged  durably written data is missing or corrupt
 """
 
-#: What to do about a voter's disk that is lost or damaged.
+#: The advice for an operator when a voter's disk is lost or corrupt.
 REPLACE_DISK = (
     "run 'millstream format --replace-lost-disk' on an empty folder while all other metadata nodes "
     "are up (docs/troubleshooting.md)"
@@ -22,7 +22,7 @@ class RaftDirectoryError(Exception):
 
 class NotFormatted(RaftDirectoryError):
     """The folder is empty. The node may have lost its disk, and could then vote for a leader that
-    lacks what the node had acknowledged (invariant 37)."""
+    lacks entries which the node had acknowledged (invariant 37, empty folders)."""
 
 
 class AlreadyFormatted(RaftDirectoryError):
@@ -30,8 +30,8 @@ class AlreadyFormatted(RaftDirectoryError):
 
 
 class PeerHasLog(RaftDirectoryError):
-    """Another voter of this cluster already has a log. So this is not a new cluster, and this node
-    may have lost its disk (invariant 37)."""
+    """Another voter of this cluster already has a log. The cluster is therefore not new, and this
+    node may have lost its disk (invariant 37, empty folders)."""
 
 
 class ForeignDirectory(RaftDirectoryError):
@@ -43,7 +43,7 @@ class NewerFormat(RaftDirectoryError):
 
 
 class DirectoryDamaged(RaftDirectoryError):
-    """Something that was durably written is missing or changed."""
+    """Data that was durably written is missing or corrupt."""
 
     def __str__(self) -> str:
         return (

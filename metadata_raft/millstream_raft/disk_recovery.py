@@ -1,27 +1,28 @@
-"""Decides when a voter that lost its disk may come back, and what it must promise then.
+"""Decides when a voter that lost its disk may rejoin the quorum, and in which state.
 
-A voter that lost everything is dangerous in two ways. It may vote a second time in the same term,
-so that two leaders are elected. And its acknowledgements still count as stored copies, so together
-with a voter that lags it may elect a leader that lacks committed entries. One check and one promise
-prevent both.
+A voter that lost all its data is dangerous in two ways. It may vote a second time in the same term,
+so that two leaders are elected. And the entries that it acknowledged still count as stored, so
+together with a lagging voter it may elect a leader that lacks committed entries. A check and a
+non-voting period prevent both.
 
-**The check.** ``LostDisk`` makes it while the lost voter is down and **all other voters** answer.
-They must follow the same leader in the same term. After this was found, the end of the leader's log
-is noted, and all of them must have committed up to that index. Only voters from which none of them
-ever received a message may be missing, because these have not run yet. An entry that is committed
-before the check prevents harm by those voters; see ``late_voter``.
+**The check.** ``LostDisk`` runs it while the lost voter is down and **all other voters** respond.
+They must follow the same leader in the same term. Once they do, the check notes the last index of
+the leader's log, and all of them must have committed up to that index. A voter may be missing only
+if none of the others has ever received a message from it, which means that it has not run yet. An
+entry that is committed before the check makes such voters harmless; see ``late_voter``.
 
-- No other voter was ever in a higher term. So the lost voter never voted for another node in a
-  higher term, and never acknowledged entries of one. If it was a candidate in a higher term itself,
-  it got no vote: a voter that had given one would be in that term.
-- Every committed entry that it acknowledged is in the leader's log (Raft, leader completeness).
-  So the entry is below the noted index, and on the disks of all others. Any of them that leads
-  later has it.
+- No other voter was ever in a higher term. The lost voter therefore never voted for another node in
+  a higher term, and never acknowledged entries of a higher term. If it was itself a candidate in a
+  higher term, it received no vote, since a voter that had granted one would be in that term.
+- Every committed entry that it acknowledged is in the leader's log (Raft's leader completeness).
+  The entry is therefore at or below the noted index, and on the disks of all other voters. Any of
+  them that becomes the leader has the entry.
 
-**The promise.** The voter starts in that term, with its vote given to that leader. It neither votes
-nor stands for election until its own log is committed up to the noted index; see ``non_voting``. So
-its vote does no harm even if one of the others lacks something that it reported. Until then it
-still stores and acknowledges entries, and these acknowledgements count, because they are true.
+**The non-voting period.** The voter starts in the current term, with its vote given to the current
+leader. It neither votes nor stands for election until its own log is committed up to the noted
+index; see ``non_voting``. Its vote is therefore harmless even if another voter lacks entries that
+it reported. During this period it still stores and acknowledges entries, and these acknowledgements
+count, because they are true.
 """
 
 from collections.abc import Mapping
@@ -37,7 +38,7 @@ class VoterReport:
     """The state that another voter reports at one moment."""
 
     cluster_id: str
-    #: None while it knows no leader that can serve.
+    #: None while the voter knows no leader that is ready to serve.
     leader_id: int | None
     term: int
     commit_index: int
@@ -56,7 +57,8 @@ class RecoveryPoint:
     term: int
     #: The voter does not vote until its log is committed up to this index.
     index: int
-    #: Voters that have not run yet, as far as the others know. The lost disk knew no more.
+    #: The voters that have not run yet, as far as the other voters know. The lost disk cannot have
+    #: held a record of them either.
     unseen: frozenset[int] = frozenset()
 
 
@@ -71,9 +73,9 @@ class LostDisk:
         self._goal: RecoveryPoint | None = None
 
     def take(self, reports: Mapping[int, VoterReport]) -> RecoveryPoint:
-        """The state to start in. Before each call, an entry must be committed after the last call,
-        and all reports must be requested after that. Raises NotRecoverable; a call with later
-        reports may succeed."""
+        """Return the state in which the voter starts. Before each call, the caller must commit a
+        new entry and then request all reports. Raises NotRecoverable; a call with newer reports may
+        succeed."""
         try:
             leader_id, term = self._agreement(reports)
         except NotRecoverable:
@@ -81,7 +83,7 @@ class LostDisk:
             raise
         goal = self._goal
         if goal is None or (goal.leader_id, goal.term) != (leader_id, term):
-            # Ask again: the end of the leader's log must be read after they agreed.
+            # Ask again, because the end of the leader's log must be read after the voters agreed.
             self._goal = RecoveryPoint(leader_id, term, 0)
             raise NotRecoverable("the other metadata nodes must report a second time")
         if goal.index == 0:
@@ -95,7 +97,7 @@ class LostDisk:
         return replace(goal, unseen=self._others - seen_voters(self._others, reports))
 
     def _agreement(self, reports: Mapping[int, VoterReport]) -> tuple[int, int]:
-        """The leader and the term on which all others agree. Raises NotRecoverable."""
+        """Return the leader and the term on which all other voters agree. Raises NotRecoverable."""
         missing = sorted(seen_voters(self._others, reports) - reports.keys())
         if missing:
             raise NotRecoverable(
@@ -108,8 +110,8 @@ class LostDisk:
 
 
 def seen_voters(others: frozenset[int], reports: Mapping[int, VoterReport]) -> frozenset[int]:
-    """The voters from which any reporting one has ever received a message; all if there are no
-    reports."""
+    """Return the voters from which any reporting voter has ever received a message, or all voters
+    if there are no reports."""
     unseen = [report.unseen for report in reports.values()]
     return others - frozenset.intersection(*unseen) if unseen else others
 

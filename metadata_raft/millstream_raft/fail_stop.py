@@ -1,4 +1,4 @@
-"""Ends the process of a metadata node that can no longer keep its promises to the quorum."""
+"""Exits the process of a metadata node that can no longer take part in the quorum safely."""
 
 import os
 from typing import NoReturn
@@ -7,6 +7,6 @@ EXIT_CODE = 70  # EX_SOFTWARE of sysexits.h: an internal error, not wrong argume
 
 
 def exit_process(reason: str) -> NoReturn:
-    """End the process at once. Nothing else runs, because it might act on wrong state."""
+    """Exit immediately. No cleanup code runs, because it might act on invalid state."""
     os.write(2, f"metadata quorum stopped this process: {reason}\n".encode())
     os._exit(EXIT_CODE)

@@ -1,8 +1,7 @@
-"""What the consensus needs from its environment: clock, files, random numbers, and a way to end the
-process.
+"""The dependencies of the consensus: a clock, files, random numbers, and a way to exit the process.
 
-The protocols are a structural subset of those of the services. So the services' implementations
-work here too, and nothing here imports from the services.
+These protocols are a structural subset of the server's protocols. The server's implementations
+therefore work here too, although this package does not import the server.
 """
 
 from collections.abc import Callable, Sequence
@@ -10,10 +9,11 @@ from typing import NoReturn, Protocol
 
 
 class Clock(Protocol):
-    """Time. Elections and deadlines use only the monotonic clock (invariant 36)."""
+    """A source of time. Elections and deadlines use only the monotonic clock (invariant 36,
+    clocks)."""
 
     def monotonic_ms(self) -> int:
-        """Milliseconds since an arbitrary moment; never goes back."""
+        """Milliseconds since an arbitrary point in time. Never decreases."""
 
 
 class Random(Protocol):
@@ -33,7 +33,7 @@ class File(Protocol):
         """Write all buffers from ``position`` on, one after another."""
 
     def truncate(self, size: int) -> None:
-        """Cut the file to ``size`` bytes."""
+        """Truncate the file to ``size`` bytes."""
 
     def size(self) -> int:
         """Length of the file."""
@@ -65,13 +65,13 @@ class Files(Protocol):
         """Create a directory and its parents; no error if it exists."""
 
     def rename(self, source: str, target: str) -> None:
-        """Rename, replacing an existing file in one step. Durable after ``sync_directory``."""
+        """Rename atomically, replacing an existing file. Durable after ``sync_directory``."""
 
     def sync_directory(self, path: str) -> None:
         """fsync a directory: on return, its entries are on the disk."""
 
 
-#: Ends the process with a reason. Called when the node can no longer keep its promises to the
-#: quorum: after an I/O error on the log (a failed fsync must not be retried, ATC'20), or when the
-#: state machine raised.
+#: Exits the process with a reason. Called when the node can no longer take part in the quorum
+#: safely: after an I/O error on the log (a failed fsync must not be retried, ATC'20), or when the
+#: state machine raised an exception.
 FailStop = Callable[[str], NoReturn]

@@ -37,9 +37,9 @@ class Journal:
         rules: frozenset[Rule] = ALL_RULES,
         mark: JournalMark | None = None,
     ) -> None:
-        """Load the file as invariant 34 demands: sync, drop the cache, then read. ``mark`` is the
-        last synced length stored in the vote file. Raises DirectoryDamaged, NewerFormat or
-        OSError."""
+        """Load the file as invariant 34 (recovery) requires: sync it, drop its cached pages, then
+        read it. ``mark`` is the last synced length stored in the vote file. Raises
+        DirectoryDamaged, NewerFormat or OSError."""
         self._path = os.path.join(directory, FILE_NAME)
         self._files = files
         self._fail_stop = fail_stop
@@ -74,12 +74,13 @@ class Journal:
 
     @property
     def mark(self) -> JournalMark:
-        """How much of the file is synced, and which file this is."""
+        """The synced length of the file, and the values that identify the file."""
         return JournalMark(self.entries[0].index, self._whole_bytes, self._synced_bytes)
 
     def append(self, entry: LogEntry) -> None:
-        """Add an entry, unless the log already has it. An entry of another term at the same index
-        truncates the log from there (Raft §5.3); a repeated message must not (S1)."""
+        """Add an entry, unless the log already has it. An entry with a different term at the same
+        index truncates the log from that index (Raft §5.3). A duplicate message must not truncate
+        it (S1 in ``rules.py``)."""
         offset = entry.index - self.entries[0].index
         if not 0 <= offset <= len(self.entries):
             self._fail_stop(f"entry {entry.index} would leave a gap after entry {self.last_index}")
@@ -95,8 +96,8 @@ class Journal:
         self._unwritten_bytes += len(record)
 
     def truncate_from(self, position: int) -> None:
-        """Called by PySyncObj with every message, to remove the entries from a position of
-        ``entries`` on. Ignored: ``append`` truncates, and only on a conflict (S1)."""
+        """Ignore a request to remove ``entries`` from a position on. PySyncObj makes this request
+        for every message, but only ``append`` truncates, and only on a conflict (S1)."""
         if Rule.TRUNCATE_ONLY_ON_CONFLICT not in self._rules:
             del self.entries[position:]
 
@@ -116,8 +117,8 @@ class Journal:
         self.syncs += 1
 
     def trim_to(self, position: int) -> None:
-        """Drop the entries before a position of ``entries``. A snapshot that covers them must be on
-        the disk."""
+        """Drop the entries before a position in ``entries``. A snapshot that covers them must
+        already be on disk."""
         if position > 0:
             del self.entries[:position]
             self._rewrite()

@@ -1,4 +1,4 @@
-"""Encodes and decodes the journal file, and decides whether damage to it is harmless.
+"""Encodes and decodes the journal file, and distinguishes corruption from a torn write.
 
 ::
 
@@ -12,11 +12,12 @@ is not above that of the record before replaces the entry with this index and al
 conflict, Raft §5.3). So the file only grows, until it is rewritten as a whole.
 
 The *synced length* is how many bytes of the file were known to be on the disk when the header or
-record was written. The largest one separates two kinds of damage (invariant 34):
+record was written. The largest one separates two kinds of invalid data (invariant 34, recovery):
 
-- Below it, acknowledged entries may be lost, and the node must not start.
-- Above it, nothing was acknowledged yet, and the end of the file is cut off. Valid records may
-  follow the damage, because pages are written back in any order.
+- Below it, invalid data is corruption. Acknowledged entries may be lost, so the node must not
+  start.
+- Above it, invalid data is a torn write. Nothing there was acknowledged, so the file is truncated.
+  Valid records may follow the invalid data, because pages are written back in any order.
 
 If the end of the file is missing, the records with the largest synced length are missing too. For
 this case a ``JournalMark`` is stored outside of the file.
@@ -64,11 +65,12 @@ def encode_file(entries: list[LogEntry]) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class JournalMark:
-    """The synced length of a journal file, stored outside of it.
+    """The synced length of a journal file, stored outside of that file.
 
-    ``first_index`` and ``whole_bytes``, the length when the file was last written as a whole, tell
-    which file it is. One of them changes with every rewrite: the new file begins at a later entry,
-    or, after a first snapshot that covers only two entries, it is longer."""
+    ``first_index`` and ``whole_bytes`` (the length when the file was last written as a whole)
+    identify the file. One of them changes with every rewrite: the new file begins at a later entry,
+    or, after a first snapshot that covers only two entries, it is longer.
+    """
 
     first_index: int
     whole_bytes: int
@@ -80,15 +82,16 @@ class JournalContent:
     """The decoded content of a journal file."""
 
     entries: list[LogEntry]
-    #: Length to which the file must be cut; its own length unless the last write was torn.
+    #: The length to which the file must be truncated. It is the current length unless the last
+    #: write was torn.
     valid_bytes: int
     #: Length of the file when it was last written as a whole.
     whole_bytes: int
 
 
 def decode_file(data: bytes, name: str, mark: JournalMark | None = None) -> JournalContent:
-    """Decode a whole file. Raises NewerFormat, and DirectoryDamaged for damage below the largest
-    synced length, which may be the one in ``mark``."""
+    """Decode a whole file. Raises NewerFormat, or DirectoryDamaged if there is invalid data below
+    the largest synced length, which may be the length in ``mark``."""
     whole = synced = _decode_header(data, name)
     entries: list[LogEntry] = []
     position = HEADER_BYTES
@@ -131,7 +134,8 @@ def _decode_header(data: bytes, name: str) -> int:
 
 
 def _record_at(data: bytes, position: int) -> tuple[LogEntry, int, int] | None:
-    """The entry at a position, its synced length and its end; None if there is no valid record."""
+    """Return the entry, the synced length and the end position of the record at a position, or None
+    if there is no valid record."""
     if position + RECORD_OVERHEAD_BYTES > len(data):
         return None
     magic, crc, length, index, term, synced_length = _RECORD.unpack_from(data, position)
@@ -157,7 +161,8 @@ def _place(entries: list[LogEntry], entry: LogEntry, name: str, position: int) -
 
 
 def _synced_length_behind(data: bytes, position: int) -> int:
-    """The largest synced length in the valid records from a position on, after damage."""
+    """Return the largest synced length in the valid records that follow invalid data, searching
+    from ``position``."""
     synced = 0
     while (position := data.find(_RECORD_MAGIC, position)) >= 0:
         record = _record_at(data, position)

@@ -28,7 +28,7 @@ class NodeView:
 
     term: int
     is_leader: bool
-    #: A message of a leader arrived within the smallest election time-out.
+    #: True if a message from a leader arrived within the minimum election timeout.
     leader_active: bool
     last_applied: int
     #: Index of the next entry that this node would send to the sender, if it leads.
@@ -41,11 +41,11 @@ class Arrival:
 
     sender: int
     sender_term: int
-    #: The message for the core; None: the core gets nothing.
+    #: The message for the core, or None if the core receives nothing.
     message: Message | None
     #: Replies to send after the core has processed the message.
     replies: tuple[Message, ...] = ()
-    #: True: later rules do not apply.
+    #: If True, later rules do not apply.
     settled: bool = False
 
     def dropped(self, *replies: Message) -> "Arrival":
@@ -57,8 +57,8 @@ ArrivalRule = Callable[[Arrival, NodeView], Arrival]
 
 
 def learn_newer_term(arrival: Arrival, view: NodeView) -> Arrival:
-    """The core learns newer terms only from requests. So it gets a vote request instead, with a log
-    position that can never win the vote."""
+    """Pass a newer term to the core as a vote request, with a log position that can never win the
+    vote. The core learns newer terms only from requests."""
     if isinstance(arrival.message, AppendReply | TermNotice) and arrival.sender_term > view.term:
         teach = RequestVote(arrival.sender_term, last_log_index=0, last_log_term=-1)
         return replace(arrival, message=teach, settled=True)
@@ -66,20 +66,23 @@ def learn_newer_term(arrival: Arrival, view: NodeView) -> Arrival:
 
 
 def drop_spent_notice(arrival: Arrival, view: NodeView) -> Arrival:
-    """A term notice has no other content, and the core does not know this message. Always on."""
+    """Drop a term notice, which carries nothing but its term and is unknown to the core. This rule
+    cannot be switched off."""
     return arrival.dropped() if isinstance(arrival.message, TermNotice) else arrival
 
 
 def ack_of_this_term(arrival: Arrival, view: NodeView) -> Arrival:
-    """An acknowledgement of an older term may be for entries that were replaced since (S3)."""
+    """Drop an acknowledgement from an older term, because the entries that it refers to may have
+    been replaced since (S3)."""
     if isinstance(arrival.message, AppendReply) and arrival.sender_term != view.term:
         return arrival.dropped()
     return arrival
 
 
 def stale_term_notice(arrival: Arrival, view: NodeView) -> Arrival:
-    """The core does not answer requests of an older term. Without a notice, their sender would
-    believe that it leads until its followers had been silent for ``leader_fallback_ms``."""
+    """Respond to a request from an older term with a term notice. The core ignores such requests,
+    so their sender would consider itself the leader until its followers had been silent for
+    ``leader_fallback_ms``."""
     message = arrival.message
     if (
         isinstance(message, RequestVote | AppendEntries | InstallSnapshot)
@@ -90,16 +93,17 @@ def stale_term_notice(arrival: Arrival, view: NodeView) -> Arrival:
 
 
 def stay_with_leader(arrival: Arrival, view: NodeView) -> Arrival:
-    """A node that gets no messages from the leader asks for votes in ever higher terms. Voters that
-    do get them, and the leader itself, ignore these requests (Raft thesis §4.2.3)."""
+    """Ignore vote requests while this node is the leader or receives messages from one. A node that
+    is cut off from the leader asks for votes in ever higher terms (Raft thesis §4.2.3)."""
     if isinstance(arrival.message, RequestVote) and (view.is_leader or view.leader_active):
         return arrival.dropped()
     return arrival
 
 
 def back_off_only_down(arrival: Arrival, view: NodeView) -> Arrival:
-    """If two refusals are in flight, the older one would move the leader's position forward again
-    (S11). The core still gets the message, because it shows that the follower is alive."""
+    """Prevent a rejection from increasing the leader's next index for a follower. If two rejections
+    are in flight, the older one would do so (S11). The core still receives the message, because it
+    shows that the follower is alive."""
     message = arrival.message
     if isinstance(message, AppendReply) and message.reset and message.next_index > view.next_index:
         return replace(arrival, message=replace(message, reset=False))
@@ -107,9 +111,11 @@ def back_off_only_down(arrival: Arrival, view: NodeView) -> Arrival:
 
 
 def commit_only_verified(arrival: Arrival, view: NodeView) -> Arrival:
-    """The core would commit up to the end of its own log. But this message shows that the log
-    matches the leader's only up to the last entry in it, and a part of a snapshot shows nothing
-    (S2)."""
+    """Limit the commit index of a message to the entries that the message verifies (S2).
+
+    The core would commit up to the end of its own log. But a message shows only that the log
+    matches the leader's up to the last entry in that message, and a snapshot part shows nothing.
+    """
     message = arrival.message
     if isinstance(message, InstallSnapshot):
         return replace(arrival, message=replace(message, commit_index=0))
@@ -121,8 +127,9 @@ def commit_only_verified(arrival: Arrival, view: NodeView) -> Arrival:
 
 
 def ignore_old_snapshot(arrival: Arrival, view: NodeView) -> Arrival:
-    """A snapshot that is not newer than this node's state would take it back in time. Instead the
-    node acknowledges everything that it has applied, which is safe because that is committed."""
+    """Ignore a snapshot that is not newer than this node's state, because it would revert the
+    state. Instead the node acknowledges all entries that it has applied, which is safe because they
+    are committed."""
     message = arrival.message
     if (
         isinstance(message, InstallSnapshot)

@@ -1,9 +1,9 @@
-"""Handles a voter that lost entries it had acknowledged: how its leader notices this, and the time
-in which the voter does not vote.
+"""Handles a voter that lost acknowledged entries: how the leader detects the loss, and the period
+in which the voter is non-voting.
 
-It neither votes nor stands for election until it has all entries again, because it could elect a
-leader that lacks committed ones; ``disk_recovery`` explains why this is enough. Until then it still
-acknowledges the entries that it stores.
+The voter neither votes nor stands for election until it has all entries again, because it could
+elect a leader that lacks committed entries; ``disk_recovery`` explains why this is sufficient.
+During this period it still acknowledges the entries that it stores.
 """
 
 from millstream_raft.directory_errors import REPLACE_DISK
@@ -13,7 +13,7 @@ from millstream_raft.vote import VoteFile
 
 
 def shows_loss(envelope: Envelope, term: int, match_index: int) -> bool:
-    """True if a voter has acknowledged ``match_index`` to this leader, but now refuses entries as
+    """True if a voter has acknowledged ``match_index`` to this leader, but now rejects entries as
     if its log ended before that index. This proves that its disk lost synced entries: replies
     arrive in the order in which they were sent, and within a term a follower never removes entries
     that match the leader's log."""
@@ -27,7 +27,7 @@ def shows_loss(envelope: Envelope, term: int, match_index: int) -> bool:
 
 
 class NonVotingPeriod:
-    """The time in which this node does not vote. It continues after a restart."""
+    """The period in which this node does not vote. It continues after a restart."""
 
     def __init__(self, node_id: int, votes: VoteFile, fail_stop: FailStop) -> None:
         self._node_id = node_id
@@ -36,7 +36,8 @@ class NonVotingPeriod:
 
     @property
     def until(self) -> int:
-        """The log must be committed up to this index before the node votes; 0: it votes."""
+        """The index up to which the log must be committed before the node votes, or 0 if it may
+        vote now."""
         return self._votes.non_voting_until
 
     def lasts(self, commit_index: int) -> bool:
@@ -47,8 +48,9 @@ class NonVotingPeriod:
         return self.until > 0
 
     def begin(self, leader_id: int, leader_last_index: int, last_index: int) -> None:
-        """Start the period, because the leader found that this node lost entries. Stops the process
-        unless the period had begun before, so that the operator learns that the disk lost data."""
+        """Begin the period, because the leader found that this node lost entries. Unless the period
+        had already begun, this stops the process, so that the operator learns that the disk lost
+        data."""
         was_silent = self.until > 0
         self._votes.set_non_voting_until(max(self.until, leader_last_index))
         if not was_silent:

@@ -70,8 +70,8 @@ SERVICE_NAME = wire.DESCRIPTOR.services_by_name["RaftService"].full_name
 
 
 class PySyncObjConsensus:
-    """One voter of the metadata quorum. See ``Consensus``. ``voters`` has the host:port of every
-    voter by node id, also of this one."""
+    """One voter of the metadata quorum. Implements ``Consensus``. ``voters`` maps the node id of
+    every voter, including this one, to its host:port."""
 
     def __init__(
         self,
@@ -91,8 +91,8 @@ class PySyncObjConsensus:
         version: str = "",
         rules: frozenset[Rule] = ALL_RULES,
     ) -> None:
-        """``version`` of Millstream is sent to the other voters. Files and connections are opened
-        by ``start``. Raises ValueError for an invalid configuration."""
+        """``version`` is the Millstream version, which is sent to the other voters. ``start`` opens
+        the files and connections. Raises ValueError for an invalid configuration."""
         self._config = config or RaftConfig()
         self._config.validate()
         if node_id not in voters:
@@ -170,7 +170,8 @@ class PySyncObjConsensus:
 
     @property
     def versions(self) -> Mapping[int, str]:
-        """Version of Millstream on every voter that connected so far; empty if it sent none."""
+        """The Millstream version of every voter that has connected so far. The version is an empty
+        string if the voter did not send one."""
         return {**self._servicer.versions, self._node_id: self._version}
 
     async def start(self) -> None:

@@ -71,7 +71,7 @@ class _PySyncObjNode(syncobj.SyncObj):  # type: ignore[misc]
 
 
 #: Called once with the result of a proposal that was applied, or with None if another leader's
-#: entry replaced it. Never called if the node cannot find out what became of the proposal.
+#: entry replaced it. Never called if the node cannot determine the outcome of the proposal.
 ProposalDone = Callable[[list[bytes] | None], None]
 
 
@@ -113,7 +113,7 @@ class RaftCore:
         self._connected: set[int] = set()
         self._leader_seen_ms: int | None = None
         self._installing = False
-        # The term in which this node gave up the leadership because it stops.
+        # The term in which this node resigned as the leader because it is stopping.
         self._left_term: int | None = None
         self._enter()
         self._node = self._make_node()
@@ -156,7 +156,8 @@ class RaftCore:
     # Called by the driver.
 
     def tick(self) -> None:
-        """Do what is due: elections, heartbeats, commits, applying entries, snapshots."""
+        """Run the work that is due: elections, heartbeats, commits, applying entries and
+        snapshots."""
         self._enter()
         if self._non_voting.lasts(self.commit_index) or self._left_term is not None:
             # Move the election deadline into the future at every tick, so it never passes.
@@ -196,13 +197,13 @@ class RaftCore:
             self._send_message(sender, EntriesLost(self._journal.last_index))
 
     def connected(self, peer: int) -> None:
-        """From now on, messages can be sent to a voter."""
+        """Record that messages can now be sent to a voter."""
         self._enter()
         self._connected.add(peer)
         self._node._SyncObj__transport._onNodeConnected(self._nodes[peer])
 
     def disconnected(self, peer: int) -> None:
-        """From now on, no messages can be sent to a voter."""
+        """Record that messages can no longer be sent to a voter."""
         self._enter()
         self._connected.discard(peer)
         self._node._SyncObj__transport._onNodeDisconnected(self._nodes[peer])
@@ -218,8 +219,8 @@ class RaftCore:
         self._node._applyCommand(bytes([KIND_BATCH]) + content, answered)
 
     def forget_proposals(self) -> None:
-        """Forget the proposals in progress, without an answer. For a node that no longer leads
-        (S9: the library would never remove some of them)."""
+        """Drop the proposals in progress without calling their callbacks. Called when the node has
+        lost the leadership, because the library would never remove some of them (S9)."""
         self._node._SyncObj__commandsWaitingCommit.clear()
 
     def campaign(self) -> None:
@@ -227,7 +228,7 @@ class RaftCore:
         self._node._SyncObj__raftElectionDeadline = 0
 
     def leave(self) -> None:
-        """Give up the leadership, because this node stops."""
+        """Resign as the leader, because this node is stopping."""
         self._enter()
         self._left_term = self.term if self.leads else None
         matches = {peer: self.peer(peer)[1] for peer in self._connected if self.leads}
@@ -252,7 +253,8 @@ class RaftCore:
 
     @property
     def leads_and_is_current(self) -> bool:
-        """True once this leader has applied the first entry of its term, and so all before it."""
+        """True once this leader has applied the first entry of its term, and thus all earlier
+        entries."""
         first_own = self._node._SyncObj__noopIDx
         return self.leads and first_own is not None and self.applied_index >= first_own
 
@@ -279,7 +281,8 @@ class RaftCore:
 
     @property
     def non_voting_until(self) -> int:
-        """The index up to which the log must be committed before this node votes; 0: it votes."""
+        """The index up to which the log must be committed before this node votes, or 0 if it may
+        vote now."""
         return self._non_voting.until
 
     @property
@@ -314,8 +317,9 @@ class RaftCore:
         self._fail_stop(reason)
 
     def _fail_again(self) -> None:
-        """Repeat a fail-stop. The library catches every exception while it loads a snapshot, also
-        that of a fail-stop that raises instead of ending the process, as in tests."""
+        """Repeat a fail-stop that the library has swallowed. In tests, a fail-stop raises an
+        exception instead of exiting, and the library catches every exception while it loads a
+        snapshot."""
         if self._failure is not None:
             self._fail_stop(self._failure)
 
@@ -327,7 +331,7 @@ class RaftCore:
             self.fail(f"entry {index} of the log has a command of unknown kind {command[:1]!r}")
         try:
             return self._apply(index, command[1:])
-        except Exception as error:  # noqa: BLE001 - this copy of the state would differ
+        except Exception as error:  # noqa: BLE001 - this node's state would diverge
             self.fail(f"applying entry {index} raised {error!r}")
 
     def dump(self) -> bytes:
@@ -348,7 +352,7 @@ class RaftCore:
         """Send a message of the library, unless it is of a kind that is not used here."""
         value = from_pysyncobj(message)
         if self._left_term == self.term and isinstance(value, AppendEntries | InstallSnapshot):
-            return False  # it would keep the others from voting
+            return False  # it would prevent the other voters from voting
         return value is not None and self._send_message(peer, value)
 
     def _send_message(self, peer: int, message: Message) -> bool:
@@ -368,9 +372,9 @@ class RaftCore:
             self._excuse_ms(self._leader_seen_ms - began_ms)
 
     def _excuse_ms(self, busy_ms: int) -> None:
-        """Delay the next election by the time in which this voter could not read messages. Loading
-        a large snapshot may take as long as an election time-out. The leader was not silent then:
-        its messages are waiting to be read. But the library counts from before the load."""
+        """Delay the next election by the time during which this voter could not read messages.
+        Loading a large snapshot may take as long as an election timeout. The leader's messages wait
+        to be read during that time, but the library counts it as silence."""
         self._node._SyncObj__raftElectionDeadline += busy_ms / 1000
 
     def _view(self, node: VoterNode) -> NodeView:

@@ -7,8 +7,8 @@ from millstream_raft.raft_messages import LogEntry
 from millstream_raft.vote import VoteFile
 
 #: Interval at which the synced length of the journal is stored in the vote file. It limits how much
-#: can be lost from the end of the journal without notice. Each time costs replacing a file, unless
-#: nothing was written.
+#: of the journal's end can be lost undetected. Each update replaces the vote file, unless the
+#: journal has not changed.
 _MARK_EVERY_S = 10
 
 
@@ -51,7 +51,7 @@ class PySyncObjJournal:
         return len(self._entries)
 
     def setRaftCommitIndex(self, index: int) -> None:
-        self._journal.sync()  # what this node reports as committed must be on its disk
+        self._journal.sync()  # entries must be on disk before they count as committed
 
     def getRaftCommitIndex(self) -> int:
         # Everything in the snapshot is committed; the rest is learned from the leader. Starting at

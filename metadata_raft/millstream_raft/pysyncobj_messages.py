@@ -14,8 +14,9 @@ from millstream_raft.raft_messages import (
 
 
 def from_pysyncobj(message: dict[str, Any]) -> Message | None:
-    """Convert a message of PySyncObj. None for kinds that are not used here: forwarded commands
-    (those of a former leader could be applied late), leadership transfer, and pickled pieces."""
+    """Convert a message from PySyncObj. Returns None for the kinds that are not used here:
+    forwarded commands (those of a former leader could be applied late), leadership transfers, and
+    pickled pieces."""
     match message["type"]:
         case "request_vote":
             return RequestVote(message["term"], message["last_log_index"], message["last_log_term"])
@@ -41,7 +42,7 @@ def from_pysyncobj(message: dict[str, Any]) -> Message | None:
 
 
 def to_pysyncobj(message: Message) -> dict[str, Any]:
-    """Convert a message to one of PySyncObj."""
+    """Convert a message to PySyncObj's format."""
     match message:
         case RequestVote(term, last_log_index, last_log_term):
             return {

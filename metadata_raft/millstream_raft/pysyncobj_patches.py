@@ -105,8 +105,8 @@ class _RandomModule:
 
 
 class _FalseAlarm(logging.Filter):
-    """Drops PySyncObj's warning that it truncates applied entries. It tries to at every repeated
-    message, but the journal does not do it (``Rule.TRUNCATE_ONLY_ON_CONFLICT``)."""
+    """Drops PySyncObj's warning that it truncates applied entries. PySyncObj attempts this for
+    every duplicate message, but the journal ignores it (``Rule.TRUNCATE_ONLY_ON_CONFLICT``)."""
 
     def filter(self, record: logging.LogRecord) -> bool:
         return not str(record.msg).startswith("truncating already-applied")

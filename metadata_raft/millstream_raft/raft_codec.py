@@ -1,6 +1,6 @@
-"""Converts messages to and from Protobuf. Arriving messages are checked here, so that PySyncObj
-gets only those that a correct voter can have sent: of known kinds, with valid numbers and without
-gaps between entries."""
+"""Converts messages to and from Protobuf. Incoming messages are validated here, so that PySyncObj
+receives only messages that a correct voter could have sent: they are of known kinds, their numbers
+are valid, and their entries have no gaps."""
 
 from collections.abc import Sequence
 
@@ -71,7 +71,7 @@ def decode(message: wire.RaftMessage) -> Envelope:
 
 
 def check_command(command: bytes) -> bytes:
-    """Return the command if the log may have it. Raises MalformedMessage."""
+    """Return the command if it is of a kind that the log may contain. Raises MalformedMessage."""
     if not command or command[0] not in _KINDS:
         raise MalformedMessage(f"unknown kind of command: {command[0] if command else 'none'}")
     return command

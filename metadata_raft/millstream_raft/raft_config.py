@@ -1,4 +1,4 @@
-"""Time-outs and limits of the metadata quorum."""
+"""Timeouts and limits of the metadata quorum."""
 
 from dataclasses import dataclass
 
@@ -7,41 +7,42 @@ from millstream_raft.consensus import ENTRY_BYTES_MAX
 
 @dataclass(frozen=True, slots=True)
 class RaftConfig:
-    """Time-outs and limits of a voter. Times are in milliseconds, sizes in bytes. They must be the
+    """Timeouts and limits of a voter. Times are in milliseconds, sizes in bytes. They must be the
     same on every voter."""
 
-    #: Interval of the leader's heartbeats. Each costs a message and an answer per voter, so this
-    #: determines what an idle quorum costs. Must be below a third of the smallest election
-    #: time-out, or one late message starts an election.
+    #: Interval of the leader's heartbeats. Each heartbeat costs a message and a response per voter,
+    #: so this determines the cost of an idle quorum. It must be below a third of the minimum
+    #: election timeout, or one late message starts an election.
     heartbeat_interval_ms: int = 80
-    #: A voter starts an election if it gets no message from a leader for a random time between
-    #: these two. Long enough for a busy process that holds the interpreter lock, short enough for a
-    #: failover in less than a second.
+    #: A voter starts an election if it receives no message from a leader for a random time between
+    #: these two values. They are long enough for a busy process that holds the GIL, and short
+    #: enough for a failover in less than a second.
     election_timeout_min_ms: int = 300
     election_timeout_max_ms: int = 600
-    #: A leader steps down if it gets no answers from a majority for this long, so that callers do
-    #: not wait for a leader that is cut off.
+    #: A leader steps down if it receives no responses from a majority for this long, so that
+    #: callers do not wait for an isolated leader.
     leader_fallback_ms: int = 1_000
-    #: Write a snapshot and trim the journal after this many entries or bytes. Limits the memory
-    #: (which has the whole journal) and the time of a start.
+    #: The node writes a snapshot and trims the journal after this many entries or bytes. This
+    #: limits the startup time and the memory usage, since the whole journal is kept in memory.
     snapshot_entries: int = 5_000
     snapshot_journal_bytes: int = 64 << 20
     #: Largest snapshot accepted from a leader. Limits the memory of sender and receiver.
     snapshot_bytes_max: int = 512 << 20
     #: Size of the parts in which a snapshot is sent.
     snapshot_part_bytes: int = 256 << 10
-    #: Entries are added to a message to a follower until it passes this size. So this size and one
-    #: more entry must be below gRPC's default limit of 4 MiB. A single entry must be below this
-    #: size, or PySyncObj would send it as a pickle.
+    #: Entries are added to a message for a follower until it exceeds this size. This size plus one
+    #: more entry must therefore be below gRPC's default limit of 4 MiB. A single entry must be
+    #: below this size, or PySyncObj would send it as a pickle.
     append_bytes_max: int = 3 << 19
-    #: Most proposals in one log entry, by size and number.
+    #: The maximum total size and number of the proposals in one log entry.
     batch_bytes_max: int = ENTRY_BYTES_MAX
     batch_entries_max: int = 1_000
-    #: Proposals that may wait. If there are more, ``propose`` refuses at once (invariant 40).
+    #: Limits on waiting proposals. Beyond them, ``propose`` fails immediately (invariant 40,
+    #: bounded resources).
     waiting_entries_max: int = 10_000
     waiting_bytes_max: int = 64 << 20
-    #: Messages that may wait to be sent to one voter. More are dropped, and Raft sends them again.
-    #: Parts of a snapshot are limited by ``snapshot_bytes_max`` instead.
+    #: Limits on the messages that wait to be sent to one voter. Further messages are dropped, and
+    #: Raft sends them again. Snapshot parts are limited by ``snapshot_bytes_max`` instead.
     queue_messages_max: int = 10_000
     queue_bytes_max: int = 32 << 20
     #: Pause before a connection to a voter is opened again.

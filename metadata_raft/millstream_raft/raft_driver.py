@@ -49,7 +49,7 @@ class PeerDisconnected:
 
 @dataclass(frozen=True, slots=True)
 class Leaving:
-    """This node stops: another voter should lead."""
+    """This node is stopping, so another voter should become the leader."""
 
 
 Event = MessageArrived | PeerConnected | PeerDisconnected | Leaving
@@ -57,7 +57,7 @@ Event = MessageArrived | PeerConnected | PeerDisconnected | Leaving
 
 @dataclass(frozen=True, slots=True)
 class Sent:
-    """A message to send to a voter. Everything that it promises is on the disk."""
+    """A message to send to a voter. All state that the message relies on is already on disk."""
 
     peer: int
     envelope: Envelope
@@ -159,7 +159,7 @@ class RaftDriver:
         self._under_way: list[Proposal] | None = None
         self._seen = LeadershipSeen(False, None, 0)
         if not self._peer_ids:
-            core.campaign()  # the only voter need not wait for an election time-out
+            core.campaign()  # a single voter need not wait for an election timeout
 
     def step(self, events: Sequence[Event]) -> list[Outcome]:
         """Process the events, and do everything that is due."""
@@ -179,7 +179,7 @@ class RaftDriver:
             self._propose_waiting()
             self._core.tick()  # writes the entry and sends it
             if not self._peer_ids:
-                self._core.tick()  # the entry of an only voter is committed once it is on disk
+                self._core.tick()  # a single voter commits an entry once it is on disk
             self._observe_leadership()
         return self._replica.take_outcomes()
 
@@ -212,7 +212,7 @@ class RaftDriver:
         )
 
     def close(self) -> list[Outcome]:
-        """Sync and close. Proposals in progress end with OutcomeUnknown."""
+        """Sync and close. Proposals in progress fail with OutcomeUnknown."""
         self._end_under_way(OutcomeUnknown("the node is stopping"))
         self._refuse_waiting("the node is stopping")
         self._core.close()
@@ -227,7 +227,7 @@ class RaftDriver:
 
         def done(results: list[bytes] | None) -> None:
             if self._under_way is not batch:
-                return  # it already ended as unknown, when the leadership was lost
+                return  # it failed with OutcomeUnknown when the leadership was lost
             if results is None:
                 hint = self._core.leader_id
                 self._end_under_way(NotProposed("a new leader overwrote the entry", hint))
@@ -238,7 +238,7 @@ class RaftDriver:
 
     def _answer(self, batch: list[Proposal], results: list[bytes]) -> None:
         self._under_way = None
-        index = self._core.applied_index + 1  # PySyncObj raises it after the callbacks
+        index = self._core.applied_index + 1  # PySyncObj increments it after the callbacks
         left = iter(results)
         for proposal in batch:
             result = b"" if proposal.entry is None else next(left)

@@ -49,7 +49,7 @@ class AppendEntries:
 
     term: int
     commit_index: int
-    #: The entry before the first one; None: the leader no longer has it.
+    #: The entry before the first of ``entries``, or None if the leader no longer has it.
     previous: Position | None
     entries: tuple[LogEntry, ...]
 
@@ -76,7 +76,8 @@ class InstallSnapshot:
 
 @dataclass(frozen=True, slots=True)
 class AppendReply:
-    """What the leader should send next, and whether everything before it is on the voter's disk."""
+    """A follower's response: the index that the leader should send next, and whether all earlier
+    entries are on the follower's disk."""
 
     next_index: int
     success: bool
@@ -85,19 +86,21 @@ class AppendReply:
 
 @dataclass(frozen=True, slots=True)
 class TermNotice:
-    """The receiver's term is over; the envelope has the current one."""
+    """Notifies the receiver that its term is outdated. The envelope has the current term."""
 
 
 @dataclass(frozen=True, slots=True)
 class EntriesLost:
-    """The receiver refused entries as if its log lacked some that it acknowledged in this term."""
+    """Notifies the receiver that it rejected entries as if its log lacked entries that it had
+    acknowledged in this term."""
 
     leader_last_index: int
 
 
 @dataclass(frozen=True, slots=True)
 class LeaderLeaves:
-    """The leader of this term stops. ``stand``: the receiver should start an election."""
+    """The leader of this term is stopping. If ``stand`` is true, the receiver should start an
+    election."""
 
     stand: bool
 

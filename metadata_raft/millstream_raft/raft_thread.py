@@ -7,12 +7,13 @@ from collections.abc import Callable
 from millstream_raft.interfaces import FailStop
 from millstream_raft.raft_driver import Event, MessageArrived, Outcome, RaftDriver
 
-#: Messages that may wait for the thread. More are dropped, and Raft sends them again.
+#: Limit on the messages that wait for the thread. Further messages are dropped, and Raft sends them
+#: again.
 _INBOX_MESSAGES_MAX = 20_000
 
 
 class _Stop:
-    """Asks the thread to end."""
+    """Asks the thread to exit."""
 
 
 class _Wake:
@@ -23,8 +24,8 @@ _Item = Event | _Stop | _Wake
 
 
 class RaftThread:
-    """Runs a ``RaftDriver``. ``open_driver``, ``opened`` and ``post`` are called on the thread, all
-    methods on the event loop."""
+    """Runs a ``RaftDriver``. The callbacks ``open_driver``, ``opened`` and ``post`` run on the
+    thread. All methods are called on the event loop."""
 
     def __init__(
         self,
@@ -56,11 +57,11 @@ class RaftThread:
         self._inbox.put(_Wake())
 
     def stop(self) -> None:
-        """Make the thread close its driver and end."""
+        """Make the thread close its driver and exit."""
         self._inbox.put(_Stop())
 
     def join(self) -> None:
-        """Wait for the end of the thread."""
+        """Wait until the thread has exited."""
         self._thread.join()
 
     def _run(self) -> None:
@@ -73,7 +74,7 @@ class RaftThread:
         try:
             self._serve(driver)
         except SystemExit:
-            return  # a fail-stop that ends this thread instead of the process
+            return  # a fail-stop that exits this thread instead of the process
         except Exception as error:  # noqa: BLE001 - without this thread the node does nothing
             self._fail_stop(f"the raft thread failed: {error!r}")
 
@@ -87,7 +88,7 @@ class RaftThread:
             self._post(driver, outcomes)
 
     def _take(self, wait_ms: int) -> tuple[list[Event], bool]:
-        """Wait for the first event, and take all that are there. True if the thread should stop."""
+        """Wait for an event, then return all queued events and whether the thread should stop."""
         events: list[Event] = []
         try:
             item = self._inbox.get(timeout=wait_ms / 1000) if wait_ms else self._inbox.get_nowait()

@@ -1,8 +1,8 @@
-"""Snapshots: the file of this node, and the one that a leader sends in parts.
+"""Stores this node's snapshot file, and sends and receives snapshots in parts.
 
-A snapshot is durable (synced and renamed, with its directory synced) before the entries in it are
-removed from the journal. A file that cannot be read stops the node: PySyncObj would only log the
-error, continue with an empty state, and claim to match the leader.
+A snapshot is durable (synced and renamed, with its directory synced) before the entries that it
+covers are removed from the journal. An unreadable file stops the node, because PySyncObj would only
+log the error, continue with an empty state, and claim to match the leader.
 """
 
 import os.path
@@ -47,8 +47,8 @@ def encode_snapshot(snapshot: Snapshot) -> bytes:
 
 
 def decode_snapshot(data: bytes, name: str) -> Snapshot:
-    """Decode a snapshot file. Raises DirectoryDamaged or NewerFormat, which name the file
-    ``name``."""
+    """Decode a snapshot file. Raises DirectoryDamaged or NewerFormat, with ``name`` as the file
+    name in the message."""
     content = decode_checked(MAGIC, data, name)
     try:
         message = storage.RaftSnapshotFile.FromString(content)
@@ -98,8 +98,9 @@ class SnapshotFile:
         self._replace(encode_snapshot(snapshot), snapshot)
 
     def install(self, data: bytes, last: Position) -> bool:
-        """Replace the file with a received one, and keep its content for ``take``. False, without
-        any change, if the received file is damaged or does not end with the entry ``last``."""
+        """Replace the file with a received snapshot, and keep its content for ``take``. Returns
+        False and changes nothing if the snapshot is corrupt or does not end with the entry
+        ``last``."""
         try:
             snapshot = decode_snapshot(data, "received snapshot")
         except RaftDirectoryError:

@@ -1,10 +1,10 @@
-"""Sends messages between voters over gRPC: one client-streaming call to each other voter. Messages
-are Protobuf, and arrive in order and at most once.
+"""Sends messages between voters over gRPC, with one client-streaming call to each other voter.
+Messages are Protobuf, and arrive in order and at most once.
 
-Everything here runs on the event loop. An arriving message is decoded and checked, then passed to
-``Events``. An outgoing message waits in a limited queue for its voter, and is encoded when it is
-sent. The queue is emptied when the connection breaks: Raft sends lost messages again, but PySyncObj
-cannot handle late or repeated ones.
+Everything here runs on the event loop. An incoming message is decoded and validated, then passed to
+``Events``. An outgoing message waits in a bounded queue for its voter, and is encoded when it is
+sent. The queue is cleared when the connection breaks: Raft sends lost messages again, but PySyncObj
+cannot handle late or duplicate messages.
 """
 
 import asyncio
@@ -22,24 +22,24 @@ from millstream_raft.raft_config import RaftConfig
 from millstream_raft.raft_messages import AppendEntries, Envelope, InstallSnapshot
 
 _log = structlog.get_logger()
-#: Messages are sent together up to this size. This and the largest message are below 4 MiB.
+#: Messages are coalesced up to this size. It and the largest message are both below 4 MiB.
 _COALESCED_BYTES_MAX = 1 << 20
 _OVERHEAD_BYTES = 64
 _CONNECT_TIMEOUT_S = 5.0
-# A restart is over by then: a voter that cannot be reached for longer is worth a warning.
+# A restart takes less time than this, so a longer outage of a voter is logged as a warning.
 _RESTART_S = 30.0
 #: Initial metadata of a stream whose hello was accepted.
 _ACCEPTED = ("raft-hello", "accepted")
 
 #: Options of channels between voters.
 CHANNEL_OPTIONS: tuple[tuple[str, int], ...] = (
-    # Notice a dead host sooner than TCP does. A live host answers pings by itself.
+    # Detect a dead host sooner than TCP does. A live host responds to pings automatically.
     ("grpc.keepalive_time_ms", 10_000),
     ("grpc.keepalive_timeout_ms", 30_000),
-    # Reconnect to a restarted voter within an election time-out.
+    # Reconnect to a restarted voter within an election timeout.
     ("grpc.initial_reconnect_backoff_ms", 100),
     ("grpc.max_reconnect_backoff_ms", 300),
-    # Despite its name, this is the time-out of an attempt to connect.
+    # Despite its name, this is the timeout of a connection attempt.
     ("grpc.min_reconnect_backoff_ms", 2_000),
 )
 
@@ -63,7 +63,8 @@ class Events(Protocol):
         """From now on, messages can be sent to a voter."""
 
     def peer_disconnected(self, peer: int) -> None:
-        """The connection to a voter is lost, and so are the messages that waited for it."""
+        """The connection to a voter was lost, together with the messages that were queued for
+        it."""
 
 
 class PeerQueue:
@@ -92,7 +93,7 @@ class PeerQueue:
         return True
 
     def take(self) -> list[Envelope]:
-        """Take the oldest messages, as many as are sent together."""
+        """Remove and return the oldest messages, as many as fit into one request."""
         taken: list[Envelope] = []
         size = 0
         while self._waiting:
@@ -131,7 +132,7 @@ class Link:
         self._channel_factory = channel_factory
         self._queue = PeerQueue(config)
         self._connected = False
-        # When the voter first could not be reached, on the clock of the event loop.
+        # The start of the current outage, on the event loop's clock.
         self._outage_since_s: float | None = None
         self._outage_warned = False
         self._task: asyncio.Task[None] | None = None
@@ -164,7 +165,7 @@ class Link:
                 pass  # the other voter is stopping or restarting
             except TimeoutError:
                 self._tell_outage("no response")
-            except Exception:  # noqa: BLE001 - this task must go on, or the voter is cut off
+            except Exception:  # noqa: BLE001 - without this task the voter is isolated
                 _log.exception("connection to a metadata node failed", peer_id=self._peer_id)
             finally:
                 await channel.close()
@@ -175,12 +176,12 @@ class Link:
             async with asyncio.timeout(_CONNECT_TIMEOUT_S):
                 await channel.channel_ready()
         except TimeoutError:
-            return False  # the call that follows fails too, and has the reason
+            return False  # the next call fails too, and reports the reason
         return True
 
     def _tell_outage(self, why: str, *, refused: bool = False) -> None:
-        """Log why the voter cannot be reached. This is a warning, once per outage, if it refuses
-        this node or the outage is longer than a restart."""
+        """Log why the voter cannot be reached. The line is a warning, once per outage, if the voter
+        rejects this node or the outage lasts longer than a restart."""
         now_s = asyncio.get_running_loop().time()
         is_news = self._outage_since_s is None
         since_s = self._outage_since_s = self._outage_since_s or now_s
@@ -192,7 +193,8 @@ class Link:
             _log.info("cannot connect to metadata node yet", **facts)
 
     async def _greet(self, call: Any, was_reached: bool) -> bool:
-        """Send the hello. True if the voter accepted it; no message may be sent before."""
+        """Send the hello, and return True if the voter accepted it. No message may be sent before
+        that."""
         async with asyncio.timeout(_CONNECT_TIMEOUT_S):
             try:
                 await call.write(wire.SendMessagesRequest(hello=self._hello))
@@ -201,7 +203,7 @@ class Link:
                 greeting = None
             if greeting is not None and _ACCEPTED in tuple(greeting):
                 return True
-            # A refusal may have initial metadata too, but not this entry.
+            # A rejection may have initial metadata too, but it lacks this entry.
             stops = was_reached and await call.code() is grpc.StatusCode.UNAVAILABLE
             if not stops:
                 self._tell_outage(await call.details(), refused=was_reached)
@@ -252,12 +254,12 @@ class RaftServicer(raft_pb2_grpc.RaftServiceServicer):
         self._streams: set[asyncio.Task[Any]] = set()
         #: Version of Millstream on each voter, from the hello of its last connection.
         self.versions: dict[int, str] = {}
-        #: Number of the newest stream of each voter. Older ones are ended.
+        #: The number of each voter's newest stream. Older streams are aborted.
         self._stream_numbers = dict.fromkeys(peer_ids, 0)
 
     def stop(self) -> None:
-        """Accept no more messages, and end the streams. Otherwise an idle stream would delay the
-        stop of the server, which would then break it off."""
+        """Stop accepting messages, and close the streams. Otherwise an idle stream would delay the
+        server's shutdown until the server aborted it."""
         self._stopped = True
         for stream in self._streams:
             stream.cancel()
@@ -267,7 +269,7 @@ class RaftServicer(raft_pb2_grpc.RaftServiceServicer):
         request_iterator: AsyncIterator[wire.SendMessagesRequest],
         context: grpc.aio.ServicerContext[Any, Any],
     ) -> wire.SendMessagesResponse:
-        """See the proto."""
+        """Receive the messages of one voter, until the stream breaks or this node stops."""
         stream = asyncio.current_task()
         assert stream is not None
         try:
@@ -302,7 +304,8 @@ class RaftServicer(raft_pb2_grpc.RaftServiceServicer):
                 await context.abort(grpc.StatusCode.ABORTED, "replaced by a newer stream")
             else:
                 await self._take(sender, request, context)
-        # gRPC does not show here which of the two it was. A voter never ends its stream itself.
+        # A voter never closes its stream itself, so the connection was lost or a message was too
+        # large. gRPC does not reveal which.
         _log.info(
             "connection from a metadata node ended",
             peer_id=sender,

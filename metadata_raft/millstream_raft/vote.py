@@ -1,13 +1,12 @@
-"""The vote file: what a voter must remember after a restart.
+"""The vote file, which holds the state that a voter must remember after a restart.
 
 - The term and the vote. A node that forgets its vote may vote twice in one term, so that two
   leaders are elected (Raft §5.2).
-- Whether it may vote. A node that lost entries it had acknowledged may neither vote nor stand for
+- Whether the node may vote. A node that lost acknowledged entries may neither vote nor stand for
   election until it has them again (``non_voting``).
-- How much of the journal is synced. If the end of the journal is missing, the journal itself does
-  not show that.
-- Which other voters never sent it a message. Only these may join with an empty folder
-  (``late_voter``).
+- The synced length of the journal. The journal itself cannot show that its end is missing.
+- The other voters that have never sent this node a message. Only these voters may join with an
+  empty folder (``late_voter``).
 """
 
 import os.path
@@ -36,18 +35,18 @@ class Promises:
 
     term: int = 0
     voted_for: int | None = None
-    #: The node neither votes nor stands for election until its log is committed up to this index;
-    #: 0: it does both.
+    #: If not 0, the node neither votes nor stands for election until its log is committed up to
+    #: this index.
     non_voting_until: int = 0
     journal_mark: JournalMark | None = None
-    #: Other voters that have never sent this node a message. Older versions did not store this;
-    #: then it is empty, which is safe.
+    #: The other voters that have never sent this node a message. It is empty in files from older
+    #: versions, which is safe.
     unseen: frozenset[int] = frozenset()
 
 
 class VoteFile:
-    """The promises, in memory and on disk. Every change is durable on return. Nothing is written if
-    nothing changes."""
+    """The content of the vote file, in memory and on disk. Every change is durable on return. The
+    file is written only if its content changes."""
 
     def __init__(self, directory: str, files: Files, fail_stop: FailStop) -> None:
         """Load the file. Raises DirectoryDamaged or NewerFormat."""
@@ -84,8 +83,8 @@ class VoteFile:
         return self._promises.unseen
 
     def store(self, term: int, voted_for: int | None, mark: JournalMark | None = None) -> None:
-        """Store a term and a vote, and the synced length of the journal, which costs nothing
-        extra."""
+        """Store a term and a vote. The synced length of the journal is stored with them, since that
+        needs no additional write."""
         if (term, voted_for) != (self.term, self.voted_for):
             mark = mark or self.journal_mark
             self._replace(
@@ -97,8 +96,8 @@ class VoteFile:
         self._replace(replace(self._promises, journal_mark=mark))
 
     def set_non_voting_until(self, index: int) -> None:
-        """Store that this node does not vote until its log is committed up to an index; 0: it may
-        vote."""
+        """Store that this node does not vote until its log is committed up to an index. With 0, it
+        may vote again."""
         self._replace(replace(self._promises, non_voting_until=index))
 
     def mark_seen(self, voter: int) -> None:
@@ -133,8 +132,8 @@ def encode_vote(promises: Promises) -> bytes:
 
 
 def decode_vote(data: bytes, name: str) -> Promises:
-    """Decode the vote file. Raises DirectoryDamaged or NewerFormat, which name the file
-    ``name``."""
+    """Decode the vote file. Raises DirectoryDamaged or NewerFormat, with ``name`` as the file name
+    in the message."""
     content = decode_checked(MAGIC, data, name)
     try:
         message = storage.RaftVoteFile.FromString(content)

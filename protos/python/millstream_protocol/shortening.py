@@ -10,7 +10,8 @@ DETAIL_BYTES_MAX = 256
 
 
 def shortened(text: str, bytes_max: int = MESSAGE_BYTES_MAX) -> str:
-    """The text. If it is too long, the middle is left out: a caller's value is usually there."""
+    """Return the text, with its middle left out if it is too long. The middle of a message is
+    usually the value that the caller sent."""
     if len(text) * 4 <= bytes_max:
         return text
     data = text.encode(errors="replace")

@@ -3,11 +3,11 @@
 ::
 
     with LocalCluster.create(folder, metadata=3, brokers=3, coordinators=2) as cluster:
-        cluster.start()                      # returns when every node answers "ready"
+        cluster.start()                      # returns when every node is ready
         cluster.bootstrap_servers            # "127.0.0.1:40001,127.0.0.1:40002,…"
         cluster.kill("broker-1")             # kill -9
         cluster.restart("broker-1")
-    # every process has ended
+    # every process has exited
 """
 
 from millstream_server.local_cluster.connection import CONNECTION_FILE, read_connection

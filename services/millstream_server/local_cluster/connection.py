@@ -16,7 +16,7 @@ CONNECTION_FILE = "cluster.json"
 
 
 def write_connection(plan: ClusterPlan, pids: Mapping[str, int | None]) -> Path:
-    """Replace the file in one step, so that no reader finds half of it."""
+    """Replace the file atomically, so that a reader never sees a partial file."""
     document = {
         "clusterId": plan.cluster_id,
         "bootstrapServers": plan.bootstrap_servers,

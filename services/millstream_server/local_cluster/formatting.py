@@ -29,8 +29,9 @@ def format_data_folder(config: NodeConfig, peers: PeerInspector | None = None) -
 
 
 def replace_lost_disk(config: NodeConfig) -> FolderIdentity:
-    """Format ``config.data_dir`` for a metadata node that lost its disk. As ``format_data_folder``
-    it raises AlreadyFormattedError and DataFolderError, and runs its own event loop."""
+    """Format ``config.data_dir`` for a metadata node that lost its disk. Like
+    ``format_data_folder``, it raises AlreadyFormattedError or DataFolderError, and runs its own
+    event loop."""
     return asyncio.run(replace_disk(config, SystemFiles(), report_voters, commit_entry))
 
 

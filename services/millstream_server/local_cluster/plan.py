@@ -28,7 +28,7 @@ class NodePlan:
     port: int
     admin_port: int
     folder: Path
-    # Dotted keys of the node's configuration.
+    # The node's settings, by their dotted names.
     config: Mapping[str, Any] = field(default_factory=dict)
     # 0: the node has no Kafka listener.
     kafka_port: int = 0
@@ -115,7 +115,8 @@ def plan_cluster(
     voters = [f"{index + 1}@127.0.0.1:{ports[PORTS_PER_NODE * index]}" for index in range(metadata)]
     own = node_configs or {}
     kafka_port_of = dict(enumerate(kafka_ports, metadata + 1))
-    # Set explicitly. Otherwise it depends on how many brokers are running when a topic is created.
+    # The replication factors are set explicitly. Otherwise they would depend on how many brokers
+    # are running when a topic is created.
     shared = {**_replication_factors(brokers), **(config or {})}
     nodes = tuple(
         _node(

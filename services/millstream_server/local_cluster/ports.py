@@ -38,8 +38,8 @@ class ReservedPorts:
             self._hold(port)
             return port
         for _ in range(_ATTEMPTS_MAX):
-            # First without SO_REUSEADDR: only then does the kernel choose a port without any
-            # socket.
+            # Probe without SO_REUSEADDR, because only then does the kernel choose a port that no
+            # socket uses.
             with socket.socket(self._family) as probe:
                 probe.bind((self._host, 0))
                 free: int = probe.getsockname()[1]
@@ -53,14 +53,15 @@ class ReservedPorts:
     def take_all(self, ports: Iterable[int]) -> list[int]:
         """Reserve several ports; zeros stand for any free one. Raises PortsTakenError."""
         wanted = list(ports)
-        # The given numbers first. Otherwise one of them could be chosen as a free port.
+        # Reserve the explicit ports first. Otherwise one of them could be chosen as a free port.
         for port in wanted:
             if port:
                 self.take(port)
         return [port or self.take() for port in wanted]
 
     def take_preferred(self, port: int) -> int:
-        """Reserve this port, or any free one if it is in use, reserved here or no port at all."""
+        """Reserve this port, or any free port if this one is in use, already reserved or out of
+        range."""
         if port <= _PORT_MAX and port not in self._sockets:
             with suppress(PortsTakenError):
                 return self.take(port)

@@ -1,10 +1,10 @@
-"""One supervised process. It has its own process group, and ends when its parent ends.
+"""One supervised process. It has its own process group, and is killed when its parent exits.
 
-The child starts as a few lines of Python that request SIGKILL from the kernel for when the parent
-dies, and then replace themselves with the real program. ``exec`` keeps the request and the process
-id. Doing this between fork and exec would run Python in a forked child of a process with gRPC's
-threads, which is not safe. The signal is sent when the *thread* that forked ends, so one thread
-that lives as long as the supervisor starts every process.
+The child starts as a few lines of Python that ask the kernel to send SIGKILL when the parent dies,
+and then ``exec`` the real program. ``exec`` preserves the request and the process id. Making the
+request between fork and exec would run Python in a forked child of a process with gRPC's threads,
+which is not safe. The kernel sends the signal when the *thread* that forked exits, so all processes
+are started by one thread that lives as long as the supervisor.
 """
 
 import os
@@ -57,7 +57,7 @@ class NodeProcess:
 
     @property
     def is_running(self) -> bool:
-        """True from ``start`` until the process ends."""
+        """True from ``start`` until the process exits."""
         return self._process is not None and self._process.poll() is None
 
     def start(self) -> None:
@@ -84,13 +84,13 @@ class NodeProcess:
         self._signal(signal.SIGTERM)
 
     def kill(self) -> None:
-        """Kill the process and its process group (SIGKILL), and wait until it has ended."""
+        """Kill the process and its process group (SIGKILL), and wait until it has exited."""
         self._signal(signal.SIGKILL)
         if self._process is not None:
             self._process.wait()
 
     def wait(self, timeout_s: float) -> bool:
-        """Wait until the process ends; False if it did not end in time."""
+        """Wait until the process exits. Returns False on a timeout."""
         if self._process is None:
             return True
         deadline = time.monotonic() + timeout_s

@@ -34,7 +34,7 @@ _STOP_ORDER = ("coordinator", "broker", "metadata")
 
 
 class ClusterStartError(RuntimeError):
-    """A node ended or was not ready in time. The message has the last lines of its log."""
+    """A node exited or was not ready in time. The message has the last lines of its log."""
 
 
 class UnknownNodeError(KeyError):
@@ -50,8 +50,8 @@ class UnknownNodeError(KeyError):
 
 def serve_command(node: NodePlan) -> list[str]:
     """The command of a real node."""
-    # A shorter timeout than the default: a local cluster should be usable soon, even if a broker is
-    # still copying records.
+    # The timeout is shorter than the default, because a local cluster should be usable soon, even
+    # if a broker is still catching up.
     timeout = [] if _READY_KEY in node.config else ["-X", f"{_READY_KEY}={_READY_TIMEOUT_MS}"]
     return [
         sys.executable,
@@ -80,7 +80,7 @@ def format_folders(plan: ClusterPlan) -> None:
 class LocalCluster:
     """The processes of a plan. Any thread may call the methods, but only one at a time.
 
-    Without ``outlive_parent``, the kernel kills every node when this process ends for any reason.
+    Without ``outlive_parent``, the kernel kills every node when this process exits for any reason.
     """
 
     def __init__(
@@ -93,7 +93,7 @@ class LocalCluster:
         outlive_parent: bool = False,
         ports: ReservedPorts | None = None,
     ) -> None:
-        """``stop`` closes ``ports``, which ``create`` makes."""
+        """``ports`` are the reservations that ``create`` made. ``stop`` releases them."""
         self.plan = plan
         self._ports = ports
         self._command = command
@@ -102,7 +102,8 @@ class LocalCluster:
         self._outlive_parent = outlive_parent
         self._lock = threading.RLock()
         self._processes: dict[str, NodeProcess] = {}
-        # Its one thread starts all processes, which the kernel kills when it ends: see `process`.
+        # One thread starts all processes, because the kernel kills them when that thread exits (see
+        # ``process.py``).
         self._starter = ThreadPoolExecutor(1, thread_name_prefix="node-starter")
 
     @classmethod
@@ -130,7 +131,7 @@ class LocalCluster:
         PortsTakenError and ValueError.
 
         Brokers and coordinators get Kafka listeners, unless ``config`` has an empty
-        ``kafka.listener``. ``kafka_ports`` are those of the first brokers, as far as they are free.
+        ``kafka.listener``. The first brokers use the ports in ``kafka_ports``, if they are free.
         """
         speakers = 0 if (config or {}).get("kafka.listener") == "" else brokers + coordinators
         preferred = [*kafka_ports, *[0] * speakers][:speakers]
@@ -205,8 +206,8 @@ class LocalCluster:
         timeout_s: float = START_TIMEOUT_S,
         progress: Callable[[int, int], None] = lambda ready, total: None,
     ) -> None:
-        """Wait until every node is ready. Raises ClusterStartError if one ends or the time is
-        over."""
+        """Wait until every node is ready. Raises ClusterStartError if a node exits or the timeout
+        expires."""
         deadline = time.monotonic() + timeout_s
         waiting = list(self.plan.nodes)
         while waiting:
@@ -248,8 +249,8 @@ class LocalCluster:
                 self._processes[name].kill()
 
     def restart(self, name: str) -> None:
-        """Start a node that has ended. Does not wait until it is ready. Raises UnknownNodeError,
-        and RuntimeError if it is running."""
+        """Restart a node that has exited, without waiting until it is ready. Raises
+        UnknownNodeError, or RuntimeError if the node is running."""
         self._launch(self.node(name))
         self._write_connection()
 

@@ -24,7 +24,7 @@ class NodeIdentity:
     roles: frozenset[str]
     # Version of the software.
     version: str
-    # The address that Kafka clients connect to; port 0: the node has no Kafka listener.
+    # The address that Kafka clients connect to. The port is 0 if the node has no Kafka listener.
     kafka_host: str = ""
     kafka_port: int = 0
 
@@ -35,7 +35,7 @@ class NodeIdentity:
         return f"{host}:{self.port}"
 
     def validate(self) -> None:
-        """Raises ValueError with the field that is wrong."""
+        """Raise a ValueError that names the invalid field, if there is one."""
         if not self.cluster_id:
             raise ValueError("cluster_id is empty")
         if not 1 <= self.node_id < 2**31:

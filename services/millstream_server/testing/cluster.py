@@ -18,7 +18,7 @@ from millstream_server.testing.moving_clock import MovingClock
 from millstream_server.testing.node_thread import NodeThread
 
 _MEMORY = Path("/dev/shm")
-# How often nodes look for what has become too old.
+# The interval at which nodes check for expired records and committed offsets.
 _CHECK_MS = 100
 _OFFSETS_CHECK = "offsets.retention.check.interval.ms"
 # Such frequent checks must not delete an empty group before a test has looked at it. This is the
@@ -27,14 +27,15 @@ _EMPTY_GROUP_MS = 600_000
 
 
 class _Quiet:
-    """While there are clusters, nodes log errors only, unless the program has set structlog up."""
+    """Makes nodes log only errors while any cluster exists, unless the program has configured
+    structlog."""
 
     def __init__(self) -> None:
         self._clusters = 0
         self._is_ours = False
 
     def begin(self) -> None:
-        """There is one more."""
+        """Record that a cluster has started."""
         self._clusters += 1
         if not structlog.is_configured():
             self._is_ours = True
@@ -42,7 +43,7 @@ class _Quiet:
             structlog.configure(wrapper_class=errors)
 
     def end(self) -> None:
-        """There is one less."""
+        """Record that a cluster has been closed."""
         self._clusters -= 1
         if self._is_ours and not self._clusters:
             self._is_ours = False
@@ -61,7 +62,7 @@ class Cluster:
             producer = Producer(bootstrap_servers=cluster.bootstrap_servers)
 
     Everything is in memory, unless a ``folder`` is given, which keeps its data for the next
-    cluster. ``config`` has keys of nodes, such as ``{"num.partitions": 3}``.
+    cluster. ``config`` has node settings, such as ``{"num.partitions": 3}``.
     """
 
     def __init__(
@@ -124,7 +125,7 @@ class Cluster:
             }
         )
         node = self._nodes[node_id] = NodeThread(config, self._clock)
-        # It comes back at the same addresses.
+        # A restarted node must listen on the same addresses.
         addresses = {"listeners": f"127.0.0.1:{node.port}"}
         if node.kafka_port:
             host, _ = split_address(config.kafka_listener)
@@ -134,13 +135,13 @@ class Cluster:
 
     @property
     def bootstrap_servers(self) -> str:
-        """Where clients connect."""
+        """The addresses of the brokers, for Millstream's SDKs."""
         configs = self._configs.values()
         return ",".join(one.listeners for one in configs if "broker" in one.process_roles)
 
     @property
     def kafka_bootstrap(self) -> str:
-        """Where Kafka clients connect."""
+        """The addresses of the brokers, for Kafka clients."""
         brokers = (one for one in self._configs.values() if "broker" in one.process_roles)
         return ",".join(one.kafka_listener for one in brokers if one.kafka_listener)
 
@@ -152,7 +153,7 @@ class Cluster:
             return admin.describe_topics([topic])[0].partitions[partition].leader_id
 
     def kill(self, node_id: int) -> None:
-        """End a node as ``kill -9`` does. It stays away until ``restart``."""
+        """Kill a node as ``kill -9`` does. It stays down until ``restart``."""
         self._nodes.pop(node_id).kill()
 
     def kill_leader(self, topic: str, partition: int = 0) -> int:
@@ -164,11 +165,11 @@ class Cluster:
         return leader
 
     def stop(self, node_id: int) -> None:
-        """End a node in order: it hands over what it leads first."""
+        """Stop a node gracefully. It first transfers its leaderships to other nodes."""
         self._nodes.pop(node_id).stop()
 
     def restart(self, node_id: int) -> None:
-        """Start a node again, with its data and at its address; returns when it serves."""
+        """Restart a node with its data and its address, and wait until it is ready."""
         if node_id in self._nodes:
             self.stop(node_id)
         node = self._nodes[node_id] = NodeThread(self._configs[node_id], self._clock)
@@ -177,18 +178,18 @@ class Cluster:
     # ---- time
 
     def advance(self, ahead: timedelta | float) -> None:
-        """Move the calendar of the nodes forward, by seconds or a ``timedelta``: new records get
-        later timestamps unless their producer sets them, and within a second or two records and
-        committed offsets that are too old now are deleted."""
+        """Move the wall clock of the nodes forward, by seconds or a ``timedelta``. New records get
+        later timestamps unless their producer sets them. Records and committed offsets that have
+        now expired are deleted within a second or two."""
         seconds = ahead.total_seconds() if isinstance(ahead, timedelta) else ahead
         if seconds < 0:
             raise ValueError("time can only be moved forward")
         self._clock.ahead_ms += round(seconds * 1000)
 
-    # ---- the end
+    # ---- shutdown
 
     def close(self) -> None:
-        """End all nodes, and delete the data unless it was given a folder."""
+        """Stop all nodes, and delete the data unless the cluster was given a ``folder``."""
         nodes, self._nodes = self._nodes, {}
         for node in nodes.values():
             if self._keeps:

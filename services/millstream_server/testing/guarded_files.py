@@ -1,4 +1,4 @@
-"""Files that a killed node cannot touch any more, although its threads may still run."""
+"""Blocks the file access of a killed node, whose threads may still be running."""
 
 import errno
 import threading
@@ -9,7 +9,7 @@ from millstream_server.runtime.system.interfaces import DirectoryLock, File, Fil
 
 
 class GuardedFiles:
-    """Passes everything on to ``Files`` and their open files until ``shut``."""
+    """Delegates every call to a ``Files`` and its open files, until ``shut`` is called."""
 
     def __init__(self, files: Files) -> None:
         self._files = files
@@ -19,7 +19,8 @@ class GuardedFiles:
         self._locks: list[DirectoryLock] = []
 
     def shut(self) -> None:
-        """Wait for what is being done, and let nothing more happen."""
+        """Wait for the operation in progress, close all files and locks, and make every later
+        operation fail."""
         with self._lock:
             self._is_shut = True
             for file in self._open:

@@ -1,11 +1,11 @@
-"""A clock whose calendar a test can move."""
+"""A clock whose wall time a test can move forward."""
 
 from millstream_server.runtime.system.production import SystemClock
 
 
 class MovingClock(SystemClock):
-    """The clocks of the machine. What is added counts for timestamps and ages, not for time-outs:
-    nodes would take one another for dead."""
+    """The machine's clocks, with an offset on the wall time. The offset affects timestamps and
+    retention. It does not affect timeouts, or the nodes would consider each other dead."""
 
     def __init__(self) -> None:
         self.ahead_ms = 0

@@ -31,10 +31,10 @@ class _Loop(asyncio.SelectorEventLoop):
         super().__init__(self._sockets)
 
     def cut_off(self) -> None:
-        """Cut all connections and allow no new ones. The loop must have stopped."""
+        """Shut down all connections and prevent new ones. The loop must have stopped."""
         self._is_cut = True
         for key in tuple(self._sockets.get_map().values()):
-            # Not closed: their owners do that.
+            # The sockets are only shut down, because their owners close them.
             with suppress(OSError), socket.socket(fileno=os.dup(key.fd)) as connection:
                 connection.shutdown(socket.SHUT_RDWR)
 
@@ -46,7 +46,7 @@ class _Loop(asyncio.SelectorEventLoop):
 
 
 class NodeThread:
-    """Starts with the constructor; ends with ``stop`` or ``kill``."""
+    """A node that starts in the constructor, and runs until ``stop`` or ``kill``."""
 
     def __init__(self, config: NodeConfig, clock: MovingClock) -> None:
         self.node_id = config.node_id
@@ -61,7 +61,7 @@ class NodeThread:
         self._thread.start()
         try:
             with suppress(AlreadyFormattedError):
-                new_id = str  # the configuration has one
+                new_id = str  # unused, since the configuration has a cluster id
                 self._run(format_folder(config, SystemFiles(), new_id, _no_peers))
             self._run(self._node.start())
         except BaseException:
@@ -70,32 +70,32 @@ class NodeThread:
 
     @property
     def port(self) -> int:
-        """Port of its gRPC server."""
+        """The port of the node's gRPC server."""
         return self._node.port
 
     @property
     def kafka_port(self) -> int:
-        """Port of its Kafka listener; 0 if it has none."""
+        """The port of the node's Kafka listener, or 0 if it has none."""
         return self._node.kafka_port
 
     def wait_ready(self) -> None:
-        """Wait until it serves."""
+        """Wait until the node is ready."""
         self._run(self._node.become_ready())
 
     def stop(self) -> None:
-        """End it in order."""
+        """Stop the node gracefully."""
         self._run(self._node.stop())
         self._loop.call_soon_threadsafe(self._loop.stop)
         self._thread.join()
 
     def kill(self) -> None:
-        """End it as ``kill -9`` does: nobody hears of it any more."""
+        """Kill the node as ``kill -9`` does: it sends and writes nothing more."""
         self._killed = True
         self._loop.call_soon_threadsafe(self._loop.stop)
         self._dead.wait()
 
     def wait_buried(self) -> None:
-        """Wait until nothing of a killed node is left in this process."""
+        """Wait until the threads and tasks of a killed node have stopped."""
         self._thread.join(2 * _BURY_S_MAX)
 
     def _run(self, coroutine: Coroutine[Any, Any, T]) -> T:
@@ -107,7 +107,7 @@ class NodeThread:
     def _serve(self) -> None:
         self._loop.run_forever()
         if self._killed:
-            # What fails from now on is nobody's concern.
+            # Errors are expected in a killed node, so they are not logged.
             self._loop.set_exception_handler(lambda _, __: None)
             self._files.shut()
             self._loop.cut_off()
@@ -117,7 +117,7 @@ class NodeThread:
         self._loop.close()
 
     async def _bury(self) -> None:
-        """End its threads and tasks. They reach neither the disk nor the network any more."""
+        """Stop the node's threads and tasks, which can no longer reach the disk or the network."""
         with suppress(Exception):
             await asyncio.wait_for(self._node.end_threads(), _BURY_S_MAX)
         tasks = asyncio.all_tasks() - {asyncio.current_task()}
@@ -132,5 +132,6 @@ async def _no_peers(_: Mapping[int, str]) -> tuple[()]:
 
 
 def _end_thread(_: str) -> NoReturn:
-    """A killed metadata node notices that its files are gone: only it ends, not the tests."""
+    """Exit only the calling thread instead of the test process. A killed metadata node calls this
+    when its file operations fail."""
     raise SystemExit

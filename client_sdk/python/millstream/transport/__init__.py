@@ -1,15 +1,15 @@
-"""gRPC over HTTP/2 on asyncio, compatible with every other gRPC on the wire.
+"""gRPC over HTTP/2 on asyncio, compatible on the wire with other gRPC implementations.
 
-``Server`` and ``Channel`` take the places of ``grpc.aio.server()`` and
-``grpc.aio.insecure_channel()``: the same handlers, stubs and errors, at a fraction of the cost for
-each message. A connection is::
+``Server`` and ``Channel`` replace ``grpc.aio.server()`` and ``grpc.aio.insecure_channel()``. They
+work with the same handlers, stubs and errors, at a fraction of the cost per message. Messages pass
+through these modules::
 
     frame_reader → connection → stream → server_call or client_call      messages in
     frames ← outbox ← stream ← server_call or client_call                messages out
 
-``windows`` bounds what waits in memory, ``floods`` what a peer may send for nothing, and
-``time_budget`` the time that clients take of the event loop. A server can hand requests that are
-not gRPC to its owner: see ``exchange``.
+``windows`` limits the data that is buffered in memory, ``floods`` limits the frames that carry no
+data, and ``time_budget`` limits the time that clients use on the event loop. A server can pass
+requests that are not gRPC to its owner: see ``exchange``.
 """
 
 from millstream.transport.channel import Channel

@@ -1,8 +1,9 @@
-"""A gRPC channel on asyncio: takes the place of ``grpc.aio.insecure_channel``.
+"""A gRPC channel on asyncio, which replaces ``grpc.aio.insecure_channel``.
 
-As gRPC does it: a call on an idle channel connects; while the channel is in TRANSIENT_FAILURE,
-calls that do not wait for it fail at once with UNAVAILABLE. Names are looked up at every attempt,
-so a server that comes back with another address is found. Proxies of the environment are not used.
+As in grpcio, a call on an idle channel starts a connection attempt, and while the channel is in
+TRANSIENT_FAILURE, calls without ``wait_for_ready`` fail immediately with UNAVAILABLE. The host name
+is resolved at every attempt, so the channel finds a server that restarts with another address.
+Proxy environment variables are ignored.
 """
 
 import asyncio
@@ -32,7 +33,7 @@ _held = HeldBytes(1024 * 1024 * 1024)
 
 
 class Channel(grpc.aio.Channel):
-    """See ``grpc.aio.Channel``. Use it only from the event loop that made it."""
+    """Implements ``grpc.aio.Channel``. Use it only from the event loop that created it."""
 
     def __init__(
         self,
@@ -51,7 +52,7 @@ class Channel(grpc.aio.Channel):
         self._server_name = server_name or self._host
         self._send_bytes_max = settings.get("grpc.max_send_message_length", 0)
         self._idle_s = settings.get("grpc.client_idle_timeout_ms", 0) / 1000
-        # Runs while no call needs the connection.
+        # Runs while the channel has no calls.
         self._idle_timer: asyncio.TimerHandle | None = None
         agents = (settings.get("grpc.primary_user_agent"), _USER_AGENT)
         self._user_agent = " ".join(agent for agent in agents if agent).encode()
@@ -70,7 +71,7 @@ class Channel(grpc.aio.Channel):
         self._changed = asyncio.Event()
         self._connection: ClientConnection | None = None
         self._connecting: asyncio.Task[None] | None = None
-        # Calls that wait for a connection, or for the server to take another stream.
+        # Calls that wait for a connection, or for the server to accept another stream.
         self._waiting: dict[ClientCall, None] = {}
         self._calls: dict[ClientCall, None] = {}
         self._authority = address.encode()
@@ -106,7 +107,7 @@ class Channel(grpc.aio.Channel):
             credentials: Any = None,
             compression: Any = None,
         ) -> ClientCall:
-            del credentials, compression  # nobody here uses them
+            del credentials, compression  # Millstream does not use them
             block = plain + encode_fields(metadata_fields(tuple(metadata))) if metadata else plain
             return ClientCall(
                 self,
@@ -188,7 +189,8 @@ class Channel(grpc.aio.Channel):
         if self._idle_timer is not None:
             self._idle_timer.cancel()
             self._idle_timer = None
-        # A call never ends before its caller has it, or its first write would find it finished.
+        # Failures are deferred until the caller has the call object. Otherwise its first write
+        # would find the call finished.
         if self._state is _S.SHUTDOWN:
             soon = asyncio.get_running_loop().call_soon
             soon(call.fail, grpc.StatusCode.CANCELLED, "Channel closed!")
@@ -210,7 +212,7 @@ class Channel(grpc.aio.Channel):
             self._idle_timer = loop.call_later(self._idle_s, self._close_idle)
 
     def _close_idle(self) -> None:
-        """No call has needed the connection for long; the next one connects again."""
+        """Close the connection after the idle timeout. The next call reconnects."""
         self._idle_timer = None
         if self._connection is not None:
             self._connection.close()
@@ -258,7 +260,7 @@ class Channel(grpc.aio.Channel):
             self._become(_S.CONNECTING)
 
     async def _open(self) -> ClientConnection:
-        """Connect to the first address that answers. Raises OSError."""
+        """Connect to the first address of the host that responds. Raises OSError."""
         failure = OSError("the host name resolves to no address")
         for family, place in await resolve(self._host, self._port):
             try:
@@ -270,7 +272,8 @@ class Channel(grpc.aio.Channel):
     async def _open_to(self, family: int, place: Any) -> ClientConnection:
         loop = asyncio.get_running_loop()
         ready: asyncio.Future[None] = loop.create_future()
-        # The connection may be lost before anybody waits for this.
+        # Mark the exception as retrieved, because the connection may be lost before the future is
+        # awaited.
         ready.add_done_callback(lambda done: done.cancelled() or done.exception())
 
         def on_ready() -> None:
@@ -340,7 +343,7 @@ class Channel(grpc.aio.Channel):
             await self.wait_for_state_change(state)
             state = self.get_state(try_to_connect=True)
 
-    # The end
+    # Closing
 
     async def close(self, grace: float | None = None) -> None:
         """See ``grpc.aio.Channel``: calls in progress are cancelled."""
@@ -367,7 +370,7 @@ class Channel(grpc.aio.Channel):
             self._connection = None
 
     def leave_to_parent(self) -> None:
-        """Called in a forked child: give up the connection, which the parent goes on using."""
+        """Detach a forked child from the connection, which the parent continues to use."""
         if self._connection is not None:
             self._connection.leave_to_parent()
 

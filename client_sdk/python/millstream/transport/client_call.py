@@ -1,7 +1,7 @@
-"""A call as its client sees it: the four kinds of ``grpc.aio`` calls.
+"""The client side of a call. One class implements all four kinds of ``grpc.aio`` calls.
 
-Where gRPC's behaviour is easily missed it is kept: reading or writing that is cancelled cancels the
-call; reading past an error raises it; writing to a call that is over raises InvalidStateError.
+It keeps the details of grpcio's behaviour: cancelling a read or a write cancels the call, reading
+after an error raises that error, and writing to a finished call raises InvalidStateError.
 """
 
 import asyncio
@@ -20,7 +20,7 @@ from millstream.transport.stream import Stream
 _log = logging.getLogger(__name__)
 _S = grpc.StatusCode
 _EOF = grpc.aio.EOF
-# Why a server ends a stream without a status (gRPC over HTTP/2, "Errors").
+# The status of a call whose stream the server has reset (gRPC over HTTP/2, "Errors").
 _CODE_BY_RESET = {
     ErrorCode.REFUSED_STREAM: _S.UNAVAILABLE,
     ErrorCode.CANCEL: _S.CANCELLED,
@@ -30,17 +30,17 @@ _CODE_BY_RESET = {
 
 
 class CallChannel(Protocol):
-    """The channel, as its calls see it."""
+    """The interface that a call needs from its channel."""
 
     def begin(self, call: "ClientCall") -> None:
         """Connect the call as soon as there is a connection."""
 
     def ended(self, call: "ClientCall") -> None:
-        """The call is over."""
+        """Remove a call that has finished."""
 
 
 class ClientCall:
-    """Made by a channel; see ``grpc.aio.Call`` and its kin."""
+    """A call that a channel has created. Implements ``grpc.aio.Call`` and its subclasses."""
 
     def __init__(
         self,
@@ -55,8 +55,8 @@ class ClientCall:
         wait_for_ready: bool,
         send_bytes_max: int = 0,
     ) -> None:
-        """``block`` holds the encoded headers but for the time-out. ``send_bytes_max`` 0: no
-        limit."""
+        """``block`` holds the encoded headers, except for the timeout. A ``send_bytes_max`` of 0
+        means no limit."""
         self._send_bytes_max = send_bytes_max
         self.wait_for_ready = wait_for_ready
         self._channel = channel
@@ -65,13 +65,14 @@ class ClientCall:
         self._loop = asyncio.get_running_loop()
         self._connection: ClientConnection | None = None
         self._stream: Stream | None = None
-        # Requests that were written before there was a connection.
+        # The single request of the call, kept until there is a connection.
         self._request: bytes | None = None
         self._half_closed = False
         self._initial: Fields | None = None
         self._status: tuple[grpc.StatusCode, str, Fields] | None = None
         self._cancelled_here = False
-        # Set once the call has a stream, or is over; once headers came; once it is over.
+        # These flags are set when the call has a stream, when the headers have arrived, and when
+        # the call has finished. Finishing the call sets all three.
         self._begun = _Flag(self._loop)
         self._answered = _Flag(self._loop)
         self._ended = _Flag(self._loop)
@@ -93,7 +94,7 @@ class ClientCall:
     # From the channel and the connection
 
     def connected(self, connection: ClientConnection) -> None:
-        """There is a connection: begin."""
+        """Open the call's stream on a connection, and send the request if there is one."""
         block = self._block
         if self._deadline_s is not None:
             left_s = self._deadline_s - self._loop.time()
@@ -139,11 +140,11 @@ class ClientCall:
         self._give_up(fault.code, str(fault))
 
     def data_ended(self) -> None:
-        """See ``StreamOwner``: there will be no status."""
+        """Handle a stream that ended without trailers, and therefore without a status."""
         self.headers_received([], end_stream=True)
 
     def fail(self, code: grpc.StatusCode, details: str) -> None:
-        """End the call from this side."""
+        """Fail the call locally with this status."""
         self._give_up(code, details)
 
     def _deadline_passed(self) -> None:
@@ -301,8 +302,8 @@ class ClientCall:
                     await self.write(request)
             await self.done_writing()
         except (grpc.aio.AioRpcError, asyncio.InvalidStateError):
-            pass  # the call is over, and says why
-        except Exception:  # noqa: BLE001 - the application's own, whatever it is
+            pass  # the call has finished, and its status has the reason
+        except Exception:  # noqa: BLE001 - the application's iterator may raise anything
             _log.exception("the request iterator of a call failed")
             self.cancel()
 
@@ -353,7 +354,7 @@ class ClientCall:
 
 
 class _Flag:
-    """An event that is set once; waiting for one that is set costs nothing."""
+    """An event that is set only once. Waiting for it costs nothing once it is set."""
 
     __slots__ = ("_is_set", "_loop", "_waiting")
 

@@ -1,4 +1,4 @@
-"""The client's end of a connection: opens streams for calls."""
+"""The client side of an HTTP/2 connection."""
 
 import os
 from collections.abc import Callable
@@ -25,14 +25,14 @@ from millstream.transport.windows import HeldBytes
 
 
 class StreamUser(StreamOwner, Protocol):
-    """A call, as its connection sees it."""
+    """The interface that a connection needs from a call."""
 
     def headers_received(self, fields: Fields, end_stream: bool) -> None:
-        """Headers or trailers of the answer."""
+        """Handle the headers or trailers of the response."""
 
 
 class ClientConnection(Connection):
-    """See the module's docstring."""
+    """Opens a stream for each call, and drains when the server sends GOAWAY."""
 
     def __init__(
         self,
@@ -42,15 +42,16 @@ class ClientConnection(Connection):
         on_room: Callable[[], None],
         on_lost: Callable[[str], None],
     ) -> None:
-        """``on_ready`` is called once the server's settings are there, ``on_room`` when it takes
-        another stream, ``on_lost`` when no more streams can be opened here."""
+        """``on_ready`` is called when the server's settings have arrived, ``on_room`` when another
+        stream may be available, and ``on_lost`` when no more streams can be opened on this
+        connection."""
         super().__init__(limits, held)
         self._on_ready = on_ready
         self._on_room = on_room
         self._on_lost = on_lost
         self._next_id = 1
         self._streams_max = STREAM_ID_MAX
-        # True once the server takes no more streams.
+        # True once no more streams can be opened.
         self.draining = False
 
     def _greeting(self) -> bytes:
@@ -68,11 +69,11 @@ class ClientConnection(Connection):
 
     @property
     def has_room(self) -> bool:
-        """True if the server takes another stream now."""
+        """True if another stream can be opened now."""
         return len(self.streams) < self._streams_max and not self.draining and not self.ended
 
     def open(self, user: StreamUser, block: bytes) -> Stream:
-        """Begin a stream with these headers."""
+        """Open a stream with these encoded headers."""
         stream_id = self._next_id
         self._next_id += 2
         stream = self.streams[stream_id] = Stream(
@@ -93,18 +94,18 @@ class ClientConnection(Connection):
         return stream
 
     def give_up(self, stream: Stream, code: ErrorCode) -> None:
-        """End a stream before the server does."""
+        """Reset a stream that the server has not ended yet."""
         if self.streams.pop(stream.stream_id, None) is not None:
             self.reset(stream.stream_id, code)
             stream.close()
             self._stream_closed()
 
     def leave_to_parent(self) -> None:
-        """Called in a forked child, whose copy of the socket would keep the connection open after
-        the parent has closed it."""
+        """Release the socket in a forked child. The child's descriptor would otherwise keep the
+        connection open after the parent has closed it."""
         endpoint = None if self.transport is None else self.transport.get_extra_info("socket")
         if endpoint is not None and endpoint.fileno() >= 0:
-            # The number of the descriptor stays taken, because asyncio closes it later.
+            # The descriptor number must stay in use, because asyncio closes it later.
             nothing = os.open(os.devnull, os.O_RDWR)
             os.dup2(nothing, endpoint.fileno(), inheritable=False)
             os.close(nothing)
@@ -113,7 +114,7 @@ class ClientConnection(Connection):
         stream = self.streams.get(stream_id)
         if stream is None:
             self._check_known(stream_id, "HEADERS")
-            return  # of a call that was given up
+            return  # the call was cancelled
         owner = stream.owner
         if end_stream:
             stream.end_received()
@@ -137,7 +138,7 @@ class ClientConnection(Connection):
         self._drain(reason)
 
     def _drain(self, reason: str) -> None:
-        """Open no more streams; close once those that are open have ended."""
+        """Stop opening streams, and close the connection once the open streams have ended."""
         if not self.draining:
             self.draining = True
             self._on_lost(reason)

@@ -47,7 +47,8 @@ async def give_way() -> None:
 
 
 class _Turn:
-    """A future, in the sense of ``asyncio.isfuture``, that resumes its task from within a round.
+    """A future, in the sense of ``asyncio.isfuture``, that resumes its task from within a round of
+    the time budget.
 
     An ``asyncio.Future`` would resume the task in the next event loop iteration, where the round
     could neither measure the step nor stop when the budget is used up.
@@ -77,7 +78,8 @@ class _Turn:
         """A turn has no result."""
 
     def cancel(self, msg: object = None) -> bool:
-        """The task gets its ``CancelledError`` when the turn has come."""
+        """Decline the cancellation, so that the task receives its ``CancelledError`` when the round
+        resumes it."""
         return False
 
 

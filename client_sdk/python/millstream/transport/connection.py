@@ -1,4 +1,4 @@
-"""One HTTP/2 connection on asyncio: what both ends have in common."""
+"""The parts of an HTTP/2 connection on asyncio that the client and the server share."""
 
 import asyncio
 import socket
@@ -45,30 +45,32 @@ from millstream.transport.outbox import Outbox
 from millstream.transport.stream import Stream
 from millstream.transport.windows import ConnectionWindow, HeldBytes
 
-# Longest DATA frame that is accepted; it may be longer than what is read at a time. Frames of other
-# kinds may have ``FIRST_FRAME_MAX`` bytes.
+# The largest DATA frame that is accepted. It may be larger than the read buffer. Other frames are
+# limited to ``FIRST_FRAME_MAX`` bytes.
 FRAME_BYTES_MAX = 1024 * 1024
-# Read at a time, over all connections of a loop.
+# The size of the read buffer, which all connections of an event loop share.
 _READ_BYTES = 256 * 1024
-# Of large messages, written in one turn of the loop: what comes after waits no longer than this.
+# The most bytes of large messages that are written in one event loop iteration. This limits how
+# long a small message waits behind them.
 _BULK_BYTES = 128 * 1024
-# The transport is full with more than this, and takes more below a quarter of it.
+# Writing pauses when the transport has buffered more than this, and resumes below a quarter of it.
 _BUFFERED_BYTES_MAX = 128 * 1024
 # The kernel reports a socket as writable only when less than this waits to be sent.
 _UNSENT_BYTES_MAX = 64 * 1024
-# Control frames that a peer makes us send without reading them.
+# The limit on queued control frames for a peer that triggers them but does not read them.
 _UNREAD_CONTROL_BYTES_MAX = 1024 * 1024
-# A header block, as sent, and the frames that it comes in.
+# The limit on an encoded header block, summed over its HEADERS and CONTINUATION frames.
 _BLOCK_BYTES_MAX = 2 * HEADER_LIST_BYTES_MAX
 _ABANDONED_MAX = 1_000
-# A peer that broke the protocol gets so long to read why.
+# How long a peer that violated the protocol has to read the GOAWAY frame with the reason.
 _LAST_WORDS_S = 1.0
 _KEEPALIVE_PING = b"keepaliv"
 _buffers: WeakKeyDictionary[asyncio.AbstractEventLoop, memoryview] = WeakKeyDictionary()
 
 
 def shared_buffer(loop: asyncio.AbstractEventLoop) -> memoryview:
-    """Connections of a loop read one after the other, so one buffer serves all."""
+    """Return the event loop's read buffer. Its connections read one at a time, so they can share
+    it."""
     if loop not in _buffers:
         _buffers[loop] = memoryview(bytearray(_READ_BYTES))
     return _buffers[loop]
@@ -76,22 +78,25 @@ def shared_buffer(loop: asyncio.AbstractEventLoop) -> memoryview:
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """What one end accepts, and when it gives the other up."""
+    """The size limits and keepalive settings of one side of a connection."""
 
     message_bytes_max: int = 4 * 1024 * 1024
     # The methods, by path, that have another limit than ``message_bytes_max``.
     message_bytes_max_by_method: Mapping[str, int] = field(default_factory=dict)
-    # What a stream's peer may send before it is read.
+    # How many bytes the peer may send on a stream before the application reads them.
     stream_window: int = 1024 * 1024
-    # What a connection may hold in memory before only its oldest message goes on.
+    # How many bytes a connection may buffer. Beyond this, only its oldest incomplete message may
+    # continue to arrive.
     connection_bytes: int = 16 * 1024 * 1024
-    # A silent peer is pinged after so long; 0: never. And how long its answer may take.
+    # A peer is pinged after it has been silent for ``keepalive_s`` (0 disables this), and must
+    # respond within ``keepalive_timeout_s``.
     keepalive_s: float = 0.0
     keepalive_timeout_s: float = 20.0
 
 
 class Connection(asyncio.BufferedProtocol):
-    """Frames in, frames out. ``ServerConnection`` and ``ClientConnection`` add what differs."""
+    """Receives and sends frames. ``ServerConnection`` and ``ClientConnection`` add the behaviour of
+    each side."""
 
     def __init__(self, limits: Limits, held: HeldBytes) -> None:
         self.limits = limits
@@ -99,18 +104,18 @@ class Connection(asyncio.BufferedProtocol):
         self.streams: dict[int, Stream] = {}
         self.outbox = Outbox(self._wake)
         self.window = ConnectionWindow(limits.connection_bytes, held, self._send_window_update)
-        # What new streams of the peer begin with.
+        # The initial send window of new streams, from the peer's settings.
         self.peer_stream_window = FIRST_WINDOW
         self.transport: asyncio.Transport | None = None
-        # Why the connection ended; empty while it lasts.
+        # The reason why the connection was closed; empty while it is open.
         self.ended = ""
         self._reader = FrameReader(FRAME_BYTES_MAX, FIRST_FRAME_MAX)
         self._decoder = FieldDecoder()
         self._buffer = shared_buffer(self.loop)
         self._kept = 0
-        # Streams that ended here before the peer knew, newest last.
+        # Streams that were closed locally while the peer may still send on them, newest last.
         self._abandoned: dict[int, None] = {}
-        # A header block that is not complete: stream, end of stream, pieces.
+        # An incomplete header block: its stream id, its END_STREAM flag and its bytes so far.
         self._block: tuple[int, bool, bytearray] | None = None
         self._settings_seen = False
         self._flushing = False
@@ -118,7 +123,7 @@ class Connection(asyncio.BufferedProtocol):
         self._received_s = self.loop.time()
         self._keepalive: asyncio.TimerHandle | None = None
 
-    # asyncio's side
+    # Callbacks from asyncio
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """See ``asyncio.BaseProtocol``."""
@@ -154,7 +159,7 @@ class Connection(asyncio.BufferedProtocol):
         self._parse(view)
 
     def _parse(self, view: memoryview, frames_max: int = -1) -> bytes:
-        """See ``FrameReader.feed``."""
+        """Pass input to ``FrameReader.feed``, and close the connection on a connection error."""
         try:
             return self._reader.feed(view, self, frames_max)
         except ConnectionFault as fault:
@@ -204,12 +209,12 @@ class Connection(asyncio.BufferedProtocol):
         self.outbox.control(window_update(stream_id, size))
 
     def reset(self, stream_id: int, code: ErrorCode) -> None:
-        """End a stream at once, for both sides."""
+        """Close a stream immediately by sending RST_STREAM."""
         self.abandon(stream_id)
         self.outbox.control(reset_stream(stream_id, code))
 
     def abandon(self, stream_id: int) -> None:
-        """Frames of the stream may still be on their way: ignore them."""
+        """Ignore the frames of a stream that may still be in flight."""
         self._abandoned[stream_id] = None
         if len(self._abandoned) > _ABANDONED_MAX:
             del self._abandoned[next(iter(self._abandoned))]
@@ -382,11 +387,11 @@ class Connection(asyncio.BufferedProtocol):
             self._block = None
             self._headers_received(stream_id, self._decoder.decode(bytes(block)), end_stream)
 
-    # Ending
+    # Closing
 
     def _fail_stream(self, fault: StreamFault) -> None:
         if fault.code is not ErrorCode.REFUSED_STREAM:
-            # It costs us as much as a reset by the peer.
+            # A stream error costs this side as much as a reset by the peer.
             self._floods.idle_frame(self.loop.time(), "broken streams", 20)
         self.reset(fault.stream_id, fault.code)
         stream = self.streams.pop(fault.stream_id, None)
@@ -395,12 +400,12 @@ class Connection(asyncio.BufferedProtocol):
             self._stream_closed()
 
     def remove(self, stream: Stream) -> None:
-        """A stream is over at both ends."""
+        """Remove a stream that both sides have ended."""
         if self.streams.pop(stream.stream_id, None) is not None:
             self._stream_closed()
 
     def close(self, code: ErrorCode = ErrorCode.NO_ERROR, message: str = "") -> None:
-        """End the connection; the peer is told why."""
+        """Close the connection, and send the reason to the peer in a GOAWAY frame."""
         if self.ended:
             return
         transport = self.transport
@@ -412,7 +417,8 @@ class Connection(asyncio.BufferedProtocol):
             if code is ErrorCode.NO_ERROR or not transport.can_write_eof():
                 transport.close()
             else:
-                # To close while the peer sends would reset the connection before it has read why.
+                # Closing the socket while the peer is sending would reset the connection before the
+                # peer has read the reason.
                 with suppress(OSError):  # the peer is gone
                     transport.write_eof()
                 self.loop.call_later(_LAST_WORDS_S, transport.abort)
@@ -431,8 +437,8 @@ class Connection(asyncio.BufferedProtocol):
         self._lost(reason)
 
     def _look_for_peer(self) -> None:
-        """Ping a silent peer. Its time to answer counts from the ping, because this process may
-        have been paused before."""
+        """Ping the peer if it has been silent. The timeout starts with the ping, because this
+        process may have been paused before."""
         wait_s = self._received_s + self.limits.keepalive_s - self.loop.time()
         if wait_s > 0:
             self._keepalive = self.loop.call_later(wait_s, self._look_for_peer)
@@ -443,7 +449,7 @@ class Connection(asyncio.BufferedProtocol):
         )
 
     def _check_answer(self, silent_since_s: float) -> None:
-        """Give the peer up if nothing has arrived since the ping."""
+        """Abort the connection if nothing has arrived since the ping."""
         if self._received_s > silent_since_s:
             self._look_for_peer()
             return
@@ -451,37 +457,37 @@ class Connection(asyncio.BufferedProtocol):
             self.transport.abort()
         self._end("the peer does not respond to keepalive pings")
 
-    # What differs between the ends
+    # Hooks for the client side and the server side
 
     def _greeting(self) -> bytes:
-        """What is sent first."""
+        """Return the first bytes to send on the connection."""
         raise NotImplementedError
 
     def _ready(self) -> None:
-        """The peer's settings have arrived."""
+        """Called when the peer's first settings have arrived."""
 
     def _setting_received(self, key: int, value: int) -> None:
-        """Another setting."""
+        """Handle a setting that this class does not handle itself."""
 
     def _headers_received(self, stream_id: int, fields: Fields, end_stream: bool) -> None:
-        """A whole header block."""
+        """Handle a complete header block."""
         raise NotImplementedError
 
     def _check_known(self, stream_id: int, what: str) -> None:
-        """A frame for a stream that may have ended; raises ConnectionFault if it never began."""
+        """Raise ConnectionFault if a frame refers to a stream that was never opened."""
 
     def _pong_received(self, payload: bytes) -> None:
-        """The answer to a ping."""
+        """Handle the acknowledgement of a ping."""
 
     def _goaway_received(self, last_stream_id: int, code: int, message: str) -> None:
-        """The peer takes no more streams."""
+        """Handle a GOAWAY frame, which means that the peer accepts no more streams."""
 
     def _last_stream_id(self) -> int:
-        """The newest stream of the peer that was served here."""
+        """Return the id of the peer's newest stream that this side has processed."""
         return 0
 
     def _stream_closed(self) -> None:
-        """There is one stream fewer."""
+        """Called after a stream has been removed."""
 
     def _lost(self, reason: str) -> None:
-        """The connection is over."""
+        """Called after the connection has been closed."""

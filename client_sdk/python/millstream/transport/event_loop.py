@@ -1,5 +1,5 @@
-"""The event loop of our own processes and threads: uvloop's where it is installed, because it takes
-less processor time for each message."""
+"""Creates the event loop for Millstream's own processes and threads. It uses uvloop if that is
+installed, because uvloop needs less CPU time per message."""
 
 import asyncio
 import contextlib
@@ -21,7 +21,7 @@ def threads_are_greenlets() -> bool:
 
 
 def new_event_loop() -> asyncio.AbstractEventLoop:
-    """Make one."""
+    """Create the fastest event loop that works in this process."""
     if threads_are_greenlets():
-        return asyncio.new_event_loop()  # gevent does not know uvloop, which would stop all else
+        return asyncio.new_event_loop()  # uvloop does not yield to gevent's other greenlets
     return _fastest()

@@ -1,22 +1,23 @@
-"""Tells a peer that sends frames for nothing from one that works. Pure.
+"""Detects a peer that floods the connection with frames that carry no data. Pure.
 
-Each frame that moves no data costs a little, and data that moves pays for it, as time does. Stock
-clients send a window update or two for each message, and some pings a second. An attack sends
-nothing else (CVE-2019-9512 to 9518, CVE-2023-44487, CVE-2024-27316).
+Each frame without data adds a small cost to the connection's balance. Transferred data and elapsed
+time reduce the balance again. Ordinary clients send one or two window updates per message and a few
+pings per second, whereas an attacker sends only such frames (CVE-2019-9512 to 9518, CVE-2023-44487,
+CVE-2024-27316).
 """
 
 from millstream.transport.frames import ConnectionFault, ErrorCode
 
-# What a connection may spend at once, and what each second adds.
+# The cost that a connection may incur in a burst, and the cost that is forgiven per second.
 _FREE = 4_000.0
 _FREE_PER_S = 1_000.0
-# What a piece of data pays, and each byte of it.
+# The cost that is forgiven for each transfer of data, and for each byte in it.
 _PER_PIECE = 4.0
 _PER_BYTE = 1 / 512
 
 
 class Floods:
-    """The account of one connection."""
+    """The cost balance of one connection."""
 
     __slots__ = ("_since_s", "_spent")
 
@@ -25,12 +26,13 @@ class Floods:
         self._since_s = now_s
 
     def moved(self, size: int) -> None:
-        """So many bytes went either way."""
+        """Reduce the balance, because ``size`` bytes were sent or received."""
         if self._spent:
             self._spent = max(0.0, self._spent - _PER_PIECE - size * _PER_BYTE)
 
     def idle_frame(self, now_s: float, what: str, cost: float = 1.0) -> None:
-        """A frame came that moved nothing. Raises ConnectionFault ENHANCE_YOUR_CALM."""
+        """Add the cost of a frame without data. Raises ConnectionFault with ENHANCE_YOUR_CALM if
+        the balance exceeds the limit."""
         self._spent += cost
         if self._spent > _FREE:
             self._spent = max(cost, self._spent - (now_s - self._since_s) * _FREE_PER_S)

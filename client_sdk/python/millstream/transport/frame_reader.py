@@ -1,8 +1,8 @@
-"""Takes the bytes of a connection apart into frames. Pure.
+"""Parses the bytes of a connection into frames. Pure.
 
-The payload of a DATA frame is handed on as it arrives, without its padding, so a frame may be
-longer than the buffer; that of a run of equal frames is handed on at once. Every other frame
-is short, and handed on whole.
+The payload of a DATA frame is passed to the handler as it arrives, without its padding, so a frame
+may be larger than the buffer. Consecutive DATA frames with identical headers may be passed in one
+call. All other frames are small, and are passed when they are complete.
 """
 
 import struct
@@ -29,15 +29,16 @@ class FrameHandler(Protocol):
     def data_received(
         self, stream_id: int, data: memoryview, flow_bytes: int, end_stream: bool
     ) -> None:
-        """Payload of DATA frames. It takes ``flow_bytes`` of the windows; ``end_stream`` comes with
-        the last part. The view is valid during the call only."""
+        """Handle a part of the payload of DATA frames, which consumes ``flow_bytes`` of the
+        flow-control windows. ``end_stream`` is set only on the last part. The view is valid only
+        during the call."""
 
     def frame_received(self, kind: int, flags: int, stream_id: int, payload: bytes) -> None:
-        """A whole frame of another kind."""
+        """Handle a complete frame other than DATA."""
 
 
 class FrameReader:
-    """Reads what ``feed`` is given."""
+    """An incremental parser for the frames of one connection."""
 
     __slots__ = (
         "_data_bytes_max",
@@ -50,12 +51,12 @@ class FrameReader:
     )
 
     def __init__(self, data_bytes_max: int, other_bytes_max: int) -> None:
-        """The longest DATA frame that is accepted, and the longest of any other kind."""
+        """The arguments are the maximum payload sizes of DATA frames and of all other frames."""
         self._data_bytes_max = data_bytes_max
         self._other_bytes_max = other_bytes_max
-        # The beginning of a frame that is not complete: comes before what is fed next.
+        # The start of an incomplete frame. The caller must put it before the next input.
         self.kept = b""
-        # Of a DATA frame whose payload is still arriving; its last bytes are padding.
+        # The state of a DATA frame whose payload is still arriving. Its last bytes may be padding.
         self._data_left = 0
         self._data_padding = 0
         self._data_stream = 0
@@ -90,7 +91,7 @@ class FrameReader:
                 data_begin, padding = begin, 0
                 if flags & PADDED:
                     if begin == have and length:
-                        break  # how much padding there is comes first
+                        break  # the padding length has not arrived yet
                     padding = view[begin] if length else 0
                     if padding >= length:
                         raise padding_fault()
@@ -119,10 +120,11 @@ class FrameReader:
 
 
 def _join_run(view: memoryview, at: int) -> tuple[memoryview, int]:
-    """The payloads of the whole frames from ``at`` on that have the same head, and where they end.
+    """Join the payloads of the complete frames from ``at`` on that have the same header. Returns
+    the joined payload and the position after the last frame.
 
-    Go's gRPC cuts every message into frames of 16 KiB, and to copy one costs less than to hand it
-    through the layers above.
+    grpc-go splits every message into frames of 16 KiB, and copying such a frame costs less than
+    passing it through the upper layers separately.
     """
     step = HEAD_BYTES + FIRST_FRAME_MAX
     first, last_at = _head(view, at), len(view) - step

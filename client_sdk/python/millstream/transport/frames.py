@@ -24,7 +24,7 @@ INITIAL_WINDOW_SIZE, MAX_FRAME_SIZE, MAX_HEADER_LIST_SIZE = 4, 5, 6
 
 WINDOW_MAX = (1 << 31) - 1
 STREAM_ID_MAX = (1 << 31) - 1
-# What holds until settings say otherwise.
+# The initial values, which apply until a SETTINGS frame changes them.
 FIRST_WINDOW = 65_535
 FIRST_FRAME_MAX = 16_384
 
@@ -54,7 +54,7 @@ class ErrorCode(enum.IntEnum):
 
 
 class ConnectionFault(Exception):
-    """The peer broke the protocol, or a limit, in a way that ends the connection."""
+    """The peer violated the protocol or a limit, so the connection must be closed."""
 
     def __init__(self, code: ErrorCode, message: str) -> None:
         super().__init__(message)
@@ -62,7 +62,7 @@ class ConnectionFault(Exception):
 
 
 class StreamFault(Exception):
-    """The peer broke the protocol in a way that ends one stream."""
+    """The peer violated the protocol, so one stream must be reset."""
 
     def __init__(self, stream_id: int, code: ErrorCode, message: str) -> None:
         super().__init__(message)
@@ -71,17 +71,18 @@ class StreamFault(Exception):
 
 
 def head(length: int, kind: int, flags: int, stream_id: int) -> bytes:
-    """The nine bytes before a payload."""
+    """Encode the nine-byte header of a frame."""
     return _head(length >> 8, length & 0xFF, kind, flags, stream_id)
 
 
 def frame(kind: int, flags: int, stream_id: int, payload: bytes = b"") -> bytes:
-    """A whole frame."""
+    """Encode a complete frame."""
     return head(len(payload), kind, flags, stream_id) + payload
 
 
 def header_frames(stream_id: int, block: bytes, frame_max: int, *, end_stream: bool) -> bytes:
-    """A HEADERS frame, and CONTINUATION frames for what it cannot hold."""
+    """Encode a header block as a HEADERS frame, followed by CONTINUATION frames if it does not
+    fit."""
     flags = END_STREAM if end_stream else 0
     if len(block) <= frame_max:
         return frame(HEADERS, flags | END_HEADERS, stream_id, block)
@@ -93,27 +94,29 @@ def header_frames(stream_id: int, block: bytes, frame_max: int, *, end_stream: b
 
 
 def settings_frame(values: Mapping[int, int]) -> bytes:
-    """Our settings."""
+    """Encode a SETTINGS frame."""
     return frame(SETTINGS, 0, 0, b"".join(_setting.pack(*item) for item in values.items()))
 
 
 def window_update(stream_id: int, size: int) -> bytes:
-    """The peer may send so many bytes more; stream 0 is the connection."""
+    """Encode a WINDOW_UPDATE frame that lets the peer send ``size`` more bytes. Stream 0 is the
+    connection."""
     return frame(WINDOW_UPDATE, 0, stream_id, _number.pack(size))
 
 
 def reset_stream(stream_id: int, code: ErrorCode) -> bytes:
-    """End a stream at once."""
+    """Encode a RST_STREAM frame, which closes a stream immediately."""
     return frame(RST_STREAM, 0, stream_id, _number.pack(code))
 
 
 def goaway(last_stream_id: int, code: ErrorCode, message: str = "") -> bytes:
-    """No streams beyond this one are served here."""
+    """Encode a GOAWAY frame, which announces that streams after ``last_stream_id`` will not be
+    processed."""
     return frame(GOAWAY, 0, 0, _goaway.pack(last_stream_id, code) + message.encode())
 
 
 def read_settings(payload: bytes) -> Iterator[tuple[int, int]]:
-    """Pairs of setting and value, checked. Raises ConnectionFault."""
+    """Validate a SETTINGS payload and yield its (setting, value) pairs. Raises ConnectionFault."""
     if len(payload) % 6:
         raise ConnectionFault(
             ErrorCode.FRAME_SIZE_ERROR, "SETTINGS: the length is not a multiple of 6"
@@ -131,14 +134,15 @@ def read_settings(payload: bytes) -> Iterator[tuple[int, int]]:
 
 
 def read_number(payload: bytes, name: str) -> int:
-    """The 32 bits of a RST_STREAM or WINDOW_UPDATE. Raises ConnectionFault."""
+    """Decode the 32-bit payload of a RST_STREAM or WINDOW_UPDATE frame. Raises ConnectionFault."""
     if len(payload) != 4:
         raise ConnectionFault(ErrorCode.FRAME_SIZE_ERROR, f"{name}: the length is not 4")
     return int.from_bytes(payload, "big")
 
 
 def read_goaway(payload: bytes) -> tuple[int, int, str]:
-    """(last stream, error code, message). Raises ConnectionFault."""
+    """Decode a GOAWAY payload into (last stream id, error code, message). Raises
+    ConnectionFault."""
     if len(payload) < 8:
         raise ConnectionFault(ErrorCode.FRAME_SIZE_ERROR, "GOAWAY: shorter than 8 bytes")
     last, code = _goaway.unpack_from(payload)
@@ -146,7 +150,7 @@ def read_goaway(payload: bytes) -> tuple[int, int, str]:
 
 
 def padding_fault() -> ConnectionFault:
-    """The fault of a frame whose padding leaves no room for itself."""
+    """Create the error for a frame whose padding does not fit into the frame."""
     return ConnectionFault(ErrorCode.PROTOCOL_ERROR, "the padding is longer than the frame")
 
 

@@ -1,6 +1,7 @@
-"""Header blocks (HPACK, RFC 7541), and what gRPC puts into them. Pure.
+"""Encodes and decodes header blocks (HPACK, RFC 7541) and gRPC's header fields. Pure.
 
-Blocks are written without the dynamic table, so that equal ones are equal bytes, encoded once.
+Blocks are encoded without the dynamic table. The same headers therefore always have the same bytes,
+and need to be encoded only once.
 """
 
 import base64
@@ -20,9 +21,10 @@ from millstream.transport.frames import ConnectionFault, ErrorCode
 Fields = list[tuple[bytes, bytes]]
 Metadata = Sequence[tuple[str, str | bytes]]
 
-# Largest header list that is accepted, counted as RFC 9113 does: 32 bytes a field and its text.
+# The largest header list that is accepted. As in RFC 9113, each field counts as its name, its value
+# and 32 more bytes.
 HEADER_LIST_BYTES_MAX = 16 * 1024
-# The decoder's state is lost beyond this, and with it the connection.
+# Decoding stops beyond this size. The decoder's state is then lost, so the connection is closed.
 _DECODED_BYTES_MAX = 4 * HEADER_LIST_BYTES_MAX
 _FIELD_BYTES = 32
 
@@ -30,7 +32,7 @@ _NAME = re.compile(r"[0-9a-z_.-]+")
 _TEXT = re.compile(r"[\x20-\x7e]*")
 _TIMEOUT = re.compile(rb"([0-9]{1,8})([HMSmun])")
 _UNIT_S = {b"H": 3600.0, b"M": 60.0, b"S": 1.0, b"m": 1e-3, b"u": 1e-6, b"n": 1e-9}
-# What gRPC uses itself; the rest of the fields is metadata of the application.
+# The fields that gRPC itself uses. All other fields are the application's metadata.
 _OWN = frozenset(
     {
         b"content-type",
@@ -43,7 +45,7 @@ _OWN = frozenset(
     }
 )
 _CODE_BY_NUMBER = {b"%d" % code.value[0]: code for code in grpc.StatusCode}
-# Of an answer that did not come from gRPC (its table of HTTP status codes).
+# gRPC's mapping from HTTP status codes, for responses that did not come from a gRPC server.
 _CODE_BY_HTTP = {
     b"400": grpc.StatusCode.INTERNAL,
     b"401": grpc.StatusCode.UNAUTHENTICATED,
@@ -57,7 +59,7 @@ _CODE_BY_HTTP = {
 
 
 def encode_fields(fields: Iterable[tuple[bytes, bytes]]) -> bytes:
-    """A header block: every field as a literal that is not indexed."""
+    """Encode a header block, with every field as a literal that is not indexed."""
     out = bytearray()
     for name, value in fields:
         out.append(0)
@@ -87,7 +89,7 @@ class FieldDecoder:
         self._decoder = Decoder(max_header_list_size=_DECODED_BYTES_MAX)
 
     def decode(self, block: bytes) -> Fields:
-        """Raises ConnectionFault."""
+        """Decode the next header block. Raises ConnectionFault."""
         try:
             return [
                 (bytes(name), bytes(value)) for name, value in self._decoder.decode(block, True)
@@ -103,7 +105,7 @@ class FieldDecoder:
 
 
 def list_bytes(fields: Fields) -> int:
-    """The size of a header list as settings count it."""
+    """Return the size of a header list as SETTINGS_MAX_HEADER_LIST_SIZE defines it."""
     return sum(_FIELD_BYTES + len(name) + len(value) for name, value in fields)
 
 
@@ -111,7 +113,7 @@ def list_bytes(fields: Fields) -> int:
 
 
 def metadata_fields(metadata: Metadata) -> Fields:
-    """Metadata as header fields. Raises ValueError for what cannot be sent."""
+    """Convert metadata to header fields. Raises ValueError for an invalid key or value."""
     fields = []
     for key, value in metadata:
         name = key.lower()
@@ -129,7 +131,7 @@ def metadata_fields(metadata: Metadata) -> Fields:
 
 
 def metadata_of(fields: Fields) -> tuple[tuple[str, str | bytes], ...]:
-    """The application's metadata among header fields."""
+    """Extract the application's metadata from header fields."""
     found: list[tuple[str, str | bytes]] = []
     for name, value in fields:
         if name in _OWN or name.startswith(b":"):
@@ -138,7 +140,7 @@ def metadata_of(fields: Fields) -> tuple[tuple[str, str | bytes], ...]:
         if not key.endswith("-bin"):
             found.append((key, value.decode("latin-1")))
             continue
-        for piece in value.split(b","):  # equal keys may have been joined on the way
+        for piece in value.split(b","):  # a proxy may have joined the values of a key
             try:
                 found.append((key, base64.b64decode(piece + b"=" * (-len(piece) % 4))))
             except binascii.Error:
@@ -146,17 +148,17 @@ def metadata_of(fields: Fields) -> tuple[tuple[str, str | bytes], ...]:
     return tuple(found)
 
 
-# Time-outs
+# Timeouts
 
 
 def read_timeout(value: bytes) -> float | None:
-    """Seconds of a ``grpc-timeout``; None if it is none."""
+    """Parse a ``grpc-timeout`` value into seconds. Returns None if it is invalid."""
     match = _TIMEOUT.fullmatch(value)
     return int(match[1]) * _UNIT_S[match[2]] if match else None
 
 
 def timeout_field(seconds: float) -> bytes:
-    """The ``grpc-timeout`` that is as precise as its eight digits allow, rounded up."""
+    """Format a ``grpc-timeout`` value as precisely as its eight digits allow, rounding up."""
     for unit, factor in ((b"n", 1e9), (b"u", 1e6), (b"m", 1e3), (b"S", 1.0), (b"M", 1 / 60)):
         number = math.ceil(max(seconds, 0.0) * factor)
         if number < 100_000_000:
@@ -169,7 +171,7 @@ def timeout_field(seconds: float) -> bytes:
 
 @lru_cache(maxsize=256)
 def _encode_message(text: str) -> bytes:
-    """Percent-encoded, as the header's characters demand."""
+    """Percent-encode a status message, as ``grpc-message`` requires."""
     return b"".join(
         bytes((byte,)) if 0x20 <= byte <= 0x7E and byte != 0x25 else b"%%%02X" % byte
         for byte in text.encode("utf-8", "replace")
@@ -185,7 +187,7 @@ def status_fields(code: grpc.StatusCode, details: str, metadata: Fields) -> Fiel
 
 
 def read_status(fields: Fields) -> tuple[grpc.StatusCode, str]:
-    """(code, details) of trailers, or of an answer that is not from gRPC."""
+    """Return the status code and details from trailers, or from a response that is not gRPC."""
     found = dict(fields)
     number = found.get(b"grpc-status")
     if number is None:

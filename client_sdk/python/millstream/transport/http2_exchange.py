@@ -1,4 +1,4 @@
-"""An HTTP/2 stream that carries plain bodies instead of messages of gRPC."""
+"""An HTTP/2 stream that carries plain HTTP bodies instead of gRPC messages."""
 
 import asyncio
 from collections.abc import Callable
@@ -14,7 +14,8 @@ from millstream.transport.time_budget import Share
 
 
 class Http2Exchange:
-    """See ``Exchange``. The body is the one message of its stream, so windows bound it as any."""
+    """Implements ``Exchange``. The request body is treated as the only message of its stream, so
+    the usual flow control applies to it."""
 
     def __init__(
         self,

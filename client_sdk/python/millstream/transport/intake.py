@@ -12,14 +12,15 @@ from millstream.transport.windows import ConnectionWindow
 
 #: The most bytes in one read while the server is behind, unless a large message is arriving.
 SMALL_READ_BYTES = 16 * 1024
-# While all connections together hold more than this, one with unread messages is not read.
+# While all connections together buffer more than this, a connection with unread messages is not
+# read.
 _HELD_BYTES_MAX = 4 * 1024 * 1024
 # Such a connection is still read this often, since pings and window updates arrive on it too.
 _UNREAD_PAUSE_S = 1.0
 # Input that is read this soon after a pause may have been in the socket since the pause began.
 _AFTER_PAUSE_S = 0.05
-# The processor time that input will need, if it consists of small calls. The limit keeps the wait
-# of large messages short, which cost much less per byte.
+# The estimated CPU time for handling input, assuming that it consists of small calls. The maximum
+# keeps the wait short for large messages, which cost much less per byte.
 _EXPECTED_S_PER_BYTE = 2e-6
 _EXPECTED_S_MAX = 0.004
 
@@ -34,12 +35,12 @@ class Intake:
         share: Share,
         parse: Callable[[memoryview], bytes],
     ) -> None:
-        """``parse`` handles some frames, and returns the bytes that it left for its next call."""
+        """``parse`` handles some frames, and returns the remaining bytes for its next call."""
         self.share = share
         self._transport = transport
         self._window = window
         self._parse = parse
-        #: Input that waits for a round.
+        #: Input that waits for a round of the time budget.
         self.unparsed = b""
         self.paused = False
         self._loop = asyncio.get_running_loop()
@@ -71,13 +72,14 @@ class Intake:
             self._defer(bytes(data))
 
     def close(self) -> None:
-        """The connection has ended."""
+        """Drop the unparsed input, because the connection has been closed."""
         self.unparsed = b""
         self._resume()
 
     def _parse_some(self, data: memoryview) -> None:
         while rest := self._parse(data):
-            # Calls that have not begun take much more memory than their frames.
+            # Leave the rest unparsed, because calls that wait to start need much more memory than
+            # their frames.
             if self.share.budget.behind or self.share.budget.time_is_up():
                 self._defer(rest)
                 return

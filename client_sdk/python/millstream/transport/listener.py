@@ -13,7 +13,7 @@ from millstream.transport.peers import address_of
 from millstream.transport.resolver import split_address
 
 _log = logging.getLogger(__name__)
-#: Gives the TLS context of a new connection.
+#: Returns the TLS context for a new connection.
 TlsContext = Callable[[], ssl.SSLContext]
 _BACKLOG = 1024
 # The most connections that are accepted in one event loop iteration. A storm of new connections,
@@ -21,24 +21,25 @@ _BACKLOG = 1024
 _ACCEPTED_TOGETHER = 8
 _HANDSHAKE_S = 10.0
 _NOT_LISTENING = (errno.EBADF, errno.EINVAL)
-# Without descriptors or memory, connections wait to be accepted.
+# After these errors (no descriptors or no memory), connections wait in the backlog until a retry.
 _OUT_OF_ROOM = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
 _ROOM_RETRY_S = 0.5
 _Connection = TypeVar("_Connection", bound=asyncio.BaseProtocol)
 
 
 class Listener:
-    """Has its port from the beginning, and accepts between ``start`` and ``close``."""
+    """Binds its port in the constructor, and accepts connections between ``start`` and
+    ``close``."""
 
     def __init__(
         self, address: str, tls: TlsContext | None, on_refused: Callable[[str, str], None]
     ) -> None:
-        """``on_refused`` gets the address of a client whose handshake failed, and the reason.
-        Raises RuntimeError when the address cannot be used."""
+        """``on_refused`` is called with the address of a client whose handshake failed, and the
+        reason. Raises RuntimeError if the address cannot be used."""
         self._tls = tls
         self._on_refused = on_refused
         self._sockets: list[socket.socket] = []
-        # They accept, or set a connection up.
+        # The tasks that accept connections or set them up.
         self._tasks: set[asyncio.Task[None]] = set()
         self.port = self._bind(address)
 
@@ -51,7 +52,7 @@ class Listener:
         except OSError as error:
             raise RuntimeError(f"Failed to bind to address {address}: {error}") from None
         both = False
-        # IPv6 first: a socket for all its addresses takes IPv4 too.
+        # Bind IPv6 first, because a socket on the IPv6 wildcard address accepts IPv4 too.
         for family, place in sorted({(one[0], one[4]) for one in found}, reverse=True):
             if both and family == socket.AF_INET:
                 continue
@@ -62,7 +63,7 @@ class Listener:
                     both = place[0] == "::" and socket.has_dualstack_ipv6()
                     listener.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, not both)
                 listener.bind((place[0], port, *place[2:]))
-                listener.listen(_BACKLOG)  # else another program could bind to the port too
+                listener.listen(_BACKLOG)  # otherwise another program could bind to the port too
             except OSError as error:
                 listener.close()
                 raise RuntimeError(f"Failed to bind to address {address}: {error}") from None
@@ -74,12 +75,13 @@ class Listener:
     def start(
         self, new_connection: Callable[[], _Connection], on_failed: Callable[[_Connection], None]
     ) -> None:
-        """``on_failed`` gets the connections that could not be set up."""
+        """Start accepting connections. ``on_failed`` is called with each connection that could not
+        be set up."""
         for listener in self._sockets:
             self._spawn(self._accept(listener, partial(self._greet, new_connection, on_failed)))
 
     async def close(self) -> None:
-        """Give the port up. Connections that are set up go on."""
+        """Release the port. Established connections stay open."""
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
@@ -103,7 +105,8 @@ class Listener:
             except OSError as error:
                 if error.errno in _NOT_LISTENING:
                     return
-                # After any other error, no client is waiting, or one left before it was accepted.
+                # Any other error means that no client is waiting, or that a client disconnected
+                # before it was accepted.
                 if error.errno in _OUT_OF_ROOM:
                     _log.warning("no connection can be accepted: %s", error)
                     await asyncio.sleep(_ROOM_RETRY_S)
@@ -115,7 +118,7 @@ class Listener:
         on_failed: Callable[[_Connection], None],
         endpoint: socket.socket,
     ) -> None:
-        """Begin a connection; with TLS that takes a handshake."""
+        """Set up an accepted connection, including the TLS handshake if TLS is enabled."""
         loop = asyncio.get_running_loop()
         connection, tls = new_connection(), self._tls
         peer = ""
@@ -139,7 +142,7 @@ class Listener:
 
 
 def _why(error: OSError) -> str:
-    """Why a handshake failed, in OpenSSL's words where there are any."""
+    """Describe why a handshake failed, using OpenSSL's message if there is one."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return error.verify_message
     if isinstance(error, ssl.SSLError) and error.reason:

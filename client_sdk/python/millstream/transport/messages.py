@@ -1,4 +1,5 @@
-"""Messages of gRPC in the bytes of a stream: a flag, four bytes of length, the message. Pure."""
+"""The framing of gRPC messages in a stream: a compression flag, a four-byte length, and the
+message. Pure."""
 
 import struct
 import zlib
@@ -12,32 +13,32 @@ _plain = struct.Struct(">xI").pack
 
 
 class MessageFault(Exception):
-    """A message that cannot be accepted: ends its call with this status."""
+    """An invalid message, which fails its call with this status."""
 
     def __init__(self, code: grpc.StatusCode, details: str) -> None:
         super().__init__(details)
         self.code = code
-        # Messages that arrived together with it, and are complete.
+        # The complete messages that preceded it in the same input.
         self.before: list[bytes] = []
 
     @classmethod
     def cut_off(cls) -> "MessageFault":
-        """The stream ended within a message."""
+        """Create the error for a stream that ended in the middle of a message."""
         return cls(grpc.StatusCode.INTERNAL, "the stream ended within a message")
 
 
 class Packed(bytes):
-    """A message as it was compressed. Only what is read is unpacked: a few bytes can become
-    millions, and windows count what was sent."""
+    """A message that is still compressed. It is decompressed only when it is read, because a few
+    bytes can expand to millions, and flow control counts only the compressed size."""
 
 
 def prefix(size: int) -> bytes:
-    """What comes before a message of so many bytes."""
+    """Encode the prefix of an uncompressed message of ``size`` bytes."""
     return _plain(size)
 
 
 def gunzip(data: bytes, bytes_max: int) -> bytes:
-    """Decompress, with a limit on what comes out. Raises MessageFault."""
+    """Decompress a message, with a limit on the decompressed size. Raises MessageFault."""
     decompressor = zlib.decompressobj(wbits=47)  # gzip or zlib, by its header
     try:
         out = decompressor.decompress(data, bytes_max + 1)
@@ -53,7 +54,8 @@ def gunzip(data: bytes, bytes_max: int) -> bytes:
 
 
 def too_large(size: int, bytes_max: int) -> MessageFault:
-    """In the words of gRPC, which clients may look for."""
+    """Create the error for an oversized message. It has grpcio's wording, which clients may
+    match."""
     return MessageFault(
         grpc.StatusCode.RESOURCE_EXHAUSTED,
         f"Received message larger than max ({size} vs. {bytes_max})",
@@ -61,41 +63,44 @@ def too_large(size: int, bytes_max: int) -> MessageFault:
 
 
 def _lasting(view: memoryview) -> bytes:
-    """The bytes of a view, without a copy if it shows all of something that cannot change."""
+    """Return the bytes of a view, without copying if the view covers a whole ``bytes`` object."""
     whole = view.obj
     return whole if type(whole) is bytes and len(whole) == len(view) else bytes(view)
 
 
 class MessageReader:
-    """The messages of one direction of a stream."""
+    """Reassembles the messages of one direction of a stream."""
 
     __slots__ = ("_bytes_max", "_decompress", "_have", "_head", "_parts", "_want")
 
     def __init__(
         self, bytes_max: int, decompress: Callable[[bytes, int], bytes] | None = None
     ) -> None:
-        """``decompress`` is what the peer announced, None for no compression."""
+        """``decompress`` implements the encoding that the peer announced, or is None without
+        compression."""
         self._bytes_max = bytes_max
         self._decompress = decompress
-        # A prefix that is not complete.
+        # The bytes of an incomplete prefix.
         self._head = b""
-        # Pieces of a message that is not complete: bytes that are there, and that are wanted.
+        # The pieces of an incomplete message, the number of bytes received, and the number of bytes
+        # expected.
         self._parts: list[bytes] = []
         self._have = 0
         self._want = -1
 
     @property
     def partial_bytes(self) -> int:
-        """Bytes of a message that is not complete."""
+        """The number of buffered bytes of an incomplete message."""
         return self._have + len(self._head)
 
     def feed(self, data: memoryview) -> list[bytes]:
-        """The messages that are complete now, some of them ``Packed``. Raises MessageFault."""
+        """Consume input and return the messages that it completes. Compressed messages are returned
+        as ``Packed``. Raises MessageFault."""
         size = len(data)
         if self._want < 0 and not self._head and size >= PREFIX_BYTES:
             flag, length = _PREFIX.unpack_from(data)
             if not flag and length == size - PREFIX_BYTES <= self._bytes_max:
-                return [bytes(data[PREFIX_BYTES:])]  # most messages come alone
+                return [bytes(data[PREFIX_BYTES:])]  # the common case: exactly one message
         messages: list[bytes] = []
         at = 0
         while True:
@@ -123,7 +128,8 @@ class MessageReader:
                 messages.append(self._end(bytes(taken)))
 
     def last(self) -> bytes:
-        """The stream ended after ``partial_bytes``: their message. Raises MessageFault."""
+        """Return the message that the ``partial_bytes`` form at the end of the stream. Raises
+        MessageFault, since a gRPC message is then incomplete."""
         raise MessageFault.cut_off()
 
     def _begin(self) -> None:
@@ -145,13 +151,13 @@ class MessageReader:
         return Packed(message) if compressed else message
 
     def unpack(self, message: Packed) -> bytes:
-        """Raises MessageFault."""
-        assert self._decompress is not None  # else it would have been refused
+        """Decompress a message. Raises MessageFault."""
+        assert self._decompress is not None  # otherwise ``_begin`` would have rejected it
         return self._decompress(message, self._bytes_max)
 
 
 class BodyReader(MessageReader):
-    """A plain body of HTTP: one message without a prefix, which ends with its stream."""
+    """Reads a plain HTTP body as one message that has no prefix and ends with its stream."""
 
     __slots__ = ("_body",)
 

@@ -1,4 +1,4 @@
-"""A connection until TLS, or else its first bytes, tell which version of HTTP it speaks."""
+"""Detects the HTTP version of a new connection, from ALPN or else from its first bytes."""
 
 import asyncio
 import re
@@ -9,13 +9,14 @@ from millstream.transport.exchange import Accepted
 
 _FIRST_BYTES_S = 10.0
 _READ_BYTES = 1024
-# A method and a path. HTTP/2 begins with "PRI *", and it also gets noise, which it refuses.
+# An HTTP/1.1 request begins with a method and a path. All other input, including garbage, goes to
+# HTTP/2, which expects "PRI *" and rejects anything else.
 _HTTP1 = re.compile(rb"[A-Z]{3,7} /")
 _UNDECIDED = re.compile(rb"[A-Z]{0,7} ?")
 
 
 class Opening(Accepted):
-    """Hands its transport over, and so costs the connection nothing afterwards."""
+    """Hands its transport to an HTTP/1.1 or HTTP/2 connection, and adds no overhead afterwards."""
 
     def __init__(
         self,
@@ -38,7 +39,8 @@ class Opening(Accepted):
         if tls is not None and tls.selected_alpn_protocol() == "h2":
             self._hand_over(transport, self._http2())
             return
-        # Not reported as refused: browsers open connections in case they need them.
+        # This timeout is not reported as a rejected client, because browsers open connections
+        # speculatively.
         self._timer = asyncio.get_running_loop().call_later(_FIRST_BYTES_S, self.close)
 
     def get_buffer(self, sizehint: int) -> memoryview:

@@ -1,8 +1,8 @@
-"""What a connection has to send, and in which order. Pure.
+"""Queues and orders the outgoing frames of a connection. Pure.
 
-Control frames, headers and small messages go first; large messages share the rest, a frame of each
-stream in turn. The owner asks for a limited number of bytes at a time, so that what is small never
-waits behind more than that.
+Control frames, headers and small messages are sent first. Large messages are then sent round-robin,
+one frame per stream. The connection takes a limited number of bytes at a time, so a small message
+never waits behind more than that.
 """
 
 import struct
@@ -22,56 +22,58 @@ from millstream.transport.frames import (
 )
 from millstream.transport.messages import PREFIX_BYTES, prefix
 
-# Messages up to this size go first.
+# Messages up to this size are sent first.
 _SMALL_BYTES = 4 * 1024
-# Longest frame that is sent, whatever the peer takes: others wait for its end.
+# The largest frame that is sent, even if the peer accepts more, because other streams wait until a
+# frame is complete.
 _FRAME_BYTES_MAX = 64 * 1024
-# The head of a frame and the prefix of its message.
+# The header of a frame, followed by the prefix of its message.
 _small = struct.Struct(">HBBBIxI").pack
 Part = bytes | memoryview
 
 
 class StreamOutbox:
-    """What one stream has to send."""
+    """The outgoing data of one stream."""
 
     __slots__ = ("bytes", "last", "parts", "queued", "sent", "stream_id", "window")
 
     def __init__(self, stream_id: int, window: int, sent: Callable[[], None]) -> None:
-        """``sent`` is called whenever something that had to wait is on its way."""
+        """``sent`` is called whenever queued data has been taken for sending."""
         self.stream_id = stream_id
-        # What the peer still takes.
+        # The send window: how many more bytes the peer accepts on this stream.
         self.window = window
-        # Messages with their prefixes, as far as they were not sent, and their bytes.
+        # The unsent parts of messages, including their prefixes, and their total size.
         self.parts: deque[Part] = deque()
         self.bytes = 0
-        # What ends the stream here, once all parts are sent: trailers; empty for an empty frame.
+        # The frames that end the stream once all parts are sent: trailers or an empty DATA frame.
         self.last: bytes | None = None
-        # True while it is in line, or waits for the connection's window.
+        # True while the stream is queued for sending, or waits for the connection's window.
         self.queued = False
         self.sent = sent
 
 
 class Outbox:
-    """What one connection has to send."""
+    """The outgoing frames of one connection."""
 
     def __init__(self, wake: Callable[[], None]) -> None:
         """``wake`` is called when there is something to ``take``."""
         self._wake = wake
         self.window = FIRST_WINDOW
         self.frame_max = FIRST_FRAME_MAX
-        # Ready to go: frames and their bytes.
+        # The frames that are sent first, and their total size.
         self._first: list[bytes] = []
         self._first_bytes = 0
-        # Streams with something to send and a window for it, in turn.
+        # Streams that have data and an open window, in round-robin order.
         self._ready: deque[StreamOutbox] = deque()
         # Streams that only wait for the connection's window.
         self._blocked: dict[StreamOutbox, None] = {}
-        # True while the owner cannot write: then nothing overtakes what waits in line.
+        # True while the connection cannot write. Small messages are then queued like large
+        # messages.
         self.full = False
 
     @property
     def pending(self) -> bool:
-        """True if ``take`` would give something."""
+        """True if there are frames or streams for ``take`` to process."""
         return bool(self._first or self._ready)
 
     def control(self, frames: bytes) -> None:
@@ -82,7 +84,7 @@ class Outbox:
 
     @property
     def control_bytes(self) -> int:
-        """Bytes that are ready to go and not taken."""
+        """The total size of the frames that are sent first and have not been taken yet."""
         return self._first_bytes
 
     def message(self, stream: StreamOutbox, message: bytes) -> None:
@@ -121,13 +123,13 @@ class Outbox:
             self._queue(stream)
 
     def end(self, stream: StreamOutbox, trailers: bytes = b"") -> None:
-        """End the stream after what it has to send: by these frames, or by an empty DATA frame."""
+        """End the stream after its queued data, with these trailers or with an empty DATA frame."""
         stream.last = trailers or head(0, DATA, END_STREAM, stream.stream_id)
         if not stream.parts:
             self._finish(stream)
 
     def drop(self, stream: StreamOutbox) -> None:
-        """Send nothing more of a stream."""
+        """Discard the unsent data of a stream."""
         stream.parts.clear()
         stream.bytes = 0
         stream.last = None
@@ -141,7 +143,7 @@ class Outbox:
     # Windows
 
     def widen(self, size: int) -> None:
-        """The peer takes so many bytes more on the connection. Raises ConnectionFault."""
+        """Increase the connection's send window by ``size`` bytes. Raises ConnectionFault."""
         self.window += size
         if self.window > WINDOW_MAX:
             raise ConnectionFault(ErrorCode.FLOW_CONTROL_ERROR, "the connection's window overflows")
@@ -152,8 +154,8 @@ class Outbox:
                 self._queue(stream)
 
     def widen_stream(self, stream: StreamOutbox, size: int) -> None:
-        """The peer takes so many bytes more of a stream; fewer after new settings. Raises
-        StreamFault."""
+        """Increase a stream's send window by ``size`` bytes, which may be negative after a SETTINGS
+        frame. Raises StreamFault."""
         before = stream.window
         stream.window += size
         if stream.window > WINDOW_MAX:
@@ -176,7 +178,8 @@ class Outbox:
     # Sending
 
     def take(self, bytes_max: int) -> list[Part]:
-        """The next parts to write: what goes first, and up to ``bytes_max`` bytes of the rest."""
+        """Return the next parts to write: all frames that are sent first, and about ``bytes_max``
+        bytes of queued messages."""
         out: list[Part] = list(self._first)
         self._first.clear()
         self._first_bytes = 0
@@ -186,7 +189,7 @@ class Outbox:
                 self._blocked[stream] = None
                 continue
             stream.queued = False
-            if stream.window <= 0:  # new settings took it back
+            if stream.window <= 0:  # a SETTINGS frame reduced the window
                 continue
             bytes_max -= self._put_frame(stream, out)
             if stream.parts and not self._ready:
@@ -220,7 +223,8 @@ class Outbox:
         return size
 
     def _put_run(self, stream: StreamOutbox, out: list[Part], bytes_max: int) -> int:
-        """Full frames from within one message: the short way, while no other stream is in line."""
+        """Add several full frames from one message. This is a fast path for when no other stream is
+        queued."""
         view = memoryview(stream.parts[0])
         step = min(self.frame_max, _FRAME_BYTES_MAX)
         size = min(len(view) - 1, stream.window, self.window, max(0, bytes_max)) // step * step

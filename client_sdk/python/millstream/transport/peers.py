@@ -1,11 +1,12 @@
-"""Who is at the other end of a connection, in the words of gRPC. Pure."""
+"""Formats the address and the identity of a peer as grpcio does. Pure."""
 
 from collections.abc import Mapping
 from typing import Any
 
 
 def identity_of(certificate: Mapping[str, Any] | None) -> dict[str, list[bytes]]:
-    """What a verified certificate says, under gRPC's names; empty without TLS."""
+    """Return the names in a verified certificate, under the keys of gRPC's auth context. The result
+    is empty without TLS."""
     if not certificate:
         return {}
     names = certificate.get("subjectAltName", ())
@@ -26,7 +27,7 @@ def identity_of(certificate: Mapping[str, Any] | None) -> dict[str, list[bytes]]
 
 
 def address_of(name: Any) -> str:
-    """An address as gRPC writes it."""
+    """Format a socket address as a gRPC peer string."""
     if not isinstance(name, tuple):
         return f"unix:{name or ''}"
     if ":" in name[0]:

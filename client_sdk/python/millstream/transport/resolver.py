@@ -1,7 +1,7 @@
-"""Looks host names up without the event loop's thread pool.
+"""Resolves host names without the event loop's thread pool.
 
-``loop.getaddrinfo`` fails in ``atexit`` handlers, and a look-up that hangs holds up the end of the
-process. So each look-up has a daemon thread of its own; they are rare.
+``loop.getaddrinfo`` fails in ``atexit`` handlers, and a lookup that hangs would delay the exit of
+the process. Lookups are rare, so each runs in its own daemon thread.
 """
 
 import asyncio
@@ -61,7 +61,7 @@ async def resolve(host: str, port: int) -> Addresses:
     answer: asyncio.Future[Addresses] = loop.create_future()
 
     def tell(found: Addresses | None, error: OSError | None) -> None:
-        if answer.done():  # nobody waits any more
+        if answer.done():  # the caller was cancelled
             return
         if found is None:
             answer.set_exception(error or OSError("no address"))
@@ -79,7 +79,7 @@ async def resolve(host: str, port: int) -> Addresses:
 
     try:
         Thread(target=look, name=f"look up {host}", daemon=True).start()
-    except RuntimeError:  # the program ends, and Python starts no more threads then
+    except RuntimeError:  # Python starts no more threads while the program exits
         return _look_up(host, port)
     return await answer
 

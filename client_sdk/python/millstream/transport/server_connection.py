@@ -1,4 +1,4 @@
-"""The server's end of a connection: accepts streams as calls, and ends them in order."""
+"""The server side of an HTTP/2 connection."""
 
 import asyncio
 import re
@@ -44,20 +44,20 @@ from millstream.transport.stream import Stream
 from millstream.transport.time_budget import Share, TimeBudget
 from millstream.transport.windows import HeldBytes
 
-# A client that connects has so long to send its first frames.
+# How long a new client has to send its first frames.
 _GREETING_S = 10.0
-# After the first GOAWAY, streams that are on their way get so long.
+# How long the server still accepts in-flight streams after the first GOAWAY.
 _LAST_STREAMS_S = 5.0
 _LAST_PING = b"goawaydo"
 # A client whose message is still arriving is pinged this often. Its own keepalive ping waits behind
 # that message, and grpc-java does not count a window update as a sign of life.
 _PROGRESS_INTERVAL_S = 5.0
 _PROGRESS_PING = b"progress"
-# A connection that is closed gets so long to send what is waiting.
+# How long a closed connection has to send its queued data.
 _CLOSING_S = 5.0
-# After the status a client gets so long to end its side of a stream.
+# How long a client has to end its side of a stream after the status.
 _LINGER_S = 5.0
-# The time budget is checked after so many frames.
+# The time budget is checked after this many frames.
 _FRAMES_PER_STEP = 32
 _FORWARDED_SHARES_MAX = 2_000
 _GRPC_TYPE = re.compile(rb"application/grpc(?!-web)")
@@ -68,13 +68,13 @@ _FIRST_FIELDS = (
     (b"grpc-accept-encoding", b"identity,deflate,gzip"),
 )
 _FIRST_BLOCK = encode_fields(_FIRST_FIELDS)
-# Most calls end well and without metadata.
+# Most calls succeed without trailing metadata, so these trailers are encoded in advance.
 _OK_BLOCK = encode_fields(status_fields(grpc.StatusCode.OK, "", []))
 _NO_DATA = memoryview(b"")
 
 
 class ServerConnection(Connection, Accepted):
-    """See the module's docstring."""
+    """Accepts each stream as a call, and shuts down gracefully with GOAWAY."""
 
     def __init__(
         self,
@@ -108,14 +108,14 @@ class ServerConnection(Connection, Accepted):
         self.calls: dict[ServerCall[Stream], None] = {}
         self._greeted = 0
         self._newest_id = 0
-        # Streams beyond this one are refused.
+        # Streams with a higher id are rejected.
         self._last_id = STREAM_ID_MAX
         self._shutting_down = False
         self._timer: asyncio.TimerHandle | None = None
         self._peer = ""
         self._auth_context: dict[str, list[bytes]] = {}
 
-    # The beginning
+    # Connection setup
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """See ``asyncio.BaseProtocol``."""
@@ -178,7 +178,7 @@ class ServerConnection(Connection, Accepted):
         return b"" if self.ended else self._parse(view, _FRAMES_PER_STEP)
 
     def _check_answer(self, silent_since_s: float) -> None:
-        if self._intake.paused:  # the answer may be in the socket
+        if self._intake.paused:  # the response may be waiting in the socket
             self._received_s = self.loop.time()
         super()._check_answer(silent_since_s)
 
@@ -214,8 +214,9 @@ class ServerConnection(Connection, Accepted):
         found = _checked(stream_id, fields)
         content_type = found.get(b"content-type", b"")
         is_grpc = found[b":method"] == b"POST" and _GRPC_TYPE.match(content_type)
-        # gRPC may have any origin, as behind a proxy for gRPC-Web. A page gets here only over
-        # TLS, which rules out DNS rebinding, and with this content type only after a preflight.
+        # The origin of a gRPC request is not checked, so that a gRPC-Web proxy works. A web page
+        # can reach this code only over TLS, which rules out DNS rebinding, and can use this content
+        # type only after a CORS preflight.
         if self._answer_web is not None and not is_grpc:
             request = Request(
                 found[b":method"], found[b":path"], fields, self._peer, self._auth_context
@@ -262,8 +263,8 @@ class ServerConnection(Connection, Accepted):
         call.start(self._find_handler, self._share_of(call), sent_s)
 
     def _share_of(self, call: ServerCall[Stream]) -> Share | None:
-        """The share that a call runs in. The input of the connection gets the priority of its most
-        important call."""
+        """Return the share of the time budget in which a call runs. The connection's input gets the
+        priority of its most important call."""
         priority = self._priority_of(call)
         if priority is Priority.ORDINARY:
             return self._share
@@ -345,8 +346,8 @@ class ServerConnection(Connection, Accepted):
     def _end_stream(self, stream: Stream, frames: bytes) -> None:
         stream.finish(frames)
         if not stream.peer_ended:
-            # Clients end their side when they read the status. grpcio's fail when they are in the
-            # middle of a write at a reset, so only one that goes on for long gets it.
+            # Clients end their side when they read the status. grpcio's clients fail if a reset
+            # arrives during a write, so the stream is reset only if it stays open for long.
             self.loop.call_later(_LINGER_S, self._reset_if_open, stream)
 
     def _reset_if_open(self, stream: Stream) -> None:
@@ -360,7 +361,7 @@ class ServerConnection(Connection, Accepted):
         """See ``CallConnection``."""
         self.calls.pop(call, None)
 
-    # The end
+    # Closing
 
     def tasks(self) -> Iterable[asyncio.Task[None]]:
         """See ``Accepted``."""
@@ -373,9 +374,10 @@ class ServerConnection(Connection, Accepted):
         super().close(code, message)
 
     def shut_down(self) -> None:
-        """Let the client open its streams elsewhere, finish those that are here, then close.
+        """Send GOAWAY, finish the streams in progress, then close the connection.
 
-        In two steps (RFC 9113, section 6.8): streams that are on their way are still served.
+        GOAWAY is sent in two steps (RFC 9113, section 6.8), so that streams that are in flight are
+        still served.
         """
         if self.ended or self._shutting_down:
             return
@@ -412,7 +414,8 @@ class ServerConnection(Connection, Accepted):
 
 
 def _checked(stream_id: int, fields: Fields) -> dict[bytes, bytes]:
-    """The fields by name. Raises StreamFault for requests that are malformed (section 8.3)."""
+    """Return the fields by name. Raises StreamFault for a malformed request (RFC 9113, section
+    8.3)."""
     found: dict[bytes, bytes] = {}
     regular = False
     for name, value in fields:

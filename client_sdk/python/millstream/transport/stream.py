@@ -1,4 +1,4 @@
-"""One HTTP/2 stream that carries messages of gRPC both ways. On the event loop."""
+"""One HTTP/2 stream that carries gRPC messages in both directions. Used only on the event loop."""
 
 import asyncio
 from collections import deque
@@ -10,9 +10,10 @@ from millstream.transport.messages import PREFIX_BYTES, MessageFault, MessageRea
 from millstream.transport.outbox import Outbox, StreamOutbox
 from millstream.transport.windows import ConnectionWindow, StreamWindow
 
-# A message is taken without waiting while less than this is waiting to be sent.
+# ``send`` returns without waiting while less than this many bytes are queued.
 _AHEAD_BYTES = 64 * 1024
-# A larger compressed message is unpacked on a thread, because gzip can expand it a thousandfold.
+# A larger compressed message is decompressed on a thread, because gzip can expand it a
+# thousandfold.
 _UNPACKED_ON_LOOP_BYTES_MAX = 4 * 1024
 
 
@@ -20,7 +21,8 @@ class StreamOwner(Protocol):
     """The call that a stream carries."""
 
     def stream_lost(self, code: int | None, reason: str) -> None:
-        """The peer reset the stream, or the connection is over (then without a code)."""
+        """The peer reset the stream with this code, or the connection was closed and the code is
+        None."""
 
     def message_refused(self, fault: MessageFault) -> None:
         """The peer sent a message that cannot be accepted."""
@@ -30,7 +32,7 @@ class StreamOwner(Protocol):
 
 
 class Stream:
-    """Messages in and out, within the windows of both sides."""
+    """Receives and sends messages within the flow-control windows of both sides."""
 
     __slots__ = (
         "_closed",
@@ -65,14 +67,14 @@ class Stream:
         # None once the stream is closed.
         self.owner: StreamOwner | None = owner
         self.outbox = StreamOutbox(stream_id, peer_window, self._sent)
-        # True once the peer sends nothing more.
+        # True once the peer has ended its side of the stream.
         self.peer_ended = False
         self._outbox = outbox
         self._window = StreamWindow(window, stream_id, window_size)
         self._reader = reader
         self._on_closed = on_closed
         self._inbox: deque[bytes] = deque()
-        # Somebody waits for a message, or for room to send one.
+        # The futures of a task that waits to receive a message, and of a task that waits to send.
         self._reading: asyncio.Future[None] | None = None
         self._writing: asyncio.Future[None] | None = None
         # True after a message that could not be accepted.
@@ -83,7 +85,7 @@ class Stream:
     # From the connection
 
     def data_received(self, data: memoryview, flow_bytes: int, end_stream: bool) -> None:
-        """A piece of the stream. Raises ConnectionFault or StreamFault."""
+        """Handle a part of the stream's data. Raises ConnectionFault or StreamFault."""
         self._window.received(flow_bytes)
         if self.peer_ended:
             raise StreamFault(
@@ -125,14 +127,14 @@ class Stream:
             _wake(self._reading)
 
     def end_received(self) -> None:
-        """The peer sends nothing more."""
+        """Record that the peer has ended its side of the stream."""
         self.peer_ended = True
         _wake(self._reading)
         if self._ending and not self.outbox.parts and self.outbox.last is None:
             self._finished()
 
     def lost(self, code: int | None, reason: str) -> None:
-        """The stream is over at once."""
+        """Close the stream after a reset or a lost connection, and notify its owner."""
         if (owner := self.owner) is not None:
             self.close()
             owner.stream_lost(code, reason)
@@ -140,7 +142,7 @@ class Stream:
     # From the call
 
     async def wait(self) -> None:
-        """Return once there is a message, or there will be none."""
+        """Wait until a message is available or the stream has ended."""
         while not (self._inbox or self.peer_ended or self._closed):
             self._reading = asyncio.get_running_loop().create_future()
             try:
@@ -149,8 +151,8 @@ class Stream:
                 self._reading = None
 
     async def receive(self) -> bytes | None:
-        """The next message; None if there will be none. Raises MessageFault for one that cannot be
-        unpacked."""
+        """Return the next message, or None at the end of the stream. Raises MessageFault if the
+        message cannot be decompressed."""
         if not self._inbox:
             await self.wait()
             if not self._inbox:
@@ -158,7 +160,7 @@ class Stream:
         message = self._inbox[0]
         size = len(message)
         if type(message) is Packed and size > _UNPACKED_ON_LOOP_BYTES_MAX:
-            # It stays in the inbox meanwhile, so that the windows count it.
+            # The message stays in the inbox meanwhile, so that flow control still counts it.
             message = await asyncio.to_thread(self._reader.unpack, message)
         self._inbox.popleft()
         if not self._closed:
@@ -166,18 +168,18 @@ class Stream:
         return self._reader.unpack(message) if type(message) is Packed else message
 
     async def send(self, message: bytes) -> None:
-        """Send a message; waits while too much is waiting already. What is sent after the end of
-        the stream is dropped."""
+        """Send a message, and wait while too much data is queued. A message that is sent after the
+        stream has been closed is dropped."""
         if self._closed:
             return
         self._outbox.message(self.outbox, message)
         if self._outbox.control_bytes > _AHEAD_BYTES:
-            await asyncio.sleep(0)  # it is written at the end of this turn
+            await asyncio.sleep(0)  # let the event loop write the queued frames
         if self.outbox.bytes > _AHEAD_BYTES:
             await self.drain()
 
     async def drain(self) -> None:
-        """Wait while too much is waiting to be sent."""
+        """Wait while too much data is queued for sending."""
         while self.outbox.bytes > _AHEAD_BYTES and not self._closed:
             self._writing = asyncio.get_running_loop().create_future()
             try:
@@ -186,13 +188,13 @@ class Stream:
                 self._writing = None
 
     def finish(self, trailers: bytes = b"") -> None:
-        """Send nothing more after what is waiting, and these frames."""
+        """End this side of the stream with these trailers, after the queued data has been sent."""
         if not self._closed and not self._ending:
             self._ending = True
             self._outbox.end(self.outbox, trailers)
 
     def _sent(self) -> None:
-        """Something that had to wait is on its way."""
+        """Called by the outbox when queued data has been taken for sending."""
         if self._writing is not None and self.outbox.bytes <= _AHEAD_BYTES:
             _wake(self._writing)
         if self._ending and not self.outbox.parts and self.outbox.last is None:
@@ -204,7 +206,7 @@ class Stream:
             self._on_closed(self)
 
     def close(self) -> None:
-        """Neither send nor take anything more; complete messages can still be read."""
+        """Stop sending and receiving. Complete messages can still be read."""
         if not self._closed:
             self._release()
 
@@ -219,7 +221,7 @@ class Stream:
 
 
 def _ignore() -> None:
-    """A closed stream waits for nothing."""
+    """The ``sent`` callback of a closed stream, which does nothing."""
 
 
 def _wake(future: asyncio.Future[None] | None) -> None:

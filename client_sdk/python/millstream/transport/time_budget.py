@@ -18,22 +18,24 @@ from itertools import count
 
 Job = Callable[[], object]
 
-# The shortest election timeout of Raft is thirty times as long.
+# Raft's minimum election timeout is thirty times as long.
 _BUDGET_S = 0.010
 # A client's uninterrupted time while other clients wait.
 _QUANTUM_S = 0.001
 # The pause between two full rounds. It lets the event loop finish the other work, and lets threads
 # take the GIL.
 _PAUSE_S = 0.001
-# The part of a round that urgent clients may use while ordinary clients wait.
+# The fraction of a round that urgent clients may use while ordinary clients wait.
 _URGENT_PART = 0.75
 # The processor time that an idle client may save up, so that all steps of its next request run
 # ahead of the busy clients.
 _CREDIT_S = 0.010
-# One turn is charged no more than this, because it may have included a garbage collection.
+# A client is charged no more than this for one quantum, which may have included a garbage
+# collection.
 _CHARGE_S_MAX = 0.005
-# A client with a single job is charged this part of its time. It sends one request at a time, so it
-# needs a larger share than the clients that keep many in flight to get a similar latency.
+# A client with a single job is charged only this fraction of its time. It sends one request at a
+# time, so to get a similar latency it needs a larger share than clients that keep many requests in
+# flight.
 _SINGLE_JOB_PART = 0.25
 
 
@@ -81,7 +83,7 @@ class TimeBudget:
         self.overloaded_s = 0.0
 
     def new_share(self, *, urgent: bool = False) -> "Share":
-        """The share of one more client. Urgent clients are served before ordinary ones."""
+        """Create the share of a new client. Urgent clients are served before ordinary clients."""
         return Share(self, self._urgent if urgent else self._ordinary)
 
     @property
@@ -217,7 +219,7 @@ class Share:
         return bool(self._jobs)
 
     def take_job(self) -> Job:
-        """For the budget: remove the next job."""
+        """Remove and return the next job. Called only by ``TimeBudget``."""
         job, new = self._jobs.popleft()
         if new:
             self._new_jobs.popleft()
@@ -226,7 +228,7 @@ class Share:
         return job
 
     def turn_ended(self, charge_s: float) -> None:
-        """For the budget: charge the time of the jobs that ``take_job`` returned."""
+        """Charge the time of the jobs that ``take_job`` returned. Called only by ``TimeBudget``."""
         self.used_s += charge_s
         self._queued = self.has_jobs
         if self._queued:

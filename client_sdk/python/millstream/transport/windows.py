@@ -1,58 +1,62 @@
-"""How much a peer may send: HTTP/2's windows of the receiving side. Pure.
+"""HTTP/2 flow control on the receiving side, which decides how much a peer may send. Pure.
 
-What is in memory is *held*: complete messages that were not read yet, and the pieces of those that
-are still arriving. The windows keep it bounded, and still let every message through:
+*Held* bytes are those in memory: complete messages that have not been read yet, and the parts of
+messages that are still arriving. The windows bound the held bytes, and still let every message
+through:
 
-* A stream's window is given back as bytes arrive, but not while complete messages fill half of it.
-  So a slow reader costs one window, and a message may be larger than the window.
-* While a connection, or the whole process, holds more than it may, only the stream whose message
-  began to arrive first goes on. So memory stays bounded, and half messages never block one another.
+- A stream's window is replenished as bytes arrive, but not while complete messages fill half of it.
+  A slow reader therefore costs one window of memory, and a message may be larger than the window.
+- While a connection or the whole process exceeds its limit, only the stream with the oldest
+  incomplete message may continue. Memory therefore stays bounded, and incomplete messages never
+  block each other.
 """
 
 from collections.abc import Callable
 
 from millstream.transport.frames import FIRST_WINDOW, ConnectionFault, ErrorCode
 
-# A window is given back in parts of this size, so that updates stay few.
+# A window is replenished in steps of at least its size divided by this, to keep updates rare.
 _PART = 4
 
 
 class HeldBytes:
-    """What all connections of a process hold together."""
+    """Counts the bytes that all connections of a process hold together."""
 
     def __init__(self, bytes_max: int) -> None:
         self._bytes_max = bytes_max
         self.bytes = 0
-        # Streams with a message that is arriving, in the order in which these began.
+        # Streams with an incomplete message, in the order in which these messages began.
         self.growing: dict[StreamWindow, None] = {}
-        # Connections that would let their peer send more.
+        # Connections whose window update is postponed until memory is available.
         self._waiting: dict[ConnectionWindow, None] = {}
 
     @property
     def too_many(self) -> bool:
-        """True while only the oldest of the growing streams goes on."""
+        """True while the limit is exceeded, so that only the oldest incomplete message may
+        continue."""
         return self.bytes > self._bytes_max
 
     def wait(self, connection: "ConnectionWindow") -> None:
-        """Call the connection's ``give_back`` when there may be room again."""
+        """Call the connection's ``give_back`` when memory may be available again."""
         self._waiting[connection] = None
 
     def add(self, size: int) -> None:
-        """So many bytes more are in memory, or fewer."""
+        """Add ``size``, which may be negative, to the held bytes."""
         before = self.bytes
         self.bytes += size
         if before > self._bytes_max >= self.bytes:
             self.changed()
 
     def changed(self) -> None:
-        """There is room again, or another stream is the oldest."""
+        """Wake the waiting connections, because memory is available or another stream is now the
+        oldest."""
         waiting, self._waiting = self._waiting, {}
         for connection in waiting:
             connection.give_back()
 
 
 class ConnectionWindow:
-    """The window of one connection, and what its streams have in common."""
+    """The receive window of one connection, and the state that its streams share."""
 
     __slots__ = (
         "_size",
@@ -73,21 +77,21 @@ class ConnectionWindow:
         self.held = held
         self.update = update
         self._size = size
-        # What the peer may still send, and when to let it send more.
+        # The bytes that the peer may still send, and the level at which to replenish the window.
         self.left = FIRST_WINDOW
         self.low = size - size // _PART
         self.bytes = 0
-        # The part of ``bytes`` that is in complete messages, and a callback for when it falls.
+        # The part of ``bytes`` that is in complete messages, and a callback for when it decreases.
         self.unread = 0
         self.on_read: Callable[[], None] | None = None
-        # Streams with a message that is arriving, oldest first.
+        # Streams with an incomplete message, oldest first.
         self.growing: dict[StreamWindow, None] = {}
-        # Streams that would let their peer send more.
+        # Streams whose window update is postponed until memory is available.
         self.waiting: dict[StreamWindow, None] = {}
 
     def received(self, size: int) -> None:
-        """So many bytes arrived that belong to no stream. Raises ConnectionFault when the window
-        was smaller."""
+        """Account for ``size`` received bytes that belong to no open stream. Raises ConnectionFault
+        if they exceed the window."""
         self.left -= size
         if self.left < 0:
             raise ConnectionFault(
@@ -96,7 +100,7 @@ class ConnectionWindow:
             )
 
     def add(self, size: int) -> None:
-        """So many bytes more are in memory, or fewer."""
+        """Add ``size``, which may be negative, to the held bytes."""
         self.bytes += size
         self.held.add(size)
 
@@ -109,12 +113,13 @@ class ConnectionWindow:
         return True
 
     def wait(self, stream: "StreamWindow") -> None:
-        """Call the stream's ``give_back`` when there may be room again."""
+        """Call the stream's ``give_back`` when memory may be available again."""
         self.waiting[stream] = None
         self.held.wait(self)
 
     def give_back(self) -> None:
-        """Let the peer send what there is room for now."""
+        """Replenish the windows of the connection and its waiting streams, as far as the memory
+        limits allow."""
         if self.waiting:
             waiting, self.waiting = self.waiting, {}
             for stream in waiting:
@@ -122,14 +127,14 @@ class ConnectionWindow:
         wanted = self._size
         if self.held.too_many or self.bytes > self._size:
             self.held.wait(self)
-            # Enough for the one stream that goes on.
+            # Grant only enough for the one stream that may continue.
             wanted = FIRST_WINDOW if self.growing else 0
         if wanted - self.left >= max(1, wanted // _PART):
             self.update(0, wanted - self.left)
             self.left = wanted
 
     def close(self) -> None:
-        """The connection is over, and nothing of it is in memory any more."""
+        """Release all bytes that the connection holds, because it has been closed."""
         for stream in self.growing:
             self.held.growing.pop(stream, None)
         self.growing.clear()
@@ -139,8 +144,8 @@ class ConnectionWindow:
 
 
 class StreamWindow:
-    """The window of one stream. Its methods are called for every message: they go the short way
-    where nothing is to be given back."""
+    """The receive window of one stream. Its methods are called for every message, so they do as
+    little as possible when no window update is due."""
 
     __slots__ = (
         "_connection",
@@ -158,14 +163,15 @@ class StreamWindow:
         self._connection = connection
         self._size = self._left = size
         self._part = size // _PART
-        # Bytes that arrived and were not given back.
+        # Received bytes that no window update has covered yet.
         self._owed = 0
-        # Bytes of complete messages that were not read, and of one that is arriving.
+        # The bytes of complete messages that have not been read, and of the incomplete message.
         self._unread = 0
         self._partial = 0
 
     def received(self, size: int) -> None:
-        """So many bytes arrived. Raises ConnectionFault when a window was smaller."""
+        """Account for ``size`` received bytes. Raises ConnectionFault if they exceed the window of
+        the stream or the connection."""
         self._left -= size
         self._owed += size
         connection = self._connection
@@ -177,8 +183,8 @@ class StreamWindow:
             )
 
     def hold(self, complete: int, partial: int) -> None:
-        """What has arrived holds ``complete`` bytes of new messages, and ``partial`` bytes of one
-        that is not complete."""
+        """Record that the stream holds ``complete`` more bytes of complete messages, and
+        ``partial`` bytes of an incomplete message in total."""
         connection = self._connection
         connection.add(complete + partial - self._partial)
         self._unread += complete
@@ -199,7 +205,7 @@ class StreamWindow:
         self._partial = partial
 
     def read(self, size: int) -> None:
-        """A message of so many bytes was read."""
+        """Release the ``size`` bytes of a message that the application has read."""
         self._unread -= size
         connection = self._connection
         connection.add(-size)
@@ -212,7 +218,7 @@ class StreamWindow:
             connection.give_back()
 
     def give_back(self) -> None:
-        """Let the peer send what there is room for now."""
+        """Replenish the window, if an update is due and the memory limits allow it."""
         if self._owed < self._part or self._unread > self._size // 2:
             return
         if not self._connection.may_grow(self):
@@ -223,7 +229,7 @@ class StreamWindow:
         self._connection.update(self.stream_id, owed)
 
     def close(self) -> None:
-        """The stream is over, and nothing of it is in memory any more."""
+        """Release all bytes that the stream holds, because it has been closed."""
         self._connection.waiting.pop(self, None)
         self._stop_growing()
         self._connection.add(-(self._unread + self._partial))

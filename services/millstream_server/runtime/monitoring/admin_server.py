@@ -49,8 +49,9 @@ class AdminServer:
         has_started: Callable[[], bool] = lambda: True,
         refusal: Callable[[], str] = lambda: "",
     ) -> None:
-        """``refusal``: why appends are refused; empty: they are not. The node stays ready then: it
-        still serves readers, and a rolling update must be able to go on."""
+        """``refusal`` returns the reason why the node rejects appends, or an empty string if it
+        accepts them. A node that rejects appends stays ready, because it still serves consumers and
+        a rolling update must be able to continue."""
         self._registry = registry
         self._has_started = has_started
         self._is_ready = is_ready

@@ -4,9 +4,9 @@ import ipaddress
 from urllib.parse import unquote
 
 _PORT_MAX = 65535
-# Where a server that listens on all addresses can be reached from its own machine.
+# The addresses at which a server that listens on all interfaces is reachable from its own machine.
 _LOOPBACK_OF = {"0.0.0.0": "127.0.0.1", "::": "::1"}
-#: Hosts that mean every address of the machine, IPv4 and IPv6.
+#: The IPv4 and IPv6 wildcard addresses.
 EVERYWHERE = frozenset(_LOOPBACK_OF)
 
 
@@ -30,7 +30,7 @@ def join_address(host: str, port: int) -> str:
 
 
 def is_host(host: str, named: str) -> bool:
-    """True if ``named``, a name or address from a certificate, is the host."""
+    """True if ``named``, a name or address from a certificate, matches the host."""
     return host == named or (":" in named and _short_v6(named) == host)
 
 

@@ -1,6 +1,6 @@
 """Connections to the other nodes of the cluster: one channel per node, opened on first use.
 
-Callers pass the node's id and not only its address: with TLS, the other side must prove that it is
+Callers pass the node's id as well as its address, because with TLS the peer must prove that it is
 that node before anything is sent to it.
 """
 
@@ -18,17 +18,17 @@ Dial = Callable[[int, str, ChannelOptions], grpc.aio.Channel]
 
 # The largest message that a node accepts or sends.
 MESSAGE_BYTES_MAX = 16 * 1024 * 1024
-#: Begins the user agent of every call that a node makes.
+#: The prefix of the user agent in every call that a node makes.
 NODE_AGENT = "millstream-node"
 OPTIONS: ChannelOptions = (
     ("grpc.primary_user_agent", NODE_AGENT),
     ("grpc.max_receive_message_length", MESSAGE_BYTES_MAX),
     ("grpc.max_send_message_length", MESSAGE_BYTES_MAX),
-    # Detects a dead host even if nothing is sent to it. The answers of released nodes may wait
-    # behind other data on a slow link.
+    # Detects a dead host even if nothing is sent to it. The timeout is long because, with nodes of
+    # released versions, the response to a ping may wait behind other data on a slow link.
     ("grpc.keepalive_time_ms", 10_000),
     ("grpc.keepalive_timeout_ms", 30_000),
-    # Reconnect quickly to a restarted node, and not after up to two minutes, the default.
+    # Reconnect quickly to a restarted node. The default backoff grows to two minutes.
     ("grpc.initial_reconnect_backoff_ms", 100),
     ("grpc.max_reconnect_backoff_ms", 1_000),
     # Despite its name, this is how long an attempt to connect may take. A busy node, or a TLS
@@ -36,7 +36,7 @@ OPTIONS: ChannelOptions = (
     ("grpc.min_reconnect_backoff_ms", 2_000),
 )
 _CHANNELS_MAX = 256
-# How long a channel may fail before it is replaced: a new one tries immediately.
+# How long a channel may fail before it is replaced. A new channel connects without a backoff.
 _FAILING_S_MAX = 1.0
 # How long calls on a replaced channel may still run. After that they are cancelled.
 _GRACE_S = 1.0
@@ -48,8 +48,8 @@ def dial_plaintext(node_id: int, address: str, options: ChannelOptions) -> grpc.
 
 
 def dialling_itself_at(listener: str, own_id: int, dial: Dial) -> Dial:
-    """As ``dial``, except that the node ``own_id`` connects to itself at its listener. Its
-    advertised address may only work from another network, for example with a port mapping."""
+    """Wrap ``dial`` so that the node ``own_id`` connects to itself through its listener address.
+    Its advertised address may only work from another network, for example with a port mapping."""
 
     def chosen(node_id: int, address: str, options: ChannelOptions) -> grpc.aio.Channel:
         return dial(node_id, listener if node_id == own_id else address, options)
@@ -83,8 +83,8 @@ class NodeChannels:
         self._closing: set[asyncio.Future[None]] = set()
 
     def to(self, node_id: int, address: str) -> grpc.aio.Channel:
-        """The channel to a node at host:port. At the limit, the least recently used one is
-        closed."""
+        """Return the channel to a node at host:port. If there are too many channels, the least
+        recently used one is closed."""
         now_s = asyncio.get_running_loop().time()
         opened = self._channels.pop(node_id, None)
         if opened is not None and (opened.address != address or self._fails(opened, now_s)):

@@ -1,11 +1,11 @@
 """The name of a node in certificates, such as ``node-3.my-cluster.millstream.internal``. Pure.
 
 A node's certificate has this name as a DNS subject alternative name. Only this name identifies the
-holder as a node, in both directions: the calling side lets the TLS library check it as the host
-name, so nothing is sent to the wrong node, and the called side reads it from the caller's
-certificate. It is a DNS name, and not a URI as in SPIFFE, because TLS libraries check only host
-names on the calling side. ``.internal`` is reserved for private use, so no public authority can
-sign such a name.
+holder as a node, in both directions. The client side lets the TLS library verify it as the host
+name, so that nothing is sent to the wrong node, and the server side reads it from the client's
+certificate. It is a DNS name instead of a URI as in SPIFFE, because TLS libraries verify only host
+names on the client side. ``.internal`` is reserved for private use, so no public CA can issue a
+certificate for such a name.
 """
 
 import re

@@ -8,8 +8,8 @@ class ReconnectProbe(Protocol):
     """Tries a direct connection to a node whose session stream broke."""
 
     async def is_refused(self, host: str, port: int, timeout_ms: int) -> bool:
-        """True only if the host refused the connection, which proves that the process is gone.
-        Silence and other errors prove nothing (invariant 38)."""
+        """True only if the host refused the connection, which proves that the process is gone. A
+        timeout or any other error proves nothing (invariant 38, early fencing)."""
 
 
 class TcpReconnectProbe:

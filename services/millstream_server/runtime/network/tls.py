@@ -1,7 +1,7 @@
-"""TLS of a node: loads and checks its certificate, and creates gRPC credentials from it.
+"""Loads and checks the TLS certificate of a node, and creates TLS contexts from it.
 
-TLS is mutual on the whole port: every caller has a certificate of the cluster's authority. Those of
-nodes say which node, see ``node_name``.
+The whole port requires mutual TLS: every caller needs a certificate from the cluster's certificate
+authority (CA). A node's certificate also identifies the node; see ``node_name``.
 """
 
 import ssl
@@ -16,7 +16,7 @@ from millstream_server.runtime.network.channels import ChannelOptions
 from millstream_server.runtime.network.node_name import NodeName, is_dns_label, named_node
 
 _HANDSHAKE_STEPS_MAX = 20
-#: Certificate chain, key and authorities.
+#: The certificate chain, the private key and the CA certificates.
 TlsContents = tuple[bytes, bytes, bytes]
 
 
@@ -31,7 +31,7 @@ class TlsFiles:
     # The node's certificate, followed by intermediate certificates, if any.
     certificate: str
     key: str
-    # Certificates of the authorities trusted for nodes and clients.
+    # The CA certificates that are trusted for nodes and clients.
     ca: str
 
 
@@ -53,7 +53,7 @@ class NodeTls:
         )
         #: When the certificate expires, Unix time in seconds.
         self.expires_at_s = ssl.cert_time_to_seconds(presented["notAfter"])
-        #: For the node's port: callers without a trusted certificate are refused.
+        #: The context for the node's port. It rejects callers without a trusted certificate.
         self.server_context = server
         self._client_context = client
 
@@ -91,8 +91,8 @@ class NodeTls:
         return f"*.{parent}" in self._hosts or any(is_host(host, name) for name in self._hosts)
 
     def dial(self, node_id: int, address: str, options: ChannelOptions) -> grpc.aio.Channel:
-        """A channel to a node of this cluster. Fails unless the certificate at the address is that
-        of the node. See ``channels.Dial``."""
+        """Open a channel to a node of this cluster. Connecting fails unless the certificate at the
+        address belongs to that node. Implements ``channels.Dial``."""
         expected = str(NodeName(self.name.cluster_id, node_id))
         return Channel(address, options, tls=self._client_context, server_name=expected)
 
@@ -115,12 +115,14 @@ def _read(key: str, path: str) -> bytes:
 
 
 def _presented(server: ssl.SSLContext, client: ssl.SSLContext, files: TlsFiles) -> dict[str, Any]:
-    """The certificate as a peer sees it, after a handshake of the node with itself in memory.
+    """Return the certificate as a peer sees it, by running an in-memory handshake of the node with
+    itself.
 
-    Everything that would make peers refuse the certificate (wrong authority, dates, purpose or key)
-    is reported here when the node starts, and not only by failing connections. Raises TlsError.
+    Every problem that would make peers reject the certificate (a wrong CA, validity period, purpose
+    or key) is thus reported when the node starts, instead of when connections fail. Raises
+    TlsError.
     """
-    client.check_hostname = False  # the names are judged by the caller
+    client.check_hostname = False  # the caller checks the names
     to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
     sides = [
         client.wrap_bio(to_client, to_server),

@@ -45,14 +45,15 @@ class RenewedTls:
             "Expiry of the node's certificate, as Unix time.",
             registry=registry,
         )
-        # Why the newest files are unusable, and how many checks in a row found that.
+        # The reason why the newest files are unusable, and how many consecutive checks found it.
         self._refusal = ("", 0)
         self._following: asyncio.Task[None] | None = None
         self._tls = self._load()
         self._use(self._tls)
 
     def server_context(self) -> ssl.SSLContext:
-        """For the next connection to the gRPC or Kafka port. Clients need not offer ALPN."""
+        """Return the context for the next connection to the gRPC or Kafka port. Clients need not
+        offer ALPN."""
         return self._tls.server_context
 
     def dial(self, node_id: int, address: str, options: ChannelOptions) -> grpc.aio.Channel:
@@ -105,7 +106,8 @@ class RenewedTls:
             )
 
     def _refuse(self, reason: str) -> None:
-        """Log it once, at the second check: at the first one the files may be half written."""
+        """Log the reason once, at the second check. At the first check, the files may be only
+        partly written."""
         before, times = self._refusal
         times = times + 1 if reason == before else 1
         self._refusal = (reason, times)

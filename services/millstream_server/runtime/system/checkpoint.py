@@ -1,5 +1,5 @@
-"""Checkpoints: small files that are replaced as a whole and survive a crash at any step (invariant
-35).
+"""Checkpoints: small files that are replaced atomically and survive a crash at any step
+(invariant 35, indexes and checkpoints).
 
 A checkpoint is a header line and a payload::
 
@@ -19,12 +19,12 @@ from millstream_server.runtime.system.interfaces import Files
 _MAGIC = "millstream-checkpoint"
 _VERSION = 1
 TEMPORARY_SUFFIX = ".tmp"
-# Much more than any checkpoint has. A larger file is damaged, so it is not loaded.
+# Far larger than any valid checkpoint. A larger file is corrupt, so it is not loaded.
 CHECKPOINT_BYTES_MAX = 256 * 1024 * 1024
 
 
 class CorruptCheckpointError(Exception):
-    """The file is not a checkpoint, was cut off, or fails its checksum."""
+    """The file is not a checkpoint, is truncated, or fails its checksum."""
 
 
 def encode_checkpoint(payload: bytes) -> bytes:
@@ -47,8 +47,8 @@ def decode_checkpoint(data: bytes) -> bytes:
 
 
 def write_checkpoint(files: Files, path: str, payload: bytes) -> None:
-    """Replace a checkpoint durably. Raises OSError; then the file still has the old payload, unless
-    the last step failed, the sync of the directory."""
+    """Replace a checkpoint durably. Raises OSError, in which case the file still has the old
+    payload, unless only the final sync of the directory failed."""
     temporary = path + TEMPORARY_SUFFIX
     data = encode_checkpoint(payload)
     file = files.open(temporary, create=True)

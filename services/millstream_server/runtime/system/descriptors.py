@@ -9,7 +9,7 @@ import structlog
 
 _log = structlog.get_logger()
 _PERIOD_S = 10.0
-# As in the alert rule.
+# The same threshold as in the alert rule.
 _WARN_FROM = 0.8
 
 

@@ -1,8 +1,8 @@
-"""Creates folders that survive a power cut.
+"""Creates folders that survive a power failure.
 
-A new folder is an entry in its parent: if the parent is not synced, the folder and everything in it
-can be lost. An earlier process may have created the folder and ended before the sync, so the parent
-of an existing folder is synced too.
+A new folder is an entry in its parent. If the parent is not synced, the folder and everything in it
+can be lost. An earlier process may have created the folder and exited before the sync, so the
+parent of an existing folder is synced too.
 """
 
 import errno
@@ -10,7 +10,8 @@ import posixpath
 
 from millstream_server.runtime.system.interfaces import Files
 
-# Errors of a sync if the parent of a mounted volume belongs to another user or is read-only.
+# The errors that a sync returns if the parent of a mounted volume belongs to another user or is
+# read-only.
 _NOT_OURS = frozenset({errno.EACCES, errno.EPERM, errno.EROFS, errno.EINVAL})
 
 

@@ -1,7 +1,7 @@
-"""Protocols for everything outside the process: clock, files, executor. The simulator replaces all
-of them.
+"""Protocols for everything outside the process: the clock, files and the executor. The simulator
+replaces all of them.
 
-The production implementations are in ``system.py``. Services get them from their ``app`` and must
+The production implementations are in ``production.py``. Services receive them as arguments and must
 not bypass them.
 """
 
@@ -12,12 +12,12 @@ T = TypeVar("T")
 
 
 class Clock(Protocol):
-    """The clocks. Monotonic time is for sessions, leases and lags; wall time is for the timestamps
-    of records (invariant 36)."""
+    """The clocks. Monotonic time is for sessions, leases and replica lag. Wall time is for the
+    timestamps of records (invariant 36, clocks)."""
 
     def monotonic_ms(self) -> int:
-        """Milliseconds since an arbitrary moment. Never goes back, and includes the time during
-        which the machine is suspended."""
+        """Milliseconds since an arbitrary point in time. Never decreases, and includes the time
+        during which the machine is suspended."""
 
     def wall_ms(self) -> int:
         """Milliseconds since 1970 UTC; may jump."""
@@ -34,7 +34,7 @@ class File(Protocol):
         been written."""
 
     def truncate(self, size: int) -> None:
-        """Cut the file to ``size`` bytes."""
+        """Truncate the file to ``size`` bytes."""
 
     def size(self) -> int:
         """Length of the file."""
@@ -62,18 +62,18 @@ class DirectoryLock(Protocol):
     """A held lock on a directory."""
 
     def release(self) -> None:
-        """Release the lock. The end of the process releases it too."""
+        """Release the lock. It is also released when the process exits."""
 
 
 class Files(Protocol):
     """A file system. Paths are strings. Every method may raise OSError."""
 
     def open(self, path: str, *, create: bool = False, read_only: bool = False) -> File:
-        """Open a file for reading and writing; ``create`` makes it when it is missing."""
+        """Open a file for reading and writing. With ``create``, a missing file is created."""
 
     def exists(self, path: str) -> bool:
-        """True if a file or directory has this path. Raises OSError if the disk fails, because then
-        neither answer is known."""
+        """True if a file or directory has this path. Raises OSError if the disk fails, because the
+        result is then unknown."""
 
     def list_directory(self, path: str) -> list[str]:
         """Names in a directory, sorted."""
@@ -83,7 +83,7 @@ class Files(Protocol):
         parent is synced: see ``folders.py``."""
 
     def rename(self, source: str, target: str) -> None:
-        """Rename, replacing an existing file in one step. Durable after ``sync_directory``."""
+        """Rename atomically, replacing an existing file. Durable after ``sync_directory``."""
 
     def remove(self, path: str) -> None:
         """Remove a file."""
@@ -101,8 +101,8 @@ class Files(Protocol):
         """Lock a directory for this process. Raises BlockingIOError if another process holds it."""
 
 
-# Runs jobs that wait for a disk, in parallel or not. Returns when all are done, or then raises the
-# error of the first one that failed.
+# Runs jobs that block on disk I/O, possibly in parallel. It returns when no job is running any
+# more, and raises the error of the first job that failed.
 RunAll = Callable[[Sequence[Callable[[], None]]], None]
 
 
@@ -129,4 +129,4 @@ class Executor(Protocol):
         """Number of jobs that were submitted and are not finished."""
 
     def close(self) -> None:
-        """Finish the jobs submitted so far, then end."""
+        """Finish the jobs submitted so far, then stop."""

@@ -17,7 +17,8 @@ _M_MMAP_THRESHOLD = -3
 MMAP_THRESHOLD_BYTES = 32 * 1024 * 1024
 TRIM_THRESHOLD_BYTES = 256 * 1024 * 1024
 
-# New containers per collection, and collections of each generation per one of the next older.
+# The number of new containers that triggers a collection, and the number of collections of each
+# generation that triggers a collection of the next older generation.
 _GARBAGE_THRESHOLDS = (100_000, 20, 50)
 # A collection blocks the event loop for about 2 µs per container. With the thresholds above, that
 # can be longer than Raft's election timeout.
@@ -32,8 +33,8 @@ def collect_garbage_rarely() -> None:
 
 
 def keep_collections_short() -> None:
-    """Make the cycle collector's usual pauses short, for a node that has started. The objects that
-    exist now, most of which are imported code, are never searched again."""
+    """Shorten the cycle collector's usual pauses, once a node has started. The objects that exist
+    now, most of which are imported code, are never scanned again."""
     gc.freeze()
     gc.set_threshold(*_SERVING_THRESHOLDS)
 

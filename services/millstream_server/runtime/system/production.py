@@ -1,4 +1,4 @@
-"""The production implementations of the protocols in ``ports.py``."""
+"""The production implementations of the protocols in ``interfaces.py``."""
 
 import asyncio
 import contextlib
@@ -42,9 +42,10 @@ _SESSION_CLOCK: int = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 class SystemClock:
     """The machine's clocks.
 
-    Monotonic time continues while the machine is suspended (CLOCK_BOOTTIME). Python's own monotonic
-    clock stops: after a laptop or virtual machine wakes up, a leader on it would assume that a
-    session is still valid that ended hours ago, and answer although another leader was elected.
+    Monotonic time continues while the machine is suspended (CLOCK_BOOTTIME), whereas Python's own
+    monotonic clock stops. With that clock, a leader on a laptop or virtual machine would wake up,
+    consider a long-expired session valid, and serve requests although another leader has been
+    elected.
     """
 
     def monotonic_ms(self) -> int:
@@ -82,7 +83,7 @@ class SystemFile:
             some = buffers[first : first + _IOV_MAX]
             total = sum(map(len, some))
             done = os.pwritev(self._descriptor, some, position)
-            if done < total:  # a short write: the next attempt continues it or raises the reason
+            if done < total:  # a short write: the next write continues or raises the error
                 rest = memoryview(b"".join(some))
                 while done < total:
                     done += os.pwrite(self._descriptor, rest[done:], position + done)
@@ -195,7 +196,7 @@ class SystemFiles:
 
 
 def let_threads_run() -> None:
-    """Block without the GIL for long enough that every thread that waits for it gets it."""
+    """Release the GIL for long enough that every thread that is waiting for it can run."""
     time.sleep(4 * sys.getswitchinterval())
 
 
@@ -217,7 +218,7 @@ class ThreadTeam:
             one.result()
 
     def close(self) -> None:
-        """End the threads."""
+        """Stop the threads."""
         self._pool.shutdown()
 
 

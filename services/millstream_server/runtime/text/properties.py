@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator
 
 _COMMENT = ("#", "!")
-# Whitespace alone separates only after a dotted key, so that a line of prose is an error.
+# Whitespace is a separator only after a dotted key, so that a line of prose is an error.
 _PAIR = re.compile(r"([^=:\s]+)\s*[=:](.*)|([^=:\s]+\.\w+)\s(.*)", re.DOTALL)
 # Java writes these escapes when it saves properties.
 _ESCAPED = re.compile(r"\\([:=#!])")
@@ -24,9 +24,9 @@ def parse_properties(text: str) -> dict[str, str]:
 
 
 def _logical_lines(text: str) -> Iterator[tuple[int, str]]:
-    """(number of its first line, text) of each logical line. A line that ends in an odd number of
-    backslashes continues on the next line, whose leading blanks are dropped. Comments never
-    continue."""
+    """Yield the first line number and the text of each logical line. A line that ends in an odd
+    number of backslashes continues on the next line, whose leading blanks are dropped. Comments
+    never continue."""
     lines = enumerate(text.replace("\r\n", "\n").replace("\r", "\n").split("\n"), 1)
     for number, line in lines:
         logical = line.lstrip()

@@ -2,7 +2,7 @@
 
 import codecs
 
-# The longer marks first: the one of UTF-32 begins like that of UTF-16.
+# The UTF-32 marks come before the UTF-16 marks, because they begin with the same bytes.
 _MARKS = (
     (codecs.BOM_UTF8, "utf-8"),
     (codecs.BOM_UTF32_LE, "utf-32-le"),
@@ -14,8 +14,8 @@ MARK_BYTES_MAX = 4
 
 
 def marked_encoding(data: bytes) -> tuple[str, int] | None:
-    """The encoding that the byte-order mark at the start of ``data`` names, and the length of the
-    mark; None: there is none."""
+    """Return the encoding and the length of the byte-order mark at the start of ``data``, or None
+    if there is no mark."""
     return next(((name, len(mark)) for mark, name in _MARKS if data.startswith(mark)), None)
 
 

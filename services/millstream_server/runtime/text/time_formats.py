@@ -60,7 +60,7 @@ def parse_moment_ms(text: str, now_ms: int) -> int:
 
 
 def _calendar_ms(text: str, now_ms: int) -> int:
-    """Raises ValueError."""
+    """Parse a date or a time of day into milliseconds since 1970. Raises ValueError."""
     words = text.split() or [""]
     zone: tzinfo | None = UTC
     if len(words) > 1 and words[-1][0].isalpha():
