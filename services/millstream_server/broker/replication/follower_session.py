@@ -1,8 +1,8 @@
-"""One follower's session as its leader keeps it: positions and credit in, messages out per lane.
+"""The leader's side of one follower's replication session.
 
-Everything runs on the event loop, and nothing here touches gRPC. The two streams of the session
-call ``handle`` with what they read and ask ``next_message`` for what to write; ``wake`` tells them
-when to ask again.
+All code runs on the event loop, and none of it uses gRPC. The session's two streams pass the
+follower's positions and credit to ``handle``, and get the messages to send from ``next_message``.
+``wake`` signals that a lane may have another message.
 """
 
 import asyncio
@@ -27,9 +27,9 @@ from millstream_server.broker.replication.transfers import (
 )
 
 _Key = tuple[bytes, int]
-# Reasons that go away once this broker's image has caught up, or the partition is open; and how
-# long a follower waits for that before it is refused. Otherwise thousands would ask again and
-# again.
+# These errors disappear once this broker's image has caught up or the partition is open. The leader
+# holds such a round for up to ``_AHEAD_S`` before it rejects the round. Otherwise thousands of
+# partitions would keep retrying.
 _AHEAD_REASONS = frozenset(
     {Reason.UNKNOWN_LEADER_EPOCH, Reason.LEADER_NOT_AVAILABLE, Reason.NOT_LEADER}
 )
@@ -37,14 +37,14 @@ _AHEAD_S = 1.0
 
 
 class CandidateWatch(Protocol):
-    """Is notified of followers that may join the in-sync set, or leave it for good."""
+    """Is notified of followers that may be ready to join the ISR, or to leave it permanently."""
 
     def candidate_reported(self, replica: Replica) -> None:
-        """A follower that is not in sync, or has just begun to copy, reported its ends."""
+        """Handle a report from a follower that is not in the ISR, or has just begun a round."""
 
 
 class FollowerSession:
-    """See the module's docstring."""
+    """Starts and stops the transfers to one follower, and applies the follower's reports."""
 
     def __init__(
         self,
@@ -59,9 +59,9 @@ class FollowerSession:
         self.follower_id = follower_id
         self.node_epoch = node_epoch
         self.session_id = session_id
-        # Lanes whose stream is there.
+        # The lanes whose stream is open.
         self.open_lanes: dict[Lane, None] = {}
-        # Why the session is over; None while it lasts.
+        # The error that ended the session, or None while it is active.
         self.ended: ServiceError | None = None
         self._replicas = replicas
         self._context = replicas.context
@@ -71,17 +71,17 @@ class FollowerSession:
         self._copies: dict[_Key, FollowerCopy] = {}
         # Entries that need no credit: errors and divergences.
         self._notices: Entries = []
-        # Rounds that began before this broker leads, and why they would be refused now.
+        # Rounds that are waiting for this broker to catch up, each with the error for a timeout.
         self._ahead: dict[_Key, tuple[pb.FollowerPosition, ServiceError]] = {}
         self._ahead_timer: asyncio.TimerHandle | None = None
 
     @property
     def backlog(self) -> int:
-        """Entries that wait for the tail lane, and need no credit."""
+        """The number of errors and divergences that are waiting to be sent on the tail lane."""
         return len(self._notices)
 
     def end(self, reason: ServiceError) -> None:
-        """The session is over; the first reason stays."""
+        """End the session. If it has already ended, the first reason is kept."""
         if self.ended is not None:
             return
         self.ended = reason
@@ -96,13 +96,15 @@ class FollowerSession:
     # From the follower
 
     def handle(self, lane: Lane, request: pb.ReplicateRequest) -> None:
-        """Take in a message of one lane. Raises ServiceError INVALID_REQUEST."""
+        """Process a request that arrived on a lane. Raises ServiceError INVALID_REQUEST."""
         if self.ended is not None:
             return
         if request.credit_bytes:
             self._pushes.grant(lane, request.credit_bytes)
         if request.positions and lane is not Lane.TAIL:
-            raise ServiceError(Reason.INVALID_REQUEST, "positions: not on the lane for catching up")
+            raise ServiceError(
+                Reason.INVALID_REQUEST, "positions: not allowed on the catch-up lane"
+            )
         for position in request.positions:
             if position.leave:
                 self._drop((position.topic_id, position.partition))
@@ -117,8 +119,9 @@ class FollowerSession:
                     self._refuse(position, refusal)
 
     def _may_wait(self, position: pb.FollowerPosition, refusal: ServiceError) -> bool:
-        """True if the follower's image is ahead of what is served here: its round begins by itself
-        once this broker leads, or knows what the follower does."""
+        """Hold a rejected round and return True if the follower's image is ahead of this broker.
+        The round then begins automatically when this broker has become the leader or has caught
+        up."""
         key = (position.topic_id, position.partition)
         state = self._context.cluster.image.partition(*key)
         known = state.leader_epoch if state is not None else 0
@@ -138,7 +141,7 @@ class FollowerSession:
             self._refuse(position, refusal)
 
     def led(self, key: _Key) -> None:
-        """This broker leads a partition that has just changed."""
+        """Retry a held round, because this broker leads the partition after a change to it."""
         if key in self._ahead:
             position, _ = self._ahead.pop(key)
             try:
@@ -148,38 +151,43 @@ class FollowerSession:
                     self._refuse(position, refusal)
 
     def _begin(self, position: pb.FollowerPosition) -> None:
-        """Compare the logs; push from the follower's end if they agree (invariants 13 to 15)."""
+        """Compare the logs, and push from the follower's log end offset if they match (invariants
+        13 to 15: epoch checks, divergence and truncation)."""
         key = (position.topic_id, position.partition)
         self._drop(key)
         if self._context.cluster.image.partition(*key) is None:
-            # The follower's image is ahead; so soon after a topic was created that is common.
-            raise ServiceError(Reason.UNKNOWN_LEADER_EPOCH, "the partition is not known here yet")
+            # The follower's image is ahead, which is common just after a topic is created.
+            raise ServiceError(
+                Reason.UNKNOWN_LEADER_EPOCH, "this broker does not know the partition yet"
+            )
         replica = self._replicas.find(*key)
         state = replica.state
         state.check_epoch(position.leader_epoch)
         if self.follower_id not in state.replicas:
-            # One of the two images is behind.
+            # The follower's image or this broker's is behind.
             raise ServiceError(
                 Reason.LEADER_NOT_AVAILABLE,
                 f"node {self.follower_id} has no replica of the partition",
             )
         outside = self.follower_id not in state.in_sync.committed
         if outside and position.begin.partition_epoch > state.in_sync.partition_epoch:
-            # It could join only once this is known here, and would have to be looked at again.
+            # The follower can join the ISR only after this broker knows that partition epoch.
+            # Accepting the round now would require checking the follower again later.
             raise ServiceError(
-                Reason.UNKNOWN_LEADER_EPOCH, "the partition epoch is not known here yet"
+                Reason.UNKNOWN_LEADER_EPOCH, "this broker does not know the partition epoch yet"
             )
         last_epoch = position.begin.last_epoch if position.begin.HasField("last_epoch") else None
         end, synced_end = position.end_offset, position.synced_end_offset
         if synced_end > end:
             raise ServiceError(
-                Reason.INVALID_REQUEST, f"synced_end_offset: {synced_end} is beyond {end}"
+                Reason.INVALID_REQUEST,
+                f"synced_end_offset: {synced_end} is greater than end_offset {end}",
             )
         log = LeaderLog(replica.log.epochs, replica.start_offset, state.written_end_offset)
         complete = self.follower_id in state.complete
         found = divergence_of(last_epoch, end, log, complete=complete)
         if found is not None:
-            # Changes nothing of what is known of the follower (KAFKA-13141).
+            # A diverging position must not update the follower's progress (KAFKA-13141).
             self._notices.append(
                 divergence_entry(
                     key,
@@ -200,11 +208,11 @@ class FollowerSession:
     def _report(self, position: pb.FollowerPosition) -> None:
         copy = self._copies.get((position.topic_id, position.partition))
         if copy is None:
-            return  # it is over, and the follower was notified
+            return  # the round has ended, and the follower has been notified
         copy.replica.state.check_epoch(position.leader_epoch)
         copy.transfer.reported(position.end_offset, position.synced_end_offset)
         self._take_report(copy, position)
-        self._pushes.offer(copy)  # it may have waited to change its lane
+        self._pushes.offer(copy)  # the transfer may be waiting to change its lane
 
     def _take_report(
         self, copy: FollowerCopy, position: pb.FollowerPosition, *, began: bool = False
@@ -220,7 +228,7 @@ class FollowerSession:
             begun_at=copy.begun_at,
             now_ms=self._context.clock.monotonic_ms(),
         )
-        if position.HasField("log_start_offset"):  # followers of version 0.1.0 do not tell it
+        if position.HasField("log_start_offset"):  # version 0.1.0 does not send it
             state.followers.begins_at(self.follower_id, position.log_start_offset)
         replica.deliver(outcomes)
         if began or self.follower_id not in state.in_sync.committed:
@@ -258,7 +266,7 @@ class FollowerSession:
     # From the partition
 
     def moved(self, copy: FollowerCopy) -> None:
-        """Written end, high watermark, log start or leadership changed."""
+        """Handle a change of the written end offset, high watermark, log start offset or leader."""
         if copy.closed:
             return
         state, leader_epoch = copy.replica.state, copy.transfer.leader_epoch
@@ -271,7 +279,7 @@ class FollowerSession:
         self._pushes.moved(copy)
 
     def fail(self, copy: FollowerCopy, refusal: ServiceError) -> None:
-        """The partition cannot be pushed from here any more."""
+        """Stop pushing a partition, and send the error to the follower."""
         if not copy.closed:
             self._drop(copy.key)
             self._note_error(copy.key, copy.transfer.round, refusal)
@@ -279,7 +287,7 @@ class FollowerSession:
     # Messages
 
     def next_message(self, lane: Lane) -> bytes | None:
-        """The next message of a lane; None if there is none now."""
+        """Return the next message for a lane, or None if there is nothing to send."""
         entries: Entries = []
         if lane is Lane.TAIL and self._notices:
             entries, self._notices = self._notices, []

@@ -15,7 +15,7 @@ from millstream_server.storage.model.epochs import EpochEnd
 
 _ENTRY_TAG = b"\x12"
 _FRAMES_TAG = b"\x7a"
-# An upper bound for an entry's size without its frames. It keeps a message near its size limit.
+# An upper bound for an entry's size, excluding its frames and any producer snapshot.
 ENTRY_BYTES = 96
 
 Key = tuple[bytes, int]

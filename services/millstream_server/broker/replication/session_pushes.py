@@ -1,4 +1,4 @@
-"""What a session pushes of each partition, and on which lane. Everything runs on the event loop."""
+"""Selects the records that a session pushes, and their lane. All code runs on the event loop."""
 
 from collections.abc import Callable
 from typing import Protocol
@@ -20,27 +20,27 @@ from millstream_server.broker.replication.transfers import (
 )
 from millstream_server.storage.log.log import Log
 
-# Longest wait of a copy that is held back: the limit may be raised meanwhile.
+# A throttled transfer is checked again after this time, because the limit may have been raised.
 _HELD_MS_MAX = 500
-# Of one message, beside its records.
+# The most bytes of entry headers in one message, excluding the records.
 _HEADER_BYTES_MAX = 1024 * 1024
 Entries = list[tuple[bytes, ...]]
 
 
 class CopySession(Protocol):
-    """The session, as one of its copies sees it."""
+    """The part of the follower's session that a ``FollowerCopy`` uses."""
 
     follower_id: int
 
     def moved(self, copy: "FollowerCopy") -> None:
-        """Written end, high watermark, log start or leadership changed."""
+        """Handle a change of the written end offset, high watermark, log start offset or leader."""
 
     def fail(self, copy: "FollowerCopy", error: ServiceError) -> None:
-        """The partition cannot be pushed from here any more."""
+        """Stop pushing a partition, and send the error to the follower."""
 
 
 class FollowerCopy(PushedPartition):
-    """The transfer of one partition in one session, bound to both."""
+    """Connects the transfer of one partition to the leader's replica and the follower's session."""
 
     __slots__ = ("begun_at", "is_new", "session", "transfer")
 
@@ -50,7 +50,7 @@ class FollowerCopy(PushedPartition):
         super().__init__((position.topic_id, position.partition), replica)
         self.session = session
         self.begun_at = position.begin.partition_epoch
-        # A log that was made or restarted has no epoch, and may lack the producers.
+        # A newly created or restarted log has no leader epoch, and may lack the producer state.
         self.is_new = not position.begin.HasField("last_epoch")
         self.transfer = Transfer(
             position.begin.round,
@@ -61,17 +61,18 @@ class FollowerCopy(PushedPartition):
 
     @property
     def has_records(self) -> bool:
-        """See ``PushedPartition``."""
+        """True if the leader has written records that it has not pushed to this follower."""
         return self.transfer.next_offset < self.replica.state.written_end_offset
 
     @property
     def read_offset(self) -> int:
-        """See ``PushedPartition``: not below the start of the log, which may lie within the batch
-        that the follower needs."""
+        """The offset to read from. It is never below the log start offset, which may be inside the
+        batch that the follower needs."""
         return max(self.transfer.next_offset, self.replica.start_offset)
 
     def read(self, offset: int, bytes_max: int) -> Run:
-        """See ``PushedPartition``."""
+        """Read the next records for the follower. Raises BeginElsewhere if they do not start at the
+        offset that the follower needs."""
         replica, next_offset = self.replica, self.transfer.next_offset
         end_offset = replica.state.written_end_offset
         data = replica.log.read(offset, bytes_max, end_offset, verified=not self.trusted)
@@ -83,12 +84,12 @@ class FollowerCopy(PushedPartition):
         return run
 
     def advance(self, run: Run) -> tuple[bytes, ...]:
-        """The run is sent: move on; returns its entry."""
+        """Advance the transfer past a run that is being sent, and return the run's entry."""
         replica, transfer = self.replica, self.transfer
         before = transfer.next_offset - 1
         known = before >= replica.start_offset
         previous_epoch = replica.log.epochs.epoch_of(before) if known else None
-        # What was deleted before the first records says nothing of its producers any more.
+        # The follower cannot rebuild producer state from deleted records, so send a snapshot.
         producers = b"" if known else self._producers()
         progress = self.tell_progress()
         entry = push_entry(self.key, transfer, previous_epoch, run.data, *progress, producers)
@@ -97,7 +98,7 @@ class FollowerCopy(PushedPartition):
         return entry
 
     def progress(self) -> tuple[bytes, ...]:
-        """An entry with high watermark and log start alone."""
+        """Return an entry with the high watermark and the log start offset, but no records."""
         deleted = 0 < self.transfer.next_offset <= self.replica.start_offset
         producers = self._producers() if deleted else b""
         return progress_entry(self.key, self.transfer, *self.tell_progress(), producers)
@@ -106,17 +107,17 @@ class FollowerCopy(PushedPartition):
         return self.replica.log.producers_before(self.transfer.next_offset) if self.is_new else b""
 
     def moved(self) -> None:
-        """See ``FollowerListener``."""
+        """Notify the session that the partition's offsets or its leader have changed."""
         self.session.moved(self)
 
     def lost(self, error: ServiceError) -> None:
-        """See ``FollowerListener``."""
+        """Notify the session that the partition can no longer be pushed."""
         self.session.fail(self, error)
 
 
 class LaneQueue(PushQueue[FollowerCopy]):
-    """What is pushed on one lane: copies that are as far behind as it is for, and added replicas
-    no faster than an operator allows."""
+    """The transfers that are ready to push on one lane. It moves transfers to the lane that matches
+    their lag, and applies the reassignment throttle."""
 
     def __init__(
         self,
@@ -125,7 +126,7 @@ class LaneQueue(PushQueue[FollowerCopy]):
         added_copies: AddedCopies,
         change_lane: Callable[[FollowerCopy], None],
     ) -> None:
-        """``change_lane`` queues a copy on the lane that it chose."""
+        """``change_lane`` queues a transfer on the lane that it has moved to."""
         context = replicas.context
         message_bytes = context.config.replication_message_bytes
         super().__init__(context, replicas.reader, message_bytes, throttled=False)
@@ -136,12 +137,13 @@ class LaneQueue(PushQueue[FollowerCopy]):
         self._bounds = LaneBounds(from_bytes, from_bytes // 4)
 
     def read_size(self, one: FollowerCopy, space: int) -> int:
-        """See ``PushQueue``; 0 as well if the copy belongs on the other lane."""
+        """Return how many bytes to read. This is 0 if the transfer must wait, is throttled, or
+        belongs on the other lane."""
         chosen = one.transfer.choose_lane(
             bytes_behind(one.replica.log, one.read_offset), self._bounds
         )
         if chosen is not self._lane:
-            if chosen is not None:  # else the follower's next report offers it again
+            if chosen is not None:  # otherwise the follower's next report queues it again
                 self._change_lane(one)
             return 0
         size = super().read_size(one, space)
@@ -155,7 +157,7 @@ class LaneQueue(PushQueue[FollowerCopy]):
         return min(size, max(1, limit // 4))
 
     def count(self, copy: FollowerCopy, run: Run) -> None:
-        """A run is pushed: it counts against the limit, if the copy has one."""
+        """Count a pushed run against the reassignment throttle, if that applies to the replica."""
         if self._limit(copy):
             self._added_copies.pushed(len(run.data))
 
@@ -165,46 +167,46 @@ class LaneQueue(PushQueue[FollowerCopy]):
 
 
 class SessionPushes:
-    """The pushing of one session."""
+    """Builds the pushes and high watermark updates for both lanes of one session."""
 
     def __init__(self, replicas: Replicas, added_copies: AddedCopies) -> None:
         self._context = context = replicas.context
         self._lanes = {lane: LaneQueue(lane, replicas, added_copies, self.offer) for lane in Lane}
         # Set when ``add_entries`` may have something for the lane.
         self.wake = {lane: queue.wake for lane, queue in self._lanes.items()}
-        # Copies whose follower does not know the high watermark or the log start.
+        # Transfers whose follower lacks the current high watermark or log start offset.
         self._progress: PendingProgress[FollowerCopy] = PendingProgress(
             context.call_later, self.wake[Lane.TAIL].set
         )
 
     def grant(self, lane: Lane, size: int) -> None:
-        """The follower takes so many bytes more."""
+        """Add ``size`` bytes of credit to a lane."""
         self._lanes[lane].grant(size)
 
     def moved(self, copy: FollowerCopy) -> None:
-        """There may be something to push of a copy."""
+        """Queue a transfer that may have new records, a new high watermark or a new log start."""
         self.offer(copy)
         if copy.progress_unknown:
             self._progress.note(copy, self._context.config.watermark_push_ms / 1000)
 
     def offer(self, copy: FollowerCopy) -> None:
-        """There may be records to push of a copy."""
+        """Queue a transfer that may have records to push."""
         self._lanes[copy.transfer.lane].offer(copy)
 
     def remove(self, copy: FollowerCopy) -> None:
-        """Stop pushing a copy."""
+        """Stop pushing a partition."""
         self._lanes[copy.transfer.lane].remove(copy)
         self._progress.sent(copy)
 
     def close(self) -> None:
-        """Stop the timers, let the streams look up."""
+        """Stop the timers, and wake the streams so that they see that the session has ended."""
         self._progress.close()
         for queue in self._lanes.values():
             queue.close()
             queue.wake.set()
 
     def add_entries(self, lane: Lane, entries: Entries) -> None:
-        """Add to a message of a lane what is to be pushed now."""
+        """Add the entries that are ready on a lane to the next message."""
         queue = self._lanes[lane]
         header_bytes = 0
         for copy, run in queue.take():
@@ -213,7 +215,7 @@ class SessionPushes:
             self._progress.sent(copy)
             self._context.counters.replication_bytes_out += len(run.data)
             header_bytes += len(entries[-1][2])
-            if header_bytes > _HEADER_BYTES_MAX:  # snapshots of producers
+            if header_bytes > _HEADER_BYTES_MAX:  # producer snapshots can make the headers large
                 self.offer(copy)
                 break
         if lane is Lane.TAIL and self._progress.due:
@@ -226,7 +228,7 @@ class SessionPushes:
 
 
 def bytes_behind(log: Log, offset: int) -> int:
-    """About how many bytes of a log come after an offset; exact near the end of the log."""
+    """Estimate the bytes in a log after an offset. The result is exact near the end of the log."""
     active = log.files.segments.active
     if active.knows_position(offset):
         return active.size - active.position_of(offset)
