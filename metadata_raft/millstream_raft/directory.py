@@ -91,7 +91,7 @@ def format_late_voter(
     log. Like a voter with a replaced disk, it is non-voting at first; see ``late_voter``. The
     folder is durable on return. Raises AlreadyFormatted, ValueError or OSError."""
     identity = RaftIdentity(cluster_id, node_id, frozenset(voters))
-    _make_folder(path, identity, replace(_silent(point), unseen=_others(identity)), files)
+    _make_folder(path, identity, replace(_non_voting(point), unseen=_others(identity)), files)
 
 
 def format_replacement(
@@ -105,10 +105,12 @@ def format_replacement(
     """Create the folder of a voter that lost its disk. The log is empty, and the voter is
     non-voting until the log has every entry that it may have acknowledged; see ``disk_recovery``.
     The folder is durable on return. Raises AlreadyFormatted, ValueError or OSError."""
-    _make_folder(path, RaftIdentity(cluster_id, node_id, frozenset(voters)), _silent(point), files)
+    _make_folder(
+        path, RaftIdentity(cluster_id, node_id, frozenset(voters)), _non_voting(point), files
+    )
 
 
-def _silent(point: RecoveryPoint) -> Promises:
+def _non_voting(point: RecoveryPoint) -> Promises:
     # The node may have voted for the leader of this term, so it must not vote for another node.
     return Promises(
         point.term,

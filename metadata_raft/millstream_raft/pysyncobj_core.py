@@ -124,7 +124,7 @@ class RaftCore:
             began_ms = clock.monotonic_ms()
             self._node._SyncObj__loadDumpFile(clearJournal=False)
             self._fail_again()
-            self._excuse_ms(clock.monotonic_ms() - began_ms)
+            self._delay_election(clock.monotonic_ms() - began_ms)
 
     def _make_node(self) -> Any:
         conf = syncobj.SyncObjConf(
@@ -369,9 +369,9 @@ class RaftCore:
         self._fail_again()
         if from_leader:
             self._leader_seen_ms = self._clock.monotonic_ms()
-            self._excuse_ms(self._leader_seen_ms - began_ms)
+            self._delay_election(self._leader_seen_ms - began_ms)
 
-    def _excuse_ms(self, busy_ms: int) -> None:
+    def _delay_election(self, busy_ms: int) -> None:
         """Delay the next election by the time during which this voter could not read messages.
         Loading a large snapshot may take as long as an election timeout. The leader's messages wait
         to be read during that time, but the library counts it as silence."""

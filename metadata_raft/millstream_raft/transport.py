@@ -164,7 +164,7 @@ class Link:
             except (grpc.RpcError, grpc.aio.UsageError, asyncio.InvalidStateError):
                 pass  # the other voter is stopping or restarting
             except TimeoutError:
-                self._tell_outage("no response")
+                self._log_outage("no response")
             except Exception:  # noqa: BLE001 - without this task the voter is isolated
                 _log.exception("connection to a metadata node failed", peer_id=self._peer_id)
             finally:
@@ -179,7 +179,7 @@ class Link:
             return False  # the next call fails too, and reports the reason
         return True
 
-    def _tell_outage(self, why: str, *, refused: bool = False) -> None:
+    def _log_outage(self, why: str, *, refused: bool = False) -> None:
         """Log why the voter cannot be reached. The line is a warning, once per outage, if the voter
         rejects this node or the outage lasts longer than a restart."""
         now_s = asyncio.get_running_loop().time()
@@ -206,7 +206,7 @@ class Link:
             # A rejection may have initial metadata too, but it lacks this entry.
             stops = was_reached and await call.code() is grpc.StatusCode.UNAVAILABLE
             if not stops:
-                self._tell_outage(await call.details(), refused=was_reached)
+                self._log_outage(await call.details(), refused=was_reached)
             return False
 
     async def _converse(self, stub: Any, was_reached: bool) -> None:

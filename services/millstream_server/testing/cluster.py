@@ -197,7 +197,7 @@ class Cluster:
             else:
                 node.kill()
         for node in nodes.values():
-            node.wait_buried()
+            node.wait_cleaned_up()
         if not self._keeps:
             shutil.rmtree(self._folder, ignore_errors=True)
         if not self._closed:

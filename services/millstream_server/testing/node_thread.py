@@ -19,7 +19,7 @@ from millstream_server.testing.moving_clock import MovingClock
 
 T = TypeVar("T")
 _START_S_MAX = 30.0
-_BURY_S_MAX = 2.0
+_CLEAN_UP_S_MAX = 2.0
 
 
 class _Loop(asyncio.SelectorEventLoop):
@@ -94,9 +94,9 @@ class NodeThread:
         self._loop.call_soon_threadsafe(self._loop.stop)
         self._dead.wait()
 
-    def wait_buried(self) -> None:
+    def wait_cleaned_up(self) -> None:
         """Wait until the threads and tasks of a killed node have stopped."""
-        self._thread.join(2 * _BURY_S_MAX)
+        self._thread.join(2 * _CLEAN_UP_S_MAX)
 
     def _run(self, coroutine: Coroutine[Any, Any, T]) -> T:
         running: Future[T] = asyncio.run_coroutine_threadsafe(coroutine, self._loop)
@@ -112,19 +112,19 @@ class NodeThread:
             self._files.shut()
             self._loop.cut_off()
             self._dead.set()
-            self._loop.run_until_complete(self._bury())
+            self._loop.run_until_complete(self._clean_up())
         self._loop.run_until_complete(self._loop.shutdown_asyncgens())
         self._loop.close()
 
-    async def _bury(self) -> None:
+    async def _clean_up(self) -> None:
         """Stop the node's threads and tasks, which can no longer reach the disk or the network."""
         with suppress(Exception):
-            await asyncio.wait_for(self._node.end_threads(), _BURY_S_MAX)
+            await asyncio.wait_for(self._node.end_threads(), _CLEAN_UP_S_MAX)
         tasks = asyncio.all_tasks() - {asyncio.current_task()}
         for task in tasks:
             task.cancel()
         if tasks:
-            await asyncio.wait(tasks, timeout=_BURY_S_MAX)
+            await asyncio.wait(tasks, timeout=_CLEAN_UP_S_MAX)
 
 
 async def _no_peers(_: Mapping[int, str]) -> tuple[()]:

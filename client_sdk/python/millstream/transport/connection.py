@@ -63,7 +63,7 @@ _UNREAD_CONTROL_BYTES_MAX = 1024 * 1024
 _BLOCK_BYTES_MAX = 2 * HEADER_LIST_BYTES_MAX
 _ABANDONED_MAX = 1_000
 # How long a peer that violated the protocol has to read the GOAWAY frame with the reason.
-_LAST_WORDS_S = 1.0
+_GOAWAY_LINGER_S = 1.0
 _KEEPALIVE_PING = b"keepaliv"
 _buffers: WeakKeyDictionary[asyncio.AbstractEventLoop, memoryview] = WeakKeyDictionary()
 
@@ -137,7 +137,7 @@ class Connection(asyncio.BufferedProtocol):
         self.outbox.control(self._greeting())
         self.window.give_back()
         if self.limits.keepalive_s:
-            self._keepalive = self.loop.call_later(self.limits.keepalive_s, self._look_for_peer)
+            self._keepalive = self.loop.call_later(self.limits.keepalive_s, self._ping_if_silent)
 
     def get_buffer(self, sizehint: int) -> memoryview:
         """See ``asyncio.BufferedProtocol``."""
@@ -421,7 +421,7 @@ class Connection(asyncio.BufferedProtocol):
                 # peer has read the reason.
                 with suppress(OSError):  # the peer is gone
                     transport.write_eof()
-                self.loop.call_later(_LAST_WORDS_S, transport.abort)
+                self.loop.call_later(_GOAWAY_LINGER_S, transport.abort)
         self._end(message or "the connection was closed locally")
 
     def _end(self, reason: str) -> None:
@@ -436,22 +436,22 @@ class Connection(asyncio.BufferedProtocol):
         self.window.close()
         self._lost(reason)
 
-    def _look_for_peer(self) -> None:
+    def _ping_if_silent(self) -> None:
         """Ping the peer if it has been silent. The timeout starts with the ping, because this
         process may have been paused before."""
         wait_s = self._received_s + self.limits.keepalive_s - self.loop.time()
         if wait_s > 0:
-            self._keepalive = self.loop.call_later(wait_s, self._look_for_peer)
+            self._keepalive = self.loop.call_later(wait_s, self._ping_if_silent)
             return
         self.outbox.control(frame(PING, 0, 0, _KEEPALIVE_PING))
         self._keepalive = self.loop.call_later(
-            self.limits.keepalive_timeout_s, self._check_answer, self._received_s
+            self.limits.keepalive_timeout_s, self._check_ping_response, self._received_s
         )
 
-    def _check_answer(self, silent_since_s: float) -> None:
+    def _check_ping_response(self, silent_since_s: float) -> None:
         """Abort the connection if nothing has arrived since the ping."""
         if self._received_s > silent_since_s:
-            self._look_for_peer()
+            self._ping_if_silent()
             return
         if self.transport is not None:
             self.transport.abort()

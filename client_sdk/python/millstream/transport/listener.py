@@ -22,8 +22,8 @@ _ACCEPTED_TOGETHER = 8
 _HANDSHAKE_S = 10.0
 _NOT_LISTENING = (errno.EBADF, errno.EINVAL)
 # After these errors (no descriptors or no memory), connections wait in the backlog until a retry.
-_OUT_OF_ROOM = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
-_ROOM_RETRY_S = 0.5
+_OUT_OF_RESOURCES = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
+_RESOURCES_RETRY_S = 0.5
 _Connection = TypeVar("_Connection", bound=asyncio.BaseProtocol)
 
 
@@ -107,9 +107,9 @@ class Listener:
                     return
                 # Any other error means that no client is waiting, or that a client disconnected
                 # before it was accepted.
-                if error.errno in _OUT_OF_ROOM:
+                if error.errno in _OUT_OF_RESOURCES:
                     _log.warning("no connection can be accepted: %s", error)
-                    await asyncio.sleep(_ROOM_RETRY_S)
+                    await asyncio.sleep(_RESOURCES_RETRY_S)
             await asyncio.sleep(0)
 
     async def _greet(

@@ -53,8 +53,6 @@ _LAST_PING = b"goawaydo"
 # that message, and grpc-java does not count a window update as a sign of life.
 _PROGRESS_INTERVAL_S = 5.0
 _PROGRESS_PING = b"progress"
-# How long a closed connection has to send its queued data.
-_CLOSING_S = 5.0
 # How long a client has to end its side of a stream after the status.
 _LINGER_S = 5.0
 # The time budget is checked after this many frames.
@@ -177,10 +175,10 @@ class ServerConnection(Connection, Accepted):
     def _parse_step(self, view: memoryview) -> bytes:
         return b"" if self.ended else self._parse(view, _FRAMES_PER_STEP)
 
-    def _check_answer(self, silent_since_s: float) -> None:
+    def _check_ping_response(self, silent_since_s: float) -> None:
         if self._intake.paused:  # the response may be waiting in the socket
             self._received_s = self.loop.time()
-        super()._check_answer(silent_since_s)
+        super()._check_ping_response(silent_since_s)
 
     # Calls
 
