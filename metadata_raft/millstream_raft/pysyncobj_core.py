@@ -112,7 +112,6 @@ class RaftCore:
         self._nodes = {voter: VoterNode(voter) for voter in voter_ids if voter != node_id}
         self._connected: set[int] = set()
         self._leader_seen_ms: int | None = None
-        self._installing = False
         # The term in which this node resigned as the leader because it is stopping.
         self._left_term: int | None = None
         self._enter()

@@ -4,7 +4,7 @@ It uses neither threads nor the event loop, so that tests and the simulator can 
 themselves. The outcomes of a step must take effect in the order of the list.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from millstream_raft.consensus import (
@@ -273,6 +273,3 @@ class RaftDriver:
         batch, self._under_way = self._under_way, None
         for proposal in batch or ():
             self._replica.outcomes.append(Answered(proposal, 0, b"", error))
-
-
-OutcomeSink = Callable[[list[Outcome]], None]

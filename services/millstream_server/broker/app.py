@@ -165,15 +165,14 @@ class BrokerApp:
         try:
             await run_job(self._upkeep_thread, partial(self.directory.record_node_epoch, epoch))
         except StorageError as error:
-            reason = Reason(error.reason)
             if str(error) != self._epoch_trouble:
                 self._epoch_trouble = str(error)
                 _log.error(
                     "the broker serves nothing until its disk takes the node epoch",
                     reason=str(error),
-                    action=_ACTIONS.get(reason, "look after the disk, then restart the node"),
+                    action=_ACTIONS.get(error.reason, "look after the disk, then restart the node"),
                 )
-            raise ServiceError(reason, str(error)) from None
+            raise ServiceError(error.reason, str(error)) from None
         self._epoch_trouble = ""
 
     def attach(self, cluster: NodePlane) -> None:

@@ -92,7 +92,6 @@ class _Direction:
                 await self._proxies.rules_unchanged(len(data) / rule.bytes_per_second)
             self._writer.write(data)
             await self._writer.drain()
-            self._proxies.bytes_passed += len(data)
 
 
 class LinkProxies:
@@ -101,7 +100,6 @@ class LinkProxies:
     def __init__(self, random: Random, pids: Callable[[], Mapping[int, str]]) -> None:
         """``pids`` gives the node of each process that runs now; others are clients."""
         self.random = random
-        self.bytes_passed = 0
         self.chunks_corrupted = 0
         self._pids = pids
         self._rules: dict[Link, LinkRule] = {}

@@ -265,7 +265,6 @@ class Fetcher:
                 session.released(size)
                 continue
             partition.high_watermark = entry.high_watermark
-            partition.log_start = entry.log_start_offset
             if entry.leader_epoch > (partition.leader_epoch or 0):
                 partition.leader_epoch = entry.leader_epoch
             if batches:

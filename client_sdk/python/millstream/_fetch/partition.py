@@ -148,7 +148,6 @@ class Partition:
         # Position of a damaged batch that is being fetched a second time.
         self.damaged_at: int | None = None
         self.high_watermark: int | None = None
-        self.log_start: int | None = None
         self.buffer: deque[Push | Chunk | Failure] = deque()
         # True while it is in the queue of partitions with buffered records.
         self.queued = False

@@ -69,7 +69,7 @@ class FollowerListener(Protocol):
 def service_error(error: BaseException) -> ServiceError:
     """Convert a storage error for the client. Any other exception is a bug, and is INTERNAL."""
     if isinstance(error, StorageError):
-        return ServiceError(Reason(error.reason), str(error), indeterminate=error.indeterminate)
+        return ServiceError(error.reason, str(error), indeterminate=error.indeterminate)
     return ServiceError(Reason.INTERNAL, f"{type(error).__name__}: {error}", indeterminate=True)
 
 

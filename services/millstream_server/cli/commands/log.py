@@ -155,7 +155,7 @@ def verify(
             output.note(f"{row['file']}: {problem}")
     if corrupt:
         output.note(
-            f"{len(corrupt)} of {len(rows)} files are damaged: at startup, a node truncates an "
+            f"{len(corrupt)} of {len(rows)} files are corrupt: at startup, a node truncates an "
             "incomplete write at the end of a log; for other corruption, restore the partition "
             "from a replica or a backup"
         )

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 _LIBRARIES = (
     "structlog",
-    "pydantic_settings",
+    "pydantic",
     "pysyncobj",
     "prometheus_client",
     "grpc_health",

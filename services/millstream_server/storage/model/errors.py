@@ -21,12 +21,14 @@
         └── NewerFormatError                          a newer version of the software wrote it
 """
 
+from millstream_protocol.errors import Reason
+
 
 class StorageError(Exception):
     """Base class of storage errors. The message is one plain sentence."""
 
-    # The name of the reason in ``errors.proto``, without its prefix.
-    reason = "STORAGE_ERROR"
+    # The reason that a client receives if this error fails its request.
+    reason = Reason.STORAGE_ERROR
     # True if the bytes of a failed append may still be on the disk.
     indeterminate = False
 
@@ -35,7 +37,7 @@ class DiskFullError(StorageError):
     """The disk has no space for a write. Any partially written bytes were truncated, so no part of
     the append is readable (invariant 33)."""
 
-    reason = "DISK_FULL"
+    reason = Reason.DISK_FULL
 
 
 class DiskRefusedError(StorageError):
@@ -54,7 +56,7 @@ class LogDamagedError(StorageError):
     """The log is corrupt: synced bytes are missing or wrong. The log is offline, and its files are
     left unchanged."""
 
-    reason = "LOG_DAMAGED"
+    reason = Reason.LOG_DAMAGED
 
     def __init__(self, message: str, *, offset: int, path: str) -> None:
         super().__init__(message)
@@ -71,13 +73,13 @@ class LogChangedError(StorageError):
 class LogGoneError(StorageError):
     """The log was closed or its folder was renamed, for example because the topic was deleted."""
 
-    reason = "UNKNOWN_PARTITION"
+    reason = Reason.UNKNOWN_PARTITION
 
 
 class OffsetOutOfRangeError(StorageError):
     """The requested offset is not in the log."""
 
-    reason = "OFFSET_OUT_OF_RANGE"
+    reason = Reason.OFFSET_OUT_OF_RANGE
 
     def __init__(self, offset: int, start_offset: int, end_offset: int) -> None:
         super().__init__(
@@ -91,20 +93,20 @@ class OffsetOutOfRangeError(StorageError):
 class BatchTooLargeError(StorageError):
     """A batch is larger than the topic allows."""
 
-    reason = "RECORD_TOO_LARGE"
+    reason = Reason.RECORD_TOO_LARGE
 
 
 class StaleEpochError(StorageError):
     """The leader epoch of an append is not the latest epoch of this log (invariant 2)."""
 
-    reason = "FENCED_LEADER_EPOCH"
+    reason = Reason.FENCED_LEADER_EPOCH
 
 
 class MalformedAppendError(StorageError):
     """Replicated bytes are not valid batches, fail a checksum, or do not begin at the log end
     offset."""
 
-    reason = "CORRUPT_BATCH"
+    reason = Reason.CORRUPT_BATCH
 
 
 class LogBusyError(StorageError):
@@ -114,7 +116,7 @@ class LogBusyError(StorageError):
 class WriterOverloadedError(StorageError):
     """Too many bytes are waiting for the disk."""
 
-    reason = "THROTTLED"
+    reason = Reason.THROTTLED
 
 
 class DirectoryMismatchError(StorageError):

@@ -67,12 +67,6 @@ class IndexFile(Generic[Entry]):
             return 0
 
     @property
-    def entry_count(self) -> int:
-        """The number of entries, in the file and in memory."""
-        in_file, pending = self._state
-        return in_file + len(pending)
-
-    @property
     def last(self) -> Entry | None:
         """The last entry. Raises CorruptIndexError."""
         in_file, pending = self._state

@@ -121,7 +121,7 @@ def test_verify_reports_where_the_damage_is(tmp_path: Path, capsys: pytest.Captu
     captured = capsys.readouterr()
     position = len(segment()) - len(stored(3, [b"d", b"\xff"]))
     assert f"at byte {position}: batch is truncated" in captured.err
-    assert "1 of 1 files are damaged" in captured.err
+    assert "1 of 1 files are corrupt" in captured.err
 
 
 def test_dump_shows_batches_and_records(tmp_path: Path, capsys: pytest.CaptureFixture[str]):
