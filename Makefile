@@ -1,7 +1,7 @@
-# Millstream. `make help` lists the targets. Everything runs in a virtual environment of its own, $(VENV).
+# Millstream. `make help` lists the targets. Everything runs in the virtual environment $(VENV).
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
-# The Python that makes the environment; by default the first of these that is new enough.
+# The Python that creates the environment. The default is the first of PYTHONS that is new enough.
 PYTHON ?=
 PYTHONS := $(PYTHON) python3.11 python3.12 python3.13 python3.14 python3
 VENV ?= .venv
@@ -14,7 +14,7 @@ help: ## List the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | sort | awk -F ':.*## ' '{printf "%-16s %s\n", $$1, $$2}'
 
 .PHONY: setup
-setup: $(VENV)/.installed ## Make the virtual environment with everything in it
+setup: $(VENV)/.installed ## Create the virtual environment with all dependencies
 
 $(VENV)/.installed: pyproject.toml
 	@echo "setting up $(VENV): about a hundred packages, a minute or two" >&2
@@ -27,11 +27,11 @@ $(VENV)/.installed: pyproject.toml
 	@touch $@
 
 .PHONY: proto
-proto: setup ## Generate the Python code of the protos
+proto: setup ## Generate the Python code for the protos
 	@tools/generators/protos $(BIN) .
 
 .PHONY: sdks
-sdks: proto ## Generate the code of the protos for every SDK
+sdks: proto ## Generate every SDK's code for the protos
 	@tools/checks/sdks $(BIN) generate
 
 .PHONY: kafka-messages
@@ -39,11 +39,11 @@ kafka-messages: setup ## Generate the readers and writers of Kafka's messages
 	@$(BIN)/python -m tools.generators.kafka_messages
 
 .PHONY: release-protos
-release-protos: setup ## Part of a release: keep its protos, for `make check` to compare later ones with
+release-protos: setup ## Save the protos of a release, which `make check` compares later versions with
 	@$(BIN)/buf build --exclude-source-info --output tools/checks/released_protos.binpb
 
 .PHONY: fmt
-fmt: setup ## Format the code and mend what the linter can mend
+fmt: setup ## Format the code and apply the linter's automatic fixes
 	@$(BIN)/ruff format . && $(BIN)/ruff check --fix .
 
 .PHONY: check
@@ -58,7 +58,7 @@ COLLECT := $(BIN)/python -m pytest --collect-only >/dev/null
 
 .PHONY: test
 test: setup ## Run the whole test suite: WORKERS
-	@$(COLLECT) tests/unit & $(COLLECT) --ignore tests/unit; wait
+	@$(COLLECT) tests/unit & $(COLLECT) --ignore-glob 'tests/unit/*'; wait
 	@$(BIN)/python -m pytest --numprocesses $(or $(WORKERS),5) --dist loadfile --no-loadscope-reorder -rfEs
 
 .PHONY: conformance
@@ -66,7 +66,7 @@ conformance: setup ## Run the same scenarios for every SDK, and print their tabl
 	@$(BIN)/python -m pytest tests/sdks/test_scenarios.py
 
 .PHONY: kafka-suites
-kafka-suites: setup ## Run the own tests of Kafka's clients: AIOKAFKA CONFLUENT_KAFKA ONLY PROGRAMS KGO_TEST_RECORDS
+kafka-suites: setup ## Run the test suites of Kafka's clients: AIOKAFKA CONFLUENT_KAFKA ONLY PROGRAMS KGO_TEST_RECORDS
 	@$(BIN)/python -m tools.kafka_suites
 
 .PHONY: test-unit
@@ -74,11 +74,11 @@ test-unit: setup ## Run the fast tests only
 	@$(BIN)/python -m pytest --numprocesses auto tests/unit
 
 .PHONY: test-paused
-test-paused: setup ## Find tests that need a fast machine, by pausing them again and again: ONLY
+test-paused: setup ## Find tests that need a fast machine, by pausing them repeatedly: ONLY
 	@$(BIN)/python -m pytest -p tests.pauses --numprocesses 8 $(or $(ONLY),tests/unit)
 
 .PHONY: reference
-reference: setup ## Write the pages of docs/ that list keys, metrics and errors from the code
+reference: setup ## Generate the reference pages in docs/ from the code
 	@$(BIN)/python -m tools.generators.reference
 
 .PHONY: dashboards
@@ -86,121 +86,121 @@ dashboards: setup ## Generate the Grafana dashboards from code
 	@$(BIN)/python deploy/grafana/generate.py deploy/grafana
 
 .PHONY: alerts
-alerts: setup ## Write the alert rules for the Prometheus operator of Kubernetes
+alerts: setup ## Generate the alert rules for the Prometheus operator of Kubernetes
 	@$(BIN)/python deploy/prometheus/generate.py deploy/kubernetes/components/prometheus-operator/alerts.yaml
 
-# Programs that print figures. Their last line of stdout is one JSON object.
+# Programs that print measurements. Their last line of stdout is one JSON object.
 
 .PHONY: demo
 demo: setup ## Ship real logs through a cluster of eight processes: RECORDS LOGS KEEP KILL DEMO_TAMPER
 	@$(BIN)/python -m tools.demo
 
 .PHONY: bench
-bench: setup ## Rates, CPU and latency, beside a bare path: RECORDS REPEAT SECONDS RATES MODES REPLICAS BARE
+bench: setup ## Measure throughput, CPU and latency, compared with a minimal server: RECORDS REPEAT SECONDS RATES MODES REPLICAS BARE
 	@$(BIN)/python -m tools.benchmarks.bench
 
 .PHONY: bench-peers
-bench-peers: setup ## Beside Kafka, RabbitMQ, NATS and Redis: RECORDS REPEAT SECONDS READS ONLY PROGRAMS
+bench-peers: setup ## Compare performance with Kafka, RabbitMQ, NATS and Redis: RECORDS REPEAT SECONDS READS ONLY PROGRAMS
 	@$(BIN)/python -m tools.benchmarks.peers
 
 .PHONY: bench-transport
-bench-transport: setup ## What a message costs on an open stream, by grpcio and by our transport: REPEAT
+bench-transport: setup ## Measure the cost of a streamed message in grpcio and in Millstream's transport: REPEAT
 	@$(BIN)/python -m tools.benchmarks.transport
 
 .PHONY: crash-embedded
-crash-embedded: setup ## kill -9 of the embedded node while producing: ROUNDS SEED
+crash-embedded: setup ## Kill a single node with kill -9 while producing: ROUNDS SEED
 	@$(BIN)/python -m tools.campaigns.crash_embedded
 
 .PHONY: restart
-restart: setup ## Start-up after kill -9 with a small and a large log: MEGABYTES
+restart: setup ## Measure startup after kill -9 with a small and a large log: MEGABYTES
 	@$(BIN)/python -m tools.campaigns.restart
 
 .PHONY: retention
-retention: setup ## How fast retention gives the disk back: SECONDS MEGABYTES
+retention: setup ## Measure how fast retention frees disk space: SECONDS MEGABYTES
 	@$(BIN)/python -m tools.campaigns.retention
 
 .PHONY: idle
-idle: setup ## CPU and memory of the embedded node and of the demo's cluster at rest: SECONDS
+idle: setup ## Measure CPU and memory of an idle node and an idle cluster: SECONDS
 	@$(BIN)/python -m tools.campaigns.idle
 
 .PHONY: partitions
-partitions: setup ## Many partitions: time until they serve, after kill -9, and cost at rest: PARTITIONS SECONDS
+partitions: setup ## Measure startup, recovery and idle cost with many partitions: PARTITIONS SECONDS
 	@$(BIN)/python -m tools.campaigns.partitions
 
 .PHONY: raft-crash
-raft-crash: setup ## Power loss at every operation that voters make on their folders: ROUNDS SEED
+raft-crash: setup ## Simulate a power failure at every file operation of a voter: ROUNDS SEED
 	@$(BIN)/python -m tools.campaigns.raft.crash
 
 .PHONY: raft-kill
-raft-kill: setup ## kill -9, pauses and damaged folders of the metadata quorum: ROUNDS DAMAGES SEED
+raft-kill: setup ## Kill, pause and corrupt the voters of the metadata quorum: ROUNDS DAMAGES SEED
 	@$(BIN)/python -m tools.campaigns.raft.kill
 
 .PHONY: rolling-restart
-rolling-restart: setup ## Every process restarted in turn under load, each broker copying: MEGABYTES RATE
+rolling-restart: setup ## Restart every node in turn under load, with brokers that must catch up: MEGABYTES RATE
 	@$(BIN)/python -m tools.campaigns.rolling_restart
 
 .PHONY: backlog
-backlog: setup ## New records beside consumers of old ones: MEGABYTES READERS RATE SECONDS ROUNDS MODE
+backlog: setup ## Measure the latency of new records while consumers read old records: MEGABYTES READERS RATE SECONDS ROUNDS MODE
 	@$(BIN)/python -m tools.campaigns.backlog
 
 .PHONY: compaction
-compaction: setup ## How fast brokers compact, and what new records feel of it: MEGABYTES KEYS RATE SECONDS ROUNDS
+compaction: setup ## Measure the speed of compaction and its effect on new records: MEGABYTES KEYS RATE SECONDS ROUNDS
 	@$(BIN)/python -m tools.campaigns.compaction
 
 .PHONY: failover
-failover: setup ## Gaps after the metadata leader, a broker or a coordinator is lost: ROUNDS KINDS
+failover: setup ## Measure failover after the loss of the metadata leader, a broker or a coordinator: ROUNDS KINDS
 	@$(BIN)/python -m tools.campaigns.failover
 
 .PHONY: kafka-failover
-kafka-failover: setup ## Losses and gaps of Kafka's clients when leaders and coordinators are killed: ROUNDS ONLY LIBRDKAFKA
+kafka-failover: setup ## Check Kafka's clients for losses and pauses when leaders and coordinators are killed: ROUNDS ONLY LIBRDKAFKA
 	@$(BIN)/python -m tools.campaigns.kafka.failover
 
 .PHONY: kafka-spark
-kafka-spark: setup ## Spark Structured Streaming copies one topic to another: PROGRAMS
+kafka-spark: setup ## Copy one topic to another with Spark Structured Streaming: PROGRAMS
 	@$(BIN)/python -m tools.campaigns.kafka.spark
 
 .PHONY: overload
-overload: setup ## Ten times the load that nodes can take, through each protocol: ONLY NODES SECONDS SENDERS JUDGE
+overload: setup ## Send ten times the load that nodes can handle, through each protocol: ONLY NODES SECONDS SENDERS JUDGE
 	@$(BIN)/python -m tools.campaigns.overload
 
 .PHONY: storm
-storm: setup ## A group whose members and coordinators come and go: MEMBERS PARTITIONS SECONDS SIZES SEED
+storm: setup ## Run a group whose members and coordinators keep leaving and returning: MEMBERS PARTITIONS SECONDS SIZES SEED
 	@$(BIN)/python -m tools.campaigns.storm
 
 .PHONY: takeover
-takeover: setup ## How long groups cannot commit when their coordinator dies, after many commits: COMMITS SETTLE
+takeover: setup ## Measure how long groups cannot commit during a coordinator failover: COMMITS SETTLE
 	@$(BIN)/python -m tools.campaigns.takeover
 
 .PHONY: raft-bench
-raft-bench: setup ## Latency, rate, idle CPU and fail-over of the metadata quorum: ROUNDS SECONDS PARTITIONS
+raft-bench: setup ## Measure latency, throughput, idle CPU and failover of the metadata quorum: ROUNDS SECONDS PARTITIONS
 	@$(BIN)/python -m tools.campaigns.raft.bench
 
 .PHONY: raft-fuzz
-raft-fuzz: setup ## Random schedules on the real Raft core: SEEDS MINUTES FIRST_SEED NODES DROP STOCK
+raft-fuzz: setup ## Run random schedules on the real Raft core: SEEDS MINUTES FIRST_SEED NODES DROP STOCK
 	@$(BIN)/python -m tools.campaigns.raft.fuzz
 
 .PHONY: sim
-sim: setup ## Seeded fault schedules on a simulated cluster: SEEDS FIRST_SEED MINUTES JOBS REPLICAS RESUME
+sim: setup ## Run seeded fault schedules on a simulated cluster: SEEDS FIRST_SEED MINUTES JOBS REPLICAS RESUME
 	@$(BIN)/python -m tools.campaigns.simulation.sim
 
 .PHONY: power-loss
-power-loss: setup ## Power cut from all nodes of a simulated cluster under load: CUTS MINUTES FIRST_SEED JOBS RESUME
+power-loss: setup ## Simulate power failures of all nodes of a cluster under load: CUTS MINUTES FIRST_SEED JOBS RESUME
 	@$(BIN)/python -m tools.campaigns.simulation.power_loss
 
 .PHONY: mutants
-mutants: setup ## Bugs planted in production code, for the simulator to find: SEEDS FIRST_SEED JOBS ONLY RESUME
+mutants: setup ## Check that the simulation finds every planted bug: SEEDS FIRST_SEED JOBS ONLY RESUME
 	@$(BIN)/python -m tools.campaigns.simulation.mutants
 
 .PHONY: damage
-damage: setup ## Damaged files of one broker's log directory, found and repaired: ROUNDS SEED
+damage: setup ## Corrupt one broker's log files, and check that it repairs them: ROUNDS SEED
 	@$(BIN)/python -m tools.campaigns.damage
 
 .PHONY: faults
-faults: setup ## Faults of every class on a real cluster, judged: MINUTES SEED FAULTS RATE EDN FOLDER
+faults: setup ## Inject faults of every class into a real cluster, and check the results: MINUTES SEED FAULTS RATE EDN FOLDER
 	@$(BIN)/python -m tools.campaigns.faults
 
 .PHONY: fuzz
-fuzz: setup ## Changed bytes for the gRPC transport, Kafka's requests and the batch codecs: MINUTES INPUT
+fuzz: setup ## Fuzz the gRPC transport, the Kafka request parsers and the batch codecs: MINUTES INPUT
 	@$(BIN)/python -c 'import atheris' 2>/dev/null \
 	  || $(BIN)/python -m pip install --quiet --only-binary atheris --editable '.[fuzz]' 2>/dev/null \
 	  || { echo "make fuzz needs the fuzzer atheris, which pip cannot install here" >&2; exit 1; }

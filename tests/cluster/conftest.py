@@ -1,4 +1,4 @@
-"""Real processes on loopback, shared by the tests of this folder where they do not kill them."""
+"""Fixtures that run a single node as a real process on loopback."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -8,9 +8,9 @@ import pytest
 from tools.embedded_node import EmbeddedNode
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def shared_node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EmbeddedNode]:
-    """An embedded node that nobody kills."""
+    """A node that the tests of one file share. They must not kill it, and must use unique names."""
     node = EmbeddedNode(tmp_path_factory.mktemp("shared-node"), num_partitions=3)
     node.start()
     yield node
@@ -19,7 +19,7 @@ def shared_node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EmbeddedNo
 
 @pytest.fixture
 def own_node(tmp_path: Path) -> Iterator[EmbeddedNode]:
-    """An embedded node of the test's own, running."""
+    """A running node for one test, which may kill it."""
     node = EmbeddedNode(tmp_path / "node", num_partitions=3)
     node.start()
     yield node

@@ -15,12 +15,16 @@ TOPIC = "logs"
 _PATIENCE_S = 90.0
 
 
-def wait_until(holds: Callable[[], bool], what: str) -> None:
-    """Wait for a condition of other processes. Raises AssertionError after a long time."""
+def wait_until(holds: Callable[[], bool], what: str, pause_s: float = 0.05) -> None:
+    """Wait for a condition of other processes. Raises AssertionError after a long time.
+
+    A condition that opens a client or runs a command needs a longer ``pause_s`` between checks, or
+    it takes the CPU from the nodes that it waits for.
+    """
     deadline_s = time.monotonic() + _PATIENCE_S
     while not holds():
         assert time.monotonic() < deadline_s, f"never: {what}"
-        time.sleep(0.05)
+        time.sleep(pause_s)
 
 
 def partitions(cluster: LocalCluster) -> list[PartitionInfo]:
@@ -39,7 +43,7 @@ def wait_in_sync(cluster: LocalCluster, size: int = 3) -> None:
             for one in partitions(cluster)
         )
 
-    wait_until(in_sync, f"{size} replicas in sync")
+    wait_until(in_sync, f"{size} replicas in sync", pause_s=0.2)
 
 
 def sample(cluster: LocalCluster, node: str, name: str, **labels: str) -> float | None:

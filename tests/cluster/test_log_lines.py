@@ -16,7 +16,7 @@ def test_planned_restarts_warn_of_nothing_and_lines_can_be_searched(tmp_path: Pa
         cluster.start()
         with Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
             admin.create_topics([NewTopic(TOPIC, 3, 3)])
-        with Writer(cluster) as writer:
+        with Writer(cluster, pause_s=0.05) as writer:
             writer.wait_for_more(100)
             for node in cluster.plan.nodes:
                 pid = cluster.pid(node.name)

@@ -41,6 +41,11 @@ def brokers(cluster: LocalCluster) -> list[int]:
     return [node.node_id for node in cluster.plan.with_role("broker")]
 
 
+def replica_counts(cluster: LocalCluster) -> list[int]:
+    found = partitions(cluster)
+    return [sum(one in each.replica_ids for each in found) for one in brokers(cluster)]
+
+
 def millstream(cluster: LocalCluster, *arguments: str) -> Any:
     """What a command says, as JSON. Raises CalledProcessError."""
     done = subprocess.run(
@@ -106,14 +111,9 @@ def test_an_empty_broker_gets_its_share_of_the_replicas(cluster: LocalCluster) -
         writer.wait_for_more(100)
         assert millstream(cluster, "partition", "reassign", "--balance", TOPIC)
         wait_until(
-            lambda: (
-                [
-                    sum(one in each.replica_ids for each in partitions(cluster))
-                    for one in brokers(cluster)
-                ]
-                == [3, 3, 3, 3]
-            ),
+            lambda: replica_counts(cluster) == [3, 3, 3, 3],
             "the same number of replicas everywhere",
+            pause_s=0.2,
         )
         writer.wait_for_more(100)
     check_nothing_lost(cluster, writer)
@@ -153,12 +153,11 @@ def test_a_throttled_move_takes_its_time_and_ends(cluster: LocalCluster) -> None
     millstream(cluster, "partition", "reassign", *arguments)
     state = millstream(cluster, "partition", "reassignments")
     assert state["throttleBytesPerS"] == bytes_per_s
-    wait_until(
-        lambda: millstream(cluster, "partition", "reassignments")["reassignments"] == [], "moved"
-    )
-    # The last megabyte goes beside the limit.
-    assert time.monotonic() - began_s > 0.8 * (size - 1_500_000) / bytes_per_s
     with Admin(bootstrap_servers=servers) as admin:
+        wait_until(lambda: not admin.list_partition_reassignments().reassignments, "moved")
+        # The throttle does not apply to the last megabyte.
+        assert time.monotonic() - began_s > 0.8 * (size - 1_500_000) / bytes_per_s
+        assert millstream(cluster, "partition", "reassignments")["reassignments"] == []
         [topic] = admin.describe_topics(["big"])
         assert topic.partitions[0].replica_ids == (target,)
         admin.alter_partition_reassignments({}, throttle_bytes_per_s=0)
