@@ -75,7 +75,7 @@ class EmbeddedNode:
         """Process id while it runs. Raises RuntimeError otherwise."""
         pid = self._process.pid
         if pid is None:
-            raise RuntimeError("the node does not run")
+            raise RuntimeError("the node is not running")
         return pid
 
     def start(self, timeout_s: float = 120.0) -> float:

@@ -123,4 +123,4 @@ def test_a_setting_that_means_nothing_is_one_sentence(tmp_path: Path):
     )
     assert done.returncode == 2
     known = "metadata, coordinator, broker, or nobody"
-    assert done.stderr == f"demo: KILL=disk is unknown: name any of {known}\n"
+    assert done.stderr == f"demo: KILL=disk is unknown: use any of {known}\n"

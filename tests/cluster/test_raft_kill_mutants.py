@@ -20,7 +20,7 @@ async def test_stale_reads_of_a_resumed_leader_are_found(tmp_path: Path) -> None
     for seed in range(1, 6):
         campaign = Campaign(tmp_path / str(seed), seed=seed, command=command)
         await campaign.run([BRIEF] * 4, [])
-        if any("was paused told" in wrong for wrong in campaign.tally.wrong):
+        if any("returned the stale value" in wrong for wrong in campaign.tally.wrong):
             return
     pytest.fail("not found")
 

@@ -163,7 +163,7 @@ def main() -> int:
     rates = [int(rate) for rate in (os.environ.get("RATES") or "1000,250").split(",")]
     with_bare = integer("BARE", 1) and replicas == NODES
     if no_go := missing("go"):
-        progress(f"no rows for Go: {no_go}")
+        progress(f"skipping the Go SDK: {no_go}")
     else:
         build("go", "bench")  # now, so that no row counts the brokers' CPU during it
     begin = time.monotonic()

@@ -129,7 +129,7 @@ async def consume_batches(parameters: Parameters) -> Row:
             while got < wanted:
                 batches = await consumer.getmany(timeout_ms=10_000, max_records=100_000)
                 if not batches:
-                    raise RuntimeError(f"only {got} of {wanted} records came")
+                    raise RuntimeError(f"received only {got} of {wanted} records")
                 got += sum(map(len, batches.values()))
     return rate_row(got, size, measured.seconds, measured.cpu)
 

@@ -139,7 +139,9 @@ def measure_start(folder: str) -> dict[str, float]:
 def main() -> None:
     """Run every measure."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--folder", default=None, help="where to write; default: the temporary one")
+    parser.add_argument(
+        "--folder", default=None, help="where to write (default: the system's temporary folder)"
+    )
     parser.add_argument("--seconds", type=float, default=3.0)
     parser.add_argument("--restart-mib", type=int, default=1024)
     arguments = parser.parse_args()

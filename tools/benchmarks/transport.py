@@ -150,7 +150,7 @@ def main() -> None:
             runs.setdefault(f"{server} server, {client} client", []).append(_run(server, client))
     results = []
     for pair, found in runs.items():
-        kinds = [f"{size} B, {window} under way" for size, window, _ in ROWS]
+        kinds = [f"{size} B, {window} in flight" for size, window, _ in ROWS]
         kinds.append(f"300 B beside {BULK[1]} x {BULK[0]} B")
         for row, kind in enumerate(kinds):
             medians = {

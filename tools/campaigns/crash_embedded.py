@@ -113,8 +113,9 @@ def main() -> int:
                 lost, duplicated = lost + new_lost, max(duplicated, new_duplicated)
                 counted += unanswered > 0
                 progress(
-                    f"round {counted}/{rounds}: {len(known)} acknowledged, {unanswered} unanswered "
-                    f"at the kill, lost {new_lost}, ready again in {restarts_ms[-1]:.0f} ms"
+                    f"round {counted}/{rounds}: {len(known)} acknowledged, {unanswered} "
+                    f"in flight at the kill, {new_lost} lost, ready again in "
+                    f"{restarts_ms[-1]:.0f} ms"
                 )
             writer.stopping.set()
             writer.join(150)

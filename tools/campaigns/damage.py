@@ -177,14 +177,14 @@ class DamageCampaign:
             done = self._damage_logs(name, self._deck) + self._damage_top(name)
             self.cluster.restart(name)
         self.by_state[state] += done
-        wait_until(lambda: self._sound(name), f"{name} has sound logs only")
-        wait_until(self._all_in_sync, "all in sync, no log damaged")
+        wait_until(lambda: self._sound(name), f"{name} has no corrupt logs")
+        wait_until(self._all_in_sync, "all replicas are in the ISR and no log is corrupt")
 
     def _end(self, name: str, number: signal.Signals) -> None:
         pid = self.cluster.pid(name)
         assert pid is not None
         os.kill(pid, number)
-        wait_until(lambda: not self.cluster.is_running(name), f"{name} ended")
+        wait_until(lambda: not self.cluster.is_running(name), f"{name} has exited")
 
     def _damage_logs(self, name: str, deck: Iterator[Damage]) -> int:
         folder = self.cluster.node(name).folder

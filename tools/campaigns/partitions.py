@@ -28,9 +28,9 @@ _SETTLE_S, _SETTLED_PER_S = 40, 150
 _COLUMNS = (
     ("partitions", "partitions"),
     ("serving_s", "serving, s"),
-    ("serving_cpu_s", "CPU for that, s"),
-    ("broker_back_s", "broker back, s"),
-    ("all_back_s", "all back, s"),
+    ("serving_cpu_s", "CPU until serving, s"),
+    ("broker_back_s", "one broker recovers, s"),
+    ("all_back_s", "all recover, s"),
     ("broker_rss_mb", "broker, MB"),
     ("controller_rss_mb", "controller, MB"),
     ("broker_idle_percent", "broker idle, %"),
@@ -61,13 +61,13 @@ class ManyPartitions:
         cpu = sum(map(cpu_seconds, pids))
         figures["serving_s"] = self._create()
         figures["serving_cpu_s"] = round(sum(map(cpu_seconds, pids)) - cpu, 1)
-        progress(f"{self._partitions} partitions serve after {figures['serving_s']} s")
+        progress(f"{self._partitions} partitions accept writes after {figures['serving_s']} s")
         self._wait_in_sync()
         figures |= self._rest(idle_s)
         figures["broker_back_s"] = self._kill_one()
-        progress(f"a killed broker is back after {figures['broker_back_s']} s")
+        progress(f"one killed broker recovered in {figures['broker_back_s']} s")
         figures["all_back_s"] = self._kill_all()
-        progress(f"killed together, the brokers are back after {figures['all_back_s']} s")
+        progress(f"all brokers, killed together, recovered in {figures['all_back_s']} s")
         return figures
 
     def _create(self) -> float:
@@ -95,7 +95,9 @@ class ManyPartitions:
     def _kill_one(self) -> float:
         name = self._brokers[0].name
         self._cluster.kill(name)
-        self._wait_until(lambda: self._under_replicated() > 0, "nobody misses the killed broker")
+        self._wait_until(
+            lambda: self._under_replicated() > 0, "the killed broker did not leave any ISR"
+        )
         begin = time.monotonic()
         self._cluster.restart(name)
         self._cluster.wait_ready(_LIMIT_S)
@@ -114,7 +116,9 @@ class ManyPartitions:
     # What is known of the partitions
 
     def _wait_in_sync(self) -> None:
-        self._wait_until(lambda: self._under_replicated() == 0, "some replicas stay out of sync")
+        self._wait_until(
+            lambda: self._under_replicated() == 0, "some replicas did not join the ISR"
+        )
 
     def _wait_until(self, reached: Callable[[], bool], complaint: str) -> None:
         deadline = time.monotonic() + _LIMIT_S
@@ -188,7 +192,7 @@ def main() -> int:
             LocalCluster.create(Path(folder), coordinators=1) as cluster,
         ):
             cluster.start()
-            progress(f"a cluster for {number} partitions runs")
+            progress(f"started a cluster for {number} partitions")
             rows.append(ManyPartitions(cluster, number).measure(idle_s))
     print(_table(rows))
     print_result({"partitions": rows})

@@ -174,7 +174,10 @@ def restart(cluster: LocalCluster, node: NodePlan, *, keep_disk: bool = False) -
             raise TimeoutError(f"{node.name} did not become ready")
         time.sleep(_POLL_S)
     ready_s = time.monotonic()
-    progress(f"{node.name}: stopped in {stopped_s - began_s:.1f} s, ready {ready_s - began_s:.1f}")
+    progress(
+        f"{node.name}: stopped in {stopped_s - began_s:.1f} s, ready after "
+        f"{ready_s - began_s:.1f} s"
+    )
     return ready_s - began_s
 
 

@@ -72,7 +72,7 @@ class Takeover(Failover):
                     try:
                         answer = await stub.CommitOffsets(request)
                     except grpc.aio.AioRpcError as error:
-                        progress(f"trying again: {error.details()}")
+                        progress(f"retrying: {error.details()}")
                         await asyncio.sleep(random.uniform(0.1, 0.3))
                     else:
                         assert not any(result.error for result in answer.results), answer

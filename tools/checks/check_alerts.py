@@ -36,7 +36,7 @@ def promtool(*arguments: str) -> Iterator[str]:
         if os.environ.get("CI"):
             yield missing
         else:
-            print(f"alerts: not checked by {' '.join(arguments)}: {missing}", file=sys.stderr)
+            print(f"alerts: skipping promtool {' '.join(arguments)}: {missing}", file=sys.stderr)
         return
     done = subprocess.run(
         [program, *arguments], cwd=PROMETHEUS, capture_output=True, text=True, check=False

@@ -129,7 +129,9 @@ def check_pods(objects: list[dict[str, Any]]) -> None:
                     config = load_config(None, container.environment, {}).config
                     check_tls_files(pod, container, config)
             if pod.grace_s * 1000 < config.shutdown_timeout_ms + STOP_MARGIN_MS:
-                raise CheckError(f"{pod.name}: killed before shutdown.timeout.ms is over")
+                raise CheckError(
+                    f"{pod.name}: the grace period is too short for shutdown.timeout.ms"
+                )
 
 
 def check_tls_files(pod: Pod, container: Container, config: NodeConfig) -> None:
@@ -144,7 +146,9 @@ def check_tls_files(pod: Pod, container: Container, config: NodeConfig) -> None:
     workload = pod.name.rpartition("-")[0]
     others = [path for path in mounted if path.endswith(".key") and workload not in path]
     if others:
-        raise CheckError(f"{pod.name}/{container.name} sees the keys of another role: {others}")
+        raise CheckError(
+            f"{pod.name}/{container.name} can read the private keys of another role: {others}"
+        )
 
 
 def check_probes(workload: dict[str, Any], wanted: dict[str, Any]) -> None:
@@ -153,7 +157,7 @@ def check_probes(workload: dict[str, Any], wanted: dict[str, Any]) -> None:
         probe: container[probe].get("grpc") or container[probe].get("httpGet") for probe in wanted
     }
     if asked != wanted:
-        raise CheckError(f"{workload['metadata']['name']}: probes ask for {asked}")
+        raise CheckError(f"{workload['metadata']['name']}: unexpected probes: {asked}")
 
 
 def check_compose() -> None:

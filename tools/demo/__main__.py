@@ -50,8 +50,8 @@ def _report(outcome: Outcome) -> None:
         print(line, flush=True)
     if comparison.redeliveries_excused:
         print(
-            f"{comparison.redeliveries_excused} records were delivered again after the kill of a "
-            "coordinator, which is allowed",
+            f"{comparison.redeliveries_excused} records were redelivered after a "
+            "coordinator was killed, which at-least-once delivery allows",
             file=sys.stderr,
         )
     for line in (*outcome.problems, *comparison.samples):
@@ -62,9 +62,9 @@ def _tell_connection(settings: Settings, demo: Demo) -> None:
     if settings.keep:
         connection = demo.cluster.plan.folder / "cluster.json"
         print(
-            f"the cluster is still running: connect with -b {demo.cluster.bootstrap_servers}; its "
-            f"processes are in {connection}; end it with: pkill -f {demo.folder}/; "
-            f"rm -r {demo.folder}",
+            "the cluster is still running: connect with -b "
+            f"{demo.cluster.bootstrap_servers}; its processes are listed in {connection}; "
+            f"stop it with: pkill -f {demo.folder}/; rm -r {demo.folder}",
             file=sys.stderr,
         )
 

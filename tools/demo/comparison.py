@@ -127,7 +127,7 @@ class _Reading:
             return
         if fingerprint != self._sent.fingerprints[record_id]:
             tally.consumed += 1
-            self.report(f"altered: {what} is not what was sent")
+            self.report(f"altered: {what} differs from the record sent")
             return  # and so it stays unread: lost
         if self.was_read(record_id):
             if (self._partitions[record_id], self._offsets[record_id]) == (partition, offset):
@@ -137,7 +137,7 @@ class _Reading:
                 tally.consumed += 1
                 tally.duplicated += 1
                 first = f"{self._partitions[record_id]}:{self._offsets[record_id]}"
-                self.report(f"duplicated: {what} stands at {first} as well")
+                self.report(f"duplicated: {what} is also stored at {first}")
             return
         tally.consumed += 1
         self._partitions[record_id] = partition

@@ -60,7 +60,7 @@ class GroupMembers:
             if time.monotonic() >= deadline:
                 owned = ", ".join(f"{name} owns {self._owned(name)}" for name in self.names)
                 raise MemberFailedError(
-                    f"the partitions are not shared after {timeout_s:g} s: {owned}"
+                    f"not every member owns a partition after {timeout_s:g} s: {owned}"
                 )
             time.sleep(_POLL_S)
 
@@ -69,7 +69,7 @@ class GroupMembers:
         for name, process in self._processes.items():
             if not process.is_running:
                 tail = "\n  ".join(process.log_tail(8))
-                raise MemberFailedError(f"{name} ended with {process.exit_code}:\n  {tail}")
+                raise MemberFailedError(f"{name} exited with code {process.exit_code}:\n  {tail}")
 
     def count_new(self) -> int:
         """Look at what the members were given; the number of different records so far."""
@@ -93,7 +93,7 @@ class GroupMembers:
                 process.kill()
             elif process.exit_code:
                 tail = "\n  ".join(process.log_tail(8))
-                problems.append(f"{name} ended with {process.exit_code}:\n  {tail}")
+                problems.append(f"{name} exited with code {process.exit_code}:\n  {tail}")
         self.count_new()
         return problems
 

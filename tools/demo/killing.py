@@ -68,7 +68,7 @@ class Killing:
             name = self._victim(role)
             self._cluster.kill(name)
             self.killed.append(name)
-            self._say(f"killed {name} with kill -9; it starts again in {RESTART_AFTER_S:g} s")
+            self._say(f"killed {name} with kill -9; restarting it in {RESTART_AFTER_S:g} s")
             time.sleep(RESTART_AFTER_S)
             self._cluster.restart(name)
             self._cluster.wait_ready(_READY_TIMEOUT_S)

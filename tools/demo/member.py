@@ -84,7 +84,7 @@ class Member:
         try:
             self._consumer.commit()
         except MillstreamError as error:
-            print(f"commit failed, goes on: {error}", file=sys.stderr, flush=True)
+            print(f"commit failed, continuing: {error}", file=sys.stderr, flush=True)
             return False
         self._uncommitted = False
         return True

@@ -114,7 +114,7 @@ class Demo:
         self._display.close()
         deliveries = self._members.deliveries()
         if settings.tamper:
-            say(f"spoiling seven of the records read: {settings.tamper}")
+            say(f"tampering with seven of the records read: {settings.tamper}")
             deliveries = tamper(settings.tamper, deliveries)
         committed, ends = self._offsets()
         comparison = compare(
@@ -181,7 +181,9 @@ class Demo:
             lines.extend(found)
         if not lines:
             raise DemoError(f"no log lines in {', '.join(map(str, paths))}")
-        self._display.say(f"shipping {len(lines)} lines of {len(paths)} logs, repeated")
+        self._display.say(
+            f"sending {len(lines)} lines from {len(paths)} logs, repeated as often as needed"
+        )
         return lines
 
     def _ship(self, shipping: Shipping, lines: list[LogLine]) -> None:
@@ -209,7 +211,7 @@ class Demo:
             if now != progress:
                 progress, moved_at = now, time.monotonic()
             elif time.monotonic() - moved_at > _STALL_S:
-                self._display.say(f"nothing moved for {_STALL_S:g} s: giving up")
+                self._display.say(f"no progress for {_STALL_S:g} s: stopping")
                 self._stopped.set()
                 return
             time.sleep(_LOOK_PERIOD_S)

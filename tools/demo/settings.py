@@ -47,11 +47,11 @@ def read_settings(environment: Mapping[str, str]) -> Settings:
     for role in kill:
         if role not in ROLES:
             raise SettingsError(
-                f"KILL={role} is unknown: name any of {', '.join(ROLES)}, or {NOBODY}"
+                f"KILL={role} is unknown: use any of {', '.join(ROLES)}, or {NOBODY}"
             )
     tamper = environment.get("DEMO_TAMPER", "")
     if tamper and tamper not in TAMPERS:
-        raise SettingsError(f"DEMO_TAMPER={tamper} is unknown: there are {', '.join(TAMPERS)}")
+        raise SettingsError(f"DEMO_TAMPER={tamper} is unknown: use one of {', '.join(TAMPERS)}")
     return Settings(
         records=int(records),
         logs=tuple(environment.get("LOGS", "").split()),

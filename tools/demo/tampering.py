@@ -16,7 +16,7 @@ def tamper(mode: str, deliveries: Deliveries) -> Deliveries:
     seven records of one partition have changed places. Raises ValueError for another mode,
     TooFewRecordsError."""
     if mode not in _SPOILERS:
-        raise ValueError(f"DEMO_TAMPER={mode} is unknown: there are {', '.join(_SPOILERS)}")
+        raise ValueError(f"DEMO_TAMPER={mode} is unknown: use one of {', '.join(_SPOILERS)}")
     if len(deliveries) < SPOILED:
         raise TooFewRecordsError(f"only {len(deliveries)} records were read")
     return _SPOILERS[mode](deliveries)

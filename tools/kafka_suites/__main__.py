@@ -36,7 +36,7 @@ def main() -> int:
         for name in chosen:
             suite = SUITES[name]
             if reason := suite.why_left_out():
-                progress(f"{name} is left out: {reason}")
+                progress(f"skipping {name}: {reason}")
                 left_out.append(name)
                 continue
             progress(f"== {name} {suite.version}")

@@ -30,7 +30,7 @@ class FranzGo:
     version = "1.22.4"
 
     def why_left_out(self):
-        return "" if shutil.which("go") or os.environ.get("CI") else "this machine has no Go"
+        return "" if shutil.which("go") or os.environ.get("CI") else "Go is not installed"
 
     def run(self, programs, folder):
         """How many tests had which outcome, and an exit code. Raises NotInstalledError."""
@@ -38,7 +38,7 @@ class FranzGo:
         tests = broker_tests(path.read_text() for path in (source / _PACKAGE).glob("*_test.go"))
         listed = _listed()
         if unknown := listed.keys() - tests:
-            raise ValueError(f"left_out.toml names what is not there: {sorted(unknown)}")
+            raise ValueError(f"left_out.toml lists tests that do not exist: {sorted(unknown)}")
         chosen = sorted(one for one in tests if one not in listed or "fails_with" in listed[one])
         command = [
             program("go"),
@@ -60,7 +60,7 @@ class FranzGo:
             counts[found] += 1
             progress(f"{found} {name}")
             if found == "failed" and name in listed and results.get(name) != "fail":
-                progress("It does not fail: take it out of left_out.toml.")
+                progress("This test does not fail: remove it from left_out.toml.")
             elif found == "failed":
                 progress("".join(output[name][-_SHOWN_LINES:]))
         if counts["failed"]:  # a build error, a panic or a timeout belongs to no test

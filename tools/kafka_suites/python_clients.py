@@ -47,7 +47,7 @@ class Suite:
 
     def why_left_out(self) -> str:
         if self.clone_variable and not os.environ.get(self.clone_variable):
-            return f"name a git clone of it with {self.clone_variable}="
+            return f"set {self.clone_variable} to the path of its git clone"
         return ""
 
     def run(self, programs: Path, folder: Path) -> dict[str, int]:

@@ -64,7 +64,7 @@ def test_a_run_that_held_its_throughput_under_faults_counts() -> None:
 
 def test_a_run_below_a_tenth_of_what_was_offered_is_void() -> None:
     (reason,) = void_reasons(6_300, 100.0, 640.0, 3)
-    assert reason == "only 63 of 640 records a second were acknowledged"
+    assert reason == "only 63 of 640 records per second were acknowledged"
 
 
 def test_a_run_without_faults_is_void() -> None:

@@ -48,7 +48,7 @@ class Comparison:
             server = system.servers.install(folder)
             packages = python_packages(system.servers.packages, self._packages(key))
         except NotInstalledError as error:
-            self.notes.append(f"{system.name} is left out: {error}.")
+            self.notes.append(f"{system.name} was skipped: {error}.")
             progress(self.notes[-1])
             return
         self.versions[key] = ", ".join([server, *packages])
@@ -68,7 +68,7 @@ class Comparison:
                 servers.start()
                 turn.measure()
             except StartError as error:
-                turn.failures.append(f"{system.name} does not start: {error}")
+                turn.failures.append(f"{system.name} failed to start: {error}")
             finally:
                 servers.stop()
         self.notes += turn.failures
@@ -111,7 +111,7 @@ def main() -> int:
                 comparison.take_turn(key)
     print(table(comparison.figures))
     if against_kafka := comparison.against_kafka():
-        print("\nThe same clients on both; above 1, Millstream is better than Kafka:\n")
+        print("\nThe same clients on both systems (above 1, Millstream is better than Kafka):\n")
         print(table(against_kafka))
     print("\n" + "; ".join(comparison.versions.values()))
     for note in comparison.notes:

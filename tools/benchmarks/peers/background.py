@@ -16,7 +16,7 @@ def in_background(work: Callable[[threading.Event, threading.Event], None]) -> I
     thread.start()
     try:
         if not ready.wait(_TIMEOUT_S):
-            raise TimeoutError("a thread of the client does not get ready")
+            raise TimeoutError("the client's background thread did not become ready")
         yield
     finally:
         over.set()

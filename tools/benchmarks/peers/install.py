@@ -17,7 +17,7 @@ def program(name: str) -> str:
     """The path of a program of this machine. Raises NotInstalledError."""
     path = shutil.which(name)
     if path is None:
-        raise NotInstalledError(f"this machine has no {name}")
+        raise NotInstalledError(f"{name} is not installed")
     return path
 
 

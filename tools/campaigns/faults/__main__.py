@@ -40,7 +40,7 @@ def main() -> int:
         enter_own_namespace(folder)
         disks = True
     except DisksForbidden as error:
-        progress(f"no disks of our own: {error}")
+        progress(f"cannot mount separate disks for the nodes: {error}")
         disks = False
     wanted = [name.strip() for name in os.environ.get("FAULTS", "").split(",")]
     try:

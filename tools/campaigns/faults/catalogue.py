@@ -58,11 +58,15 @@ def choose(wanted: list[str], *, disks: bool) -> tuple[list[str], dict[str, str]
     machine, why. Raises ValueError for a name that is no class."""
     unknown = [name for name in wanted if name not in CLASSES]
     if unknown:
-        raise ValueError(f"no such fault: {', '.join(unknown)}; there are {', '.join(CLASSES)}")
+        raise ValueError(
+            f"no such fault: {', '.join(unknown)}; the faults are {', '.join(CLASSES)}"
+        )
     wanted = wanted or [name for name in CLASSES if name not in CLASSES_ALONE]
     skipped: dict[str, str] = {}
     if not disks:
-        skipped |= dict.fromkeys(_NEED_DISKS, "file systems may not be mounted here")
+        skipped |= dict.fromkeys(
+            _NEED_DISKS, "mounting file systems is not permitted on this machine"
+        )
     if any(name in wanted for name in _NEED_TRACING) and not tracing_works():
-        skipped |= dict.fromkeys(_NEED_TRACING, "strace may not be attached here")
+        skipped |= dict.fromkeys(_NEED_TRACING, "attaching strace is not permitted on this machine")
     return wanted, {name: why for name, why in skipped.items() if name in wanted}

@@ -236,7 +236,9 @@ class FinalReader(Client):
             consumer.seek_to_beginning()
             while any(positions[place] < ends[place] for place in self.partitions):
                 if time.monotonic() > deadline_s:
-                    raise TimeoutError(f"read up to {positions} of {ends}")
+                    raise TimeoutError(
+                        f"timed out at positions {positions}; the end offsets are {ends}"
+                    )
                 _take_records(consumer, notes, positions)
                 notes.flush()
             notes.note("d")

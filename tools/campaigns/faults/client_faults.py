@@ -162,7 +162,7 @@ class Clients(Fault):
             fleet.kill(self._name)
             return f"kill -9 of {self._name}", self.random.uniform(0, 8)
         fleet.signal(self._name, signal.SIGSTOP)
-        return f"{self._name} sleeps", self.random.choice((1.0, 5.0, 20.0, 40.0))
+        return f"{self._name} is paused", self.random.choice((1.0, 5.0, 20.0, 40.0))
 
     def heal(self) -> bool:
         """Start it again, wake it, or let the storm go on to its end."""

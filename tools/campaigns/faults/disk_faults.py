@@ -18,7 +18,7 @@ class FullDisk(Fault):
         self.hold(self._name)
         left = self.random.choice((0, 4096, 16_384, 65_536))
         self.world.disks[self._name].fill(left)
-        return f"disk of {self._name} full but for {left} bytes", self.random.uniform(3, 15)
+        return f"disk of {self._name} filled, {left} bytes left", self.random.uniform(3, 15)
 
     def heal(self) -> bool:
         """Make room."""
@@ -53,7 +53,7 @@ def _check_others_hold_everything(world: World) -> None:
     that could lead without an operator's order. Raises NotPossibleNow."""
     ending = {ReadOnlyDisk.__name__, FailedSync.__name__}
     if ending & set(world.held.values()) or not world.is_covered():
-        raise NotPossibleNow("a partition has one copy in sync, or another disk fails")
+        raise NotPossibleNow("a partition has only one in-sync replica, or another disk is failing")
 
 
 class NoDescriptorsOrReadOnly(Fault):
@@ -122,7 +122,7 @@ class SlowSync(_Traced):
         delay_s = self.random.choice((0.2, 1.0, 5.0))
         self.attach(self._name, f"delay_enter={int(delay_s * 1e6)}")
         self.hold(self._name)
-        return f"fdatasync of {self._name} {delay_s} s late", self.random.uniform(5, 15)
+        return f"fdatasync of {self._name} delayed by {delay_s} s", self.random.uniform(5, 15)
 
     def heal(self) -> bool:
         """Detach."""

@@ -60,7 +60,7 @@ class Fleet:
                 path.name.startswith(f"{name}.") and path.stat().st_size for path in self.notes
             ):
                 if time.monotonic() > deadline_s:
-                    raise TimeoutError(f"{name} noted nothing: {self.obituary(name)}")
+                    raise TimeoutError(f"{name} wrote no notes: {self.obituary(name)}")
                 time.sleep(0.05)
 
     def restart(self, name: str) -> None:
@@ -83,7 +83,7 @@ class Fleet:
         """How a client ended that should not have."""
         process = self._clients[name].process
         last = [] if process is None else process.log_tail(1)
-        return f"{name} ended with {self.exit_code(name)}: {' '.join(last)}"
+        return f"{name} exited with code {self.exit_code(name)}: {' '.join(last)}"
 
     def is_running(self, name: str) -> bool:
         """True while its process lives."""

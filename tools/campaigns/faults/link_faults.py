@@ -20,7 +20,7 @@ class _Rules(Fault):
         """Who leads some partition. Raises NotPossibleNow."""
         leader = self.world.leader(self.world.any_key(self.random))
         if leader is None:
-            raise NotPossibleNow("nobody leads it")
+            raise NotPossibleNow("the partition has no leader")
         return leader
 
     def both(self, some: list[str], others: list[str], rule: LinkRule) -> dict[Link, LinkRule]:
@@ -56,7 +56,7 @@ class Partition(_Rules):
 
     def _isolated(self) -> tuple[str, dict[Link, LinkRule]]:
         one = self.random.choice(self._nodes())
-        return f"{one} from everybody", self.both([one], self._everybody(), _CUT)
+        return f"{one} from all nodes and clients", self.both([one], self._everybody(), _CUT)
 
     def _isolated_from_nodes(self) -> tuple[str, dict[Link, LinkRule]]:
         one = self.leader()
@@ -110,7 +110,7 @@ class IsolateLeader(_Rules):
     def begin(self) -> tuple[str, float]:
         """For longer than a request may take."""
         if not self.world.well:
-            raise NotPossibleNow("something else is going on")
+            raise NotPossibleNow("the cluster is not healthy, or another fault is active")
         leader = self.leader()
         self.world.note_loss("isolated", leader)
         self.world.set_rules(self, self.both([leader], self.world.nodes(), _CUT))

@@ -70,7 +70,7 @@ class KillAll(Fault):
     def begin(self) -> tuple[str, float]:
         """Restart at once."""
         if not self.world.well:
-            raise NotPossibleNow("something else is going on")
+            raise NotPossibleNow("the cluster is not healthy, or another fault is active")
         self._names = self.world.nodes()
         self.hold(*self._names)
         self._loss = self.world.kill_together("all killed", self._names)
@@ -97,7 +97,7 @@ class KillLeader(Fault):
         world = self.world
         leader = world.leader(world.any_key(self.random))
         if leader is None or not world.well:
-            raise NotPossibleNow("something else is going on")
+            raise NotPossibleNow("the cluster is not healthy, or another fault is active")
         self._name = leader
         self.hold(leader)
         world.kill(leader)
@@ -175,7 +175,7 @@ class _Limit(Fault):
         """Set it."""
         self._name = self.choose("broker")
         if not self.world.is_ready(self._name):
-            raise NotPossibleNow(f"{self._name} is only starting")
+            raise NotPossibleNow(f"{self._name} is still starting")
         self._pid = self.world.pid(self._name)
         self.hold(self._name)
         limit = self.limit(self._pid)

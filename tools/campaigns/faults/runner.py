@@ -119,7 +119,7 @@ class Campaign:
             text, lasting_s = fault.begin()
         except NotPossibleNow as error:
             self.impossible[planned.name] += 1
-            self.say(f"{at_s:7.1f} {planned.name} not now: {error}")
+            self.say(f"{at_s:7.1f} {planned.name} skipped: {error}")
             return
         self.injected[planned.name] += 1
         self.say(f"{at_s:7.1f} {planned.name} {text} ({lasting_s:.1f} s)")
@@ -152,13 +152,13 @@ class Campaign:
                 complete_replicas(world)
                 break
             except MillstreamError as error:
-                self.say(f"replicas are not complete yet: {error.code}")
+                self.say(f"cannot restore all replicas yet: {error.code}")
                 if time.monotonic() - begin_s > _HEAL_S:
-                    return time.monotonic() - begin_s, [f"replicas could not be completed: {error}"]
+                    return time.monotonic() - begin_s, [f"could not restore all replicas: {error}"]
         try:
             world.settle(self.say)
         except TimeoutError as error:
-            return time.monotonic() - begin_s, [f"not settled: {error}"]
+            return time.monotonic() - begin_s, [f"the cluster did not recover: {error}"]
         return time.monotonic() - begin_s, []
 
     def _end_clients(self) -> list[str]:
@@ -168,13 +168,13 @@ class Campaign:
         stuck = fleet.end("writer", 150)
         problems += self._wait_for_group()
         stuck += fleet.end("member") + fleet.end("reader")
-        problems += [f"{name} did not end by itself" for name in stuck]
+        problems += [f"{name} did not exit and had to be killed" for name in stuck]
         fleet.start("final-1", "final", topics=self.world.topic_list)
         deadline_s = time.monotonic() + _FINAL_S
         while fleet.is_running("final-1") and time.monotonic() < deadline_s:
             time.sleep(0.1)
         if fleet.exit_code("final-1") != 0:
-            problems.append(f"the last reader ended with {fleet.exit_code('final-1')}")
+            problems.append(f"the final reader exited with code {fleet.exit_code('final-1')}")
         with contextlib.suppress(ProcessLookupError):
             fleet.kill("final-1")
         return problems
@@ -190,5 +190,5 @@ class Campaign:
             if not behind:
                 return []
             if time.monotonic() > deadline_s:
-                return [f"the group did not get to the end in {_GROUP_S:g} s: {behind}"]
+                return [f"the group did not catch up within {_GROUP_S:g} s: {behind}"]
             time.sleep(0.25)

@@ -251,7 +251,7 @@ def void_reasons(acknowledged: int, seconds: float, offered: float, injected: in
     reasons = [] if injected else ["no fault was injected"]
     held = acknowledged / max(seconds, 0.001)
     if held < _HELD_MIN * offered:
-        reasons.append(f"only {held:.0f} of {offered:.0f} records a second were acknowledged")
+        reasons.append(f"only {held:.0f} of {offered:.0f} records per second were acknowledged")
     return reasons
 
 

@@ -259,7 +259,7 @@ class World:
         deadline_s = time.monotonic() + _END_S
         while any(self.cluster.is_running(name) for name in names):
             if time.monotonic() > deadline_s:
-                raise TimeoutError(f"{', '.join(names)} did not end in {_END_S:g} s")
+                raise TimeoutError(f"{', '.join(names)} did not exit within {_END_S:g} s")
             time.sleep(0.05)
 
     def data_folders(self) -> dict[str, Path]:
@@ -373,7 +373,7 @@ class World:
         told_s = begin_s
         while missing := self._unsettled():
             if time.monotonic() - begin_s > _SETTLE_S:
-                raise TimeoutError(f"not settled after {_SETTLE_S:g} s: {', '.join(missing)}")
+                raise TimeoutError(f"still waiting after {_SETTLE_S:g} s for {', '.join(missing)}")
             if time.monotonic() - told_s > 10:
                 told_s = time.monotonic()
                 say(f"waiting for {', '.join(missing)}")

@@ -80,7 +80,7 @@ def main() -> int:
         progress(f"{name}: {inputs[name]} inputs")
         if failed is not None:
             failures.append(failed)
-            progress(f"to run the input that failed again: make fuzz INPUT={failed}")
+            progress(f"to reproduce the failure: make fuzz INPUT={failed}")
     if not failures:
         shutil.rmtree(folder)
     print_result(

@@ -100,7 +100,7 @@ class _Wire(asyncio.Transport):
         while data and not self._closing:
             buffer = self._connection.get_buffer(-1)
             size = min(len(buffer), len(data))
-            assert size, "no room to read: asyncio gives the connection up"
+            assert size, "the read buffer is empty, so asyncio would abort the connection"
             buffer[:size] = data[:size]
             self._connection.buffer_updated(size)
             data = data[size:]
@@ -113,7 +113,7 @@ async def _talk(connection: Connection, held: HeldBytes, data: bytes) -> None:
     size = _PIECE_BYTES_MIN + zlib.crc32(data) % _PIECE_BYTES_MAX
     for begin in range(0, len(data), size):
         wire.deliver(data[begin : begin + size])
-        assert held.bytes <= begin + size, "more waits in memory than was sent"
+        assert held.bytes <= begin + size, "more bytes are buffered than were sent"
         await asyncio.sleep(_PAUSE_S)
     await asyncio.sleep(_LONG_S)
     wire.close()

@@ -109,14 +109,14 @@ def broken_promises(row: dict[str, Any], *, timing: bool) -> list[str]:
     if timing and row["peak_per_s"] and row["throughput_ratio"] < 0.8:
         broken.append("throughput is below 80 % of the peak")
     if timing and row["peak_per_s"] and row["memory_ratio"] > 1.5:
-        broken.append("memory is above 1.5 times that at the peak")
+        broken.append("memory use is more than 1.5 times that at peak throughput")
     return broken
 
 
 def main() -> int:
     names = (os.environ.get("ONLY") or ",".join(WORKLOADS)).split(",")
     if unknown := set(names) - set(WORKLOADS):
-        sys.exit(f"ONLY: {', '.join(sorted(unknown))} is not among {', '.join(WORKLOADS)}")
+        sys.exit(f"ONLY: unknown {', '.join(sorted(unknown))}; known: {', '.join(WORKLOADS)}")
     senders, seconds = integer("SENDERS", 30), integer("SECONDS", 60)
     timing, rows = os.environ.get("JUDGE") != "safety", []
     with ProcessPoolExecutor(2, multiprocessing.get_context("spawn")) as processes:

@@ -299,7 +299,7 @@ async def measure_image(quorum: Quorum, partitions: int) -> dict[str, Any]:
         "fill", brokers=_BROKERS, topics=topics, partitions=min(partitions, _PARTITIONS_PER_TOPIC)
     )
     await quorum.until_equal()
-    progress(f"{filled['partitions']} partitions made")
+    progress(f"created {filled['partitions']} partitions")
     watcher = Watcher(quorum)
     caught_up_ms = await watcher.reach(filled["version"])
     for voter in quorum.voters:

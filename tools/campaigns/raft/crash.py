@@ -137,7 +137,7 @@ def points(seed: int) -> dict[tuple[int, int], Operation]:
     """Every operation of a script without a crash, by voter and position."""
     world = play(CrashWorld(seed))
     if world.broken() or world.lost():
-        raise RuntimeError(f"the script of seed {seed} fails by itself: {world.broken()}")
+        raise RuntimeError(f"the script of seed {seed} fails without a crash: {world.broken()}")
     return {
         (node, position): operation
         for node, trace in world.traces.items()

@@ -112,7 +112,9 @@ def maker(stock: bool, nodes: int, drop: str) -> Callable[[int], Schedule]:
     if stock:
         return lambda seed: stock_schedule(seed, nodes or voters_of(seed))
     if drop and drop not in Rule.__members__:
-        raise SystemExit(f"DROP={drop}: no such rule; there are all, {', '.join(Rule.__members__)}")
+        raise SystemExit(
+            f"DROP={drop}: no such rule; the choices are all, {', '.join(Rule.__members__)}"
+        )
     return lambda seed: layer_schedule(seed, nodes, {Rule[drop]} if drop else set())
 
 

@@ -250,7 +250,7 @@ class Campaign:
             told.append(await reader.topics())
         for topics, address in zip(told, self.quorum.addresses, strict=True):
             if topics != told[0]:
-                self.tally.wrong.append(f"{address} tells other topics than the others")
+                self.tally.wrong.append(f"{address} reports different topics than the other nodes")
             self.tally.lost += [f"topic {name}" for name in self.record.kept - topics.keys()]
             gone = self.record.deleted & topics.keys()
             self.tally.lost += [f"deletion of {name}" for name in gone]

@@ -244,13 +244,13 @@ class MetadataClient:
         await asyncio.sleep(self._chance.uniform(0, 0.3))
         again = await self.calls.write(method, request, _DEADLINE_S, patience=1.0)
         if again.refusal is not None and again.refusal.code != "UNSPECIFIED":
-            self._record.wrong.append(f"a repeated {method} was refused: {again.refusal}")
+            self._record.wrong.append(f"a duplicate {method} was rejected: {again.refusal}")
         elif again.answer is not None:
             self._record.repeated += 1
             if again.answer.version != first.answer.version:
                 self._record.wrong.append(
-                    f"a repeated {method} took effect in version {again.answer.version}, "
-                    f"the first in {first.answer.version}"
+                    f"a duplicate {method} took effect in version {again.answer.version}, "
+                    f"but the original in version {first.answer.version}"
                 )
 
     async def _read_register(self) -> None:

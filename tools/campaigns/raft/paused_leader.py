@@ -64,9 +64,14 @@ class PausedLeader:
         for number, answer in enumerate(told):
             limit = (known.version, known.value)[number % 2]
             if isinstance(answer, int) and answer < limit:
-                stale.append(f"a leader that was paused told {answer} after {limit}")
+                stale.append(
+                    f"a paused leader returned the stale value {answer} after {limit} was "
+                    "acknowledged"
+                )
             elif not isinstance(answer, int | MillstreamError | grpc.aio.AioRpcError):
-                raise RuntimeError(f"a leader that was paused answered {answer!r}")
+                raise RuntimeError(
+                    f"a request to a paused leader had the unexpected result {answer!r}"
+                )
         return stale
 
     async def _barrier(self) -> int:

@@ -103,7 +103,9 @@ class VoterDamage:
             before = decode_vote(vote.read_bytes(), "vote").journal_mark
             while decode_vote(vote.read_bytes(), "vote").journal_mark == before:
                 if time.monotonic() >= deadline:
-                    raise TimeoutError(f"{node.name} noted nothing within {timeout_s:g} s")
+                    raise TimeoutError(
+                        f"{node.name} did not advance its journal mark within {timeout_s:g} s"
+                    )
                 time.sleep(POLL_S)
 
     def inflict(self, damages: Mapping[str, Damage], chance: random.Random) -> dict[str, Outcome]:
@@ -160,7 +162,7 @@ class VoterDamage:
             if _describe(node) is not None or is_ready("127.0.0.1", node.admin_port):
                 return self._stays(node)
             if time.monotonic() >= deadline:
-                raise TimeoutError(f"{node.name} with damage neither starts nor ends")
+                raise TimeoutError(f"the corrupted {node.name} neither started nor exited")
             time.sleep(POLL_S)
         return False
 
@@ -172,7 +174,7 @@ class VoterDamage:
             if answer is not None and answer.last_index > 0:
                 return True
             if time.monotonic() >= deadline:
-                raise TimeoutError(f"{node.name} with damage does not come up")
+                raise TimeoutError(f"the corrupted {node.name} did not finish starting")
             time.sleep(POLL_S)
         return False
 
@@ -193,7 +195,7 @@ class VoterDamage:
             if answer is not None and answer.quorum.commit_index >= goal:
                 return Outcome(Fate.RECOVERED)
             time.sleep(POLL_S)
-        raise TimeoutError(f"{node.name} with damage never caught up to {goal}")
+        raise TimeoutError(f"the corrupted {node.name} did not catch up to index {goal}")
 
 
 def _describe(node: NodePlan) -> controller.DescribeQuorumResponse | None:
@@ -214,5 +216,5 @@ def _sentence(node: NodePlan, said_before: int, needed: str) -> str:
     sentence = next((line for line in said.splitlines() if needed in line), "")
     named = str(node.folder / "data") in sentence or needed == _LOSS
     if not sentence or not named or "Traceback" in before:
-        raise RuntimeError(f"{node.name} ended without a clear sentence:\n{said[-3000:]}")
+        raise RuntimeError(f"{node.name} exited without a clear message:\n{said[-3000:]}")
     return sentence

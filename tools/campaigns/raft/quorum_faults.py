@@ -98,7 +98,7 @@ class Quorum:
         for node in self.voters:
             while not is_ready("127.0.0.1", node.admin_port):
                 if not self.cluster.is_running(node.name):
-                    raise RuntimeError(f"{node.name} ended: {self._log_end(node)}")
+                    raise RuntimeError(f"{node.name} exited: {self._log_end(node)}")
                 if time.monotonic() >= deadline:
                     raise TimeoutError(f"{node.name} is not ready after {timeout_s:g} s")
                 time.sleep(POLL_S)

@@ -68,7 +68,7 @@ class Mutant:
         parts = re.split(r"^(Bug|Rules|Rows|Schedules|Seed): ", head, flags=re.MULTILINE)[1:]
         fields = {key: " ".join(value.split()) for key, value in _pairs(parts)}
         if not mark or not all(fields.get(key) for key in ("Bug", "Rules", "Seed")):
-            raise ValueError(f"{path.name}: no header that names the bug, its rules and its seed")
+            raise ValueError(f"{path.name}: the header must have Bug, Rules and Seed fields")
         return cls(
             path.stem,
             path,
@@ -169,7 +169,9 @@ def simulate(
         return {"failing_seeds": [], "violations": {}, "schedules": 0}
     lines = done.stdout.splitlines()
     if not lines:
-        raise RuntimeError(f"the simulator ended with {done.returncode}: {done.stderr[-2000:]}")
+        raise RuntimeError(
+            f"the simulator exited with code {done.returncode}: {done.stderr[-2000:]}"
+        )
     found: dict[str, Any] = json.loads(lines[-1])
     return found
 
@@ -215,10 +217,10 @@ def _try_all(
                     file.write(json.dumps(asdict(trial)) + "\n")
         told = f"caught by seed {trial.seed}: {', '.join(trial.violations)}"
         if trial.seed != mutant.seed:
-            told += f"; note this seed in its diff instead of {mutant.seed}"
+            told += f"; write this seed into its diff in place of {mutant.seed}"
         if not trial.caught:
             told = "missed" if trial.counts else f"does not count: {', '.join(trial.quiet)}"
-        progress(f"{mutant.name} (rule {mutant.rules}): {told}")
+        progress(f"{mutant.name} (invariant {mutant.rules}): {told}")
         return trial
 
     with ThreadPoolExecutor(jobs) as pool:

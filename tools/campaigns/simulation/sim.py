@@ -64,7 +64,7 @@ def main() -> int:
     seeds, faults = integer("SEEDS", 100), bool(integer("FAULTS", 1))
     kind = os.environ.get("SCHEDULES", "")
     if kind not in ("", *_KINDS, *SCENES):
-        sys.exit(f"SCHEDULES={kind} is unknown; there are {', '.join((*_KINDS, *SCENES))}")
+        sys.exit(f"SCHEDULES={kind} is unknown; the choices are {', '.join((*_KINDS, *SCENES))}")
     totals = Totals.resumed()
     play_on(
         totals,

@@ -98,7 +98,7 @@ def play_on(
                     if stops:
                         break
                 if totals.schedules % _PROGRESS_EVERY == 0:
-                    progress(f"{say()}, {totals.broken} broken")
+                    progress(f"{say()}, {totals.broken} violations")
                 if resume is not None:
                     resume.write_text(json.dumps(asdict(totals)))
     except KeyboardInterrupt:

@@ -43,7 +43,7 @@ def pytest_collection_modifyitems(config, items):
     config.hook.pytest_deselected(items=unwanted)
     items[:] = [one for one in items if one not in unwanted]
     if unknown := _ENTRIES.keys() - _met:
-        raise pytest.UsageError(f"left_out.toml names what is not there: {sorted(unknown)}")
+        raise pytest.UsageError(f"left_out.toml lists tests that do not exist: {sorted(unknown)}")
 
 
 @pytest.hookimpl(wrapper=True)
@@ -51,7 +51,10 @@ def pytest_runtest_makereport(item, call):
     report = yield
     if call.when == "call" and (entry := _ENTRIES.get(_name(item))):
         if report.passed:
-            report.outcome, report.longrepr = "failed", "It passes: take it out of left_out.toml."
+            report.outcome, report.longrepr = (
+                "failed",
+                "This test passes: remove it from left_out.toml.",
+            )
         elif report.failed and entry["fails_with"] in call.excinfo.exconly():
             report.outcome, report.wasxfail = "skipped", entry["reason"]
     return report

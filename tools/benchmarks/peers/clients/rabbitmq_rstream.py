@@ -30,7 +30,7 @@ class Client(client.Client):
 
     async def _connect(self, kind: Callable[..., Any]) -> Any:
         """A producer or consumer that is connected to any living node."""
-        error: Exception = OSError("no node answers")
+        error: Exception = OSError("no node responded")
         for port in self.connection["ports"]:
             # Its own recovery waits for 2 to 9 s.
             made = kind(
@@ -157,7 +157,7 @@ class _Window:
     def confirmed(self, status: Any) -> None:
         """Raises RuntimeError if the record was refused."""
         if not status.is_confirmed:
-            raise RuntimeError(f"refused with code {status.response_code}")
+            raise RuntimeError(f"the record was rejected with code {status.response_code}")
         self._confirmed += 1
         self._progress.set()
 

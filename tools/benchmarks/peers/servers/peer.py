@@ -99,5 +99,5 @@ class Servers(ABC):
             except OSError:
                 if not process.is_running or time.monotonic() >= deadline:
                     tail = "\n  ".join(process.log_tail(_LOG_LINES_SHOWN))
-                    raise StartError(f"{name} does not serve port {port}:\n  {tail}") from None
+                    raise StartError(f"{name} is not listening on port {port}:\n  {tail}") from None
             time.sleep(_POLL_S)
