@@ -69,10 +69,10 @@ class Reconciler:
         self._damage_met: dict[_Key, int] = {}
         # Partitions whose local log the image has listed as corrupt, until the log is repaired.
         self._damage_known: dict[_Key, None] = {}
-        # Work to retry. ``_refused`` has the partitions that failed unexpectedly, or could not open
+        # Work to retry. ``_failed`` has the partitions that failed unexpectedly, or could not open
         # their log or begin an epoch, for example on a full disk. ``_undeleted`` has the deleted
         # topics whose logs could not be set aside.
-        self._refused: dict[_Key, None] = {}
+        self._failed: dict[_Key, None] = {}
         self._undeleted: dict[bytes, TopicState] = {}
         self._wake = asyncio.Event()
         self._orphans_reported = False
@@ -102,8 +102,8 @@ class Reconciler:
 
     def try_again(self) -> None:
         """Retry the operations that failed, since the disk may have free space now."""
-        if self._refused or self._undeleted:
-            self._changed.update(self._refused)
+        if self._failed or self._undeleted:
+            self._changed.update(self._failed)
             self._removed.extend(self._undeleted.values())
             self._wake.set()
 
@@ -116,7 +116,7 @@ class Reconciler:
             for topic in removed:
                 await self._delete(topic)
             while some := self._take_some():
-                await self._make_logs(some)
+                await self._create_logs(some)
                 await asyncio.gather(*map(self._try_to_align, some))
             self._report_orphans()
 
@@ -127,7 +127,7 @@ class Reconciler:
         self._replicas.opening = len(self._changed)
         return some
 
-    async def _make_logs(self, keys: Sequence[_Key]) -> None:
+    async def _create_logs(self, keys: Sequence[_Key]) -> None:
         """Create all missing logs in one job, because a job's overhead exceeds the cost of creating
         a log. Errors are ignored here: they occur again, and are logged, when the partition is
         opened."""
@@ -143,27 +143,27 @@ class Reconciler:
                 with suppress(Exception):
                     missing.append((key, self._log_config(topic, state)))
 
-        def make() -> None:
+        def create() -> None:
             for key, config in missing:
                 with suppress(Exception):
                     directory.create_log(*key, config)
 
         if missing:
-            await run_job(self._upkeep, make)
+            await run_job(self._upkeep, create)
 
     async def _try_to_align(self, key: _Key) -> None:
         try:
             await self._align(key)
-            self._refused.pop(key, None)
+            self._failed.pop(key, None)
         except StorageError as error:
             self._storage_failed(key, error)
         except Exception:  # noqa: BLE001
             # One partition that cannot be served must not stop all the others.
-            if key not in self._refused:
-                _log.exception("partition cannot be served", **self._place(key))
-            self._refused[key] = None
+            if key not in self._failed:
+                _log.exception("partition cannot be served", **self._log_fields(key))
+            self._failed[key] = None
 
-    def _place(self, key: _Key) -> dict[str, Any]:
+    def _log_fields(self, key: _Key) -> dict[str, Any]:
         """Return the topic and partition as fields for a log line. A deleted topic is shown by
         id."""
         topic = self.image.topics.get(key[0])
@@ -201,8 +201,8 @@ class Reconciler:
             self._configure(replica, topic)
         if not isinstance(replica.log.failure, LogDamagedError):
             self._damage_met.pop(key, None)
-        if self._may_cut(key, state):
-            replica = await self._cut_damage(replica, topic, state)
+        if self._may_truncate(key, state):
+            replica = await self._truncate_corrupt(replica, topic, state)
         elif isinstance(replica.log.failure, LogDamagedError):
             replica = await self._repair(replica, topic, state)
         elif self._node_id in state.last_known_elr and state.leader_id is None:
@@ -243,12 +243,12 @@ class Reconciler:
         own = replica.state
         key = (own.topic_id, own.number)
         met_at = self._damage_met.setdefault(key, state.partition_epoch)
-        places = (*state.isr, *state.elr, *state.last_known_elr)
-        has_place = self._node_id in places or self._node_id == state.leader_id
-        if state.leader_id is None and not has_place:
+        electable = (*state.isr, *state.elr, *state.last_known_elr)
+        is_electable = self._node_id in electable or self._node_id == state.leader_id
+        if state.leader_id is None and not is_electable:
             # This log may be the last one, so an operator decides (invariant 5, clean elections).
             return replica
-        if has_place or state.partition_epoch == met_at:
+        if is_electable or state.partition_epoch == met_at:
             damage = Damage(state.partition_epoch, str(replica.log.failure))
             self._reports.damaged(key, damage)
             return replica
@@ -260,10 +260,10 @@ class Reconciler:
             self._upkeep, partial(self._context.directory.set_aside_log, *key, damaged=True)
         )
         del self._damage_met[key]
-        _log.warning("damaged log set aside, copying from the leader", **self._place(key))
+        _log.warning("damaged log set aside, copying from the leader", **self._log_fields(key))
         return await self._open(topic, state)
 
-    def _may_cut(self, key: _Key, state: PartitionState) -> bool:
+    def _may_truncate(self, key: _Key, state: PartitionState) -> bool:
         """Return True if this replica was elected although the image listed its log as corrupt.
         Only an operator can order that, by naming the replica (invariant 5, clean elections, and
         invariant 34, recovery)."""
@@ -275,7 +275,7 @@ class Reconciler:
         self._damage_known.pop(key, None)
         return False
 
-    async def _cut_damage(
+    async def _truncate_corrupt(
         self, replica: Replica, topic: TopicState, state: PartitionState
     ) -> Replica:
         """Truncate the log where the corruption starts, and reopen the intact part."""
@@ -284,7 +284,7 @@ class Reconciler:
         log = await run_job(self._upkeep, partial(self._context.directory.cut_damaged_log, *key))
         _log.error(
             "damaged log cut by an operator's order, what was behind the damage is lost",
-            **self._place(key),
+            **self._log_fields(key),
             reason=error,
             start_offset=log.start_offset,
             end_offset=log.end_offset,
@@ -401,8 +401,8 @@ class Reconciler:
         try:
             # Consumers that read from the former leader should look for the nearest replica again.
             (replica.check_readable if led else partial(replica.check_fetchable, None))()
-        except ServiceError as refusal:
-            replica.lose_readers(refusal)
+        except ServiceError as error:
+            replica.lose_readers(error)
 
     def _drop(self, replica: Replica) -> None:
         """Stop serving a partition. Its data stays on the disk."""
@@ -443,9 +443,9 @@ class Reconciler:
 
     def _storage_failed(self, key: _Key, error: StorageError) -> None:
         replica = self._replicas.by_key.get(key)
-        if key not in self._refused:
-            _log.error("partition cannot be served", **self._place(key), reason=str(error))
-        self._refused[key] = None
+        if key not in self._failed:
+            _log.error("partition cannot be served", **self._log_fields(key), reason=str(error))
+        self._failed[key] = None
         if replica is not None:
             replica.note_failure(error)
             return

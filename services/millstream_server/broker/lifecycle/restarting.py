@@ -34,12 +34,12 @@ def short_without(image: Image, node_id: int) -> int:
         partition.leader_id is not None
         and node_id in partition.isr
         and len(partition.isr) - 1 < partition.min_isr <= len(partition.isr)
-        and _one_is_on_its_way(partition, image.nodes)
+        and _has_joining_replica(partition, image.nodes)
         for _, partition in image.partitions_of_node(node_id)
     )
 
 
-def _one_is_on_its_way(partition: PartitionState, nodes: Mapping[int, NodeState]) -> bool:
+def _has_joining_replica(partition: PartitionState, nodes: Mapping[int, NodeState]) -> bool:
     return any(
         node.may_lead
         for one in partition.target

@@ -68,8 +68,8 @@ class LogExports:
             )
         try:
             self._budget.take(len(request), self._config.throttle_retry_ms)
-        except ServiceError as refusal:
-            raise unavailable(refusal) from None
+        except ServiceError as error:
+            raise unavailable(error) from None
         try:
             export = _Export(self._config, self._publishing, self._clock)
             return await export.run(memoryview(request))
@@ -208,16 +208,16 @@ class _Export:
     async def _add_scope(self, target: _Target, scope: _Group) -> None:
         try:
             scope_fields = await self._convert(InstrumentationScope, scope.shared, fields_of)
-        except ServiceError as refusal:
-            self._delivery.reject(len(scope.begins), refusal)
+        except ServiceError as error:
+            self._delivery.reject(len(scope.begins), error)
             return
         to_line = partial(line_of, scope_fields)
         for member in scope.members():
             try:
                 value, timestamp_ms = await self._convert(LogRecord, member, to_line)
                 self._check(target, value, timestamp_ms)
-            except ServiceError as refusal:
-                self._delivery.reject(1, refusal)
+            except ServiceError as error:
+                self._delivery.reject(1, error)
                 continue
             record = PublishRecord(
                 key=target.key,  # type: ignore[arg-type]

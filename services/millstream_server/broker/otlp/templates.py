@@ -37,6 +37,6 @@ def check_topic_template(template: str) -> str:
     if check_key_template(template):
         try:
             check_topic_name(topic_of(template, {}))
-        except ServiceError as refused:
-            raise ValueError(refused.message) from None
+        except ServiceError as error:
+            raise ValueError(error.message) from None
     return template

@@ -81,8 +81,8 @@ class Appender:
             if is_next and bounds is None and _passes_quickly(append, record_bytes_max, codec):
                 self._append(replica, append)
                 return
-        except ServiceError as refusal:
-            append.done(append, refusal)
+        except ServiceError as error:
+            append.done(append, error)
             return
         replica.checking += 1
         batches, now_ms = append.batches, self._context.clock.wall_ms()
@@ -164,8 +164,8 @@ class Appender:
             append.batches = batches
             replica.check_append(append)  # the partition may have changed during the validation
             self._append(replica, append)
-        except ServiceError as refusal:
-            append.done(append, refusal)
+        except ServiceError as append_error:
+            append.done(append, append_error)
 
     def _append(self, replica: Replica, append: Append) -> None:
         begin_s = self._context.loop_time()

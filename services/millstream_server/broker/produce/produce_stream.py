@@ -23,7 +23,7 @@ from millstream_server.runtime.rpc.requests import unknown_field_at_top
 
 _ACKS = frozenset(pb.Acks.values())
 # How often a stream with acks=0 checks whether the in-flight budget has capacity again.
-_ROOM_RETRY_S = 0.05
+_BUDGET_RETRY_S = 0.05
 
 
 class _Pending:
@@ -93,7 +93,7 @@ class ProduceStream:
             if request is None:
                 raise ServiceError(Reason.INVALID_REQUEST, "the message is not a ProduceRequest")
             if request.acks == pb.ACKS_NONE:
-                await self._wait_for_room(size)
+                await self._wait_for_budget(size)
             self.handle(size, request)
             while (
                 len(self._results) >= self._config.unsent_results_max
@@ -102,11 +102,11 @@ class ProduceStream:
                 self._taken.clear()
                 await self._taken.wait()
 
-    async def _wait_for_room(self, size: int) -> None:
+    async def _wait_for_budget(self, size: int) -> None:
         """Wait for the budget. With acks=0, a producer would never see a THROTTLED error."""
         while not self._budget.has_room(size):
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(_ROOM_RETRY_S):
+                async with asyncio.timeout(_BUDGET_RETRY_S):
                     self._taken.clear()
                     await self._taken.wait()
 
@@ -121,9 +121,9 @@ class ProduceStream:
         try:
             self._admit(size, request)
             pending.size = size
-        except ServiceError as refusal:
+        except ServiceError as error:
             for entry in request.partitions:
-                self._answer(pending, entry.topic_id, entry.partition, refusal, None)
+                self._complete(pending, entry.topic_id, entry.partition, error, None)
             return
         seen = set()
         for entry in request.partitions:
@@ -132,15 +132,15 @@ class ProduceStream:
                 twice = ServiceError(
                     Reason.INVALID_REQUEST, "partitions: the partition appears twice"
                 )
-                self._answer(pending, *key, twice, None)
+                self._complete(pending, *key, twice, None)
                 continue
             seen.add(key)
             try:
                 check_conditions(entry)
                 if sentence := unknown_field_at_top(entry):
                     raise ServiceError(Reason.UNSUPPORTED, sentence)
-            except ServiceError as refusal:
-                self._answer(pending, *key, refusal, None)
+            except ServiceError as error:
+                self._complete(pending, *key, error, None)
                 continue
             self._submit(pending, request, entry)
 
@@ -159,8 +159,8 @@ class ProduceStream:
         self._budget.take(size, self._config.throttle_retry_ms)
 
     def _submit(self, pending: _Pending, request: Any, entry: Any) -> None:
-        def done(append: Append, refusal: ServiceError | None) -> None:
-            self._answer(pending, append.topic_id, append.partition, refusal, append)
+        def done(append: Append, error: ServiceError | None) -> None:
+            self._complete(pending, append.topic_id, append.partition, error, append)
 
         self._appender.submit(
             Append(
@@ -176,26 +176,26 @@ class ProduceStream:
             )
         )
 
-    def _answer(
+    def _complete(
         self,
         pending: _Pending,
         topic_id: bytes,
         partition: int,
-        refusal: ServiceError | None,
+        error: ServiceError | None,
         append: Append | None,
     ) -> None:
         pending.left -= 1
         now_s = self._loop.time()
-        if refusal is not None:
-            self._counters.errors["produce", refusal.reason] += 1
-            if refusal.reason == Reason.THROTTLED:
-                self._counters.throttle_ms += refusal.retry_after_ms
+        if error is not None:
+            self._counters.errors["produce", error.reason] += 1
+            if error.reason == Reason.THROTTLED:
+                self._counters.throttle_ms += error.retry_after_ms
         if not pending.silent and not self._closed:
             if not self._results:
                 self._first_result_s = now_s
                 self._wake.set()
             self._results.append(
-                self._result(pending.correlation_id, topic_id, partition, refusal, append)
+                self._result(pending.correlation_id, topic_id, partition, error, append)
             )
         if not pending.left:
             self._unanswered -= 1
@@ -210,20 +210,20 @@ class ProduceStream:
         correlation_id: int,
         topic_id: bytes,
         partition: int,
-        refusal: ServiceError | None,
+        error: ServiceError | None,
         append: Append | None,
     ) -> pb.ProduceResult:
-        if refusal is not None:
+        if error is not None:
             return pb.ProduceResult(
                 correlation_id=correlation_id,
                 topic_id=topic_id,
                 partition=partition,
-                error=refusal.reason.number,
-                message=refusal.message,
+                error=error.reason.number,
+                message=error.message,
                 leader_epoch=self._appender.newest_epoch(topic_id, partition),
-                retry_after_ms=refusal.retry_after_ms,
-                indeterminate=refusal.indeterminate,
-                retry=refusal.reason.retry,
+                retry_after_ms=error.retry_after_ms,
+                indeterminate=error.indeterminate,
+                retry=error.reason.retry,
             )
         assert append is not None
         if append.base_offset is None:

@@ -90,7 +90,7 @@ class Publishing:
         groups = self._partition(request, topic)
         self._appender.budget.take(size, self._config.throttle_retry_ms)
         try:
-            answers = await results_of(
+            responses = await results_of(
                 [
                     self._publish_in_time(topic, number, indexes, request)
                     for number, indexes in groups.items()
@@ -98,7 +98,7 @@ class Publishing:
             )
         finally:
             self._appender.budget.give_back(size)
-        return _merge(len(request.records), groups.values(), answers)
+        return _merge(len(request.records), groups.values(), responses)
 
     async def writable_topic(self, name: str) -> TopicState:
         """Return the topic that a `Publish` would write to. Raises ServiceError, with UNKNOWN_TOPIC
@@ -251,11 +251,11 @@ class Publishing:
         # The future does not hold the append, since that would create a reference cycle per call.
         future: asyncio.Future[None] = loop.create_future()
 
-        def done(append: Append, refusal: ServiceError | None) -> None:
+        def done(append: Append, error: ServiceError | None) -> None:
             if future.done():  # the caller was cancelled
                 return
-            if refusal is not None:
-                future.set_exception(refusal)
+            if error is not None:
+                future.set_exception(error)
             else:
                 future.set_result(None)
 
@@ -325,14 +325,14 @@ def _build(
 def _merge(
     count: int,
     groups: Collection[list[int]],
-    answers: Sequence[pb.PublishResponse],
+    responses: Sequence[pb.PublishResponse],
 ) -> pb.PublishResponse:
     """Merge the partitions' responses in the order of the records, with the lowest durability."""
     placed: list[pb.PublishedRecord | None] = [None] * count
     durability: int = max(pb.Durability.values())
-    for indexes, answer in zip(groups, answers, strict=True):
-        durability = min(durability, answer.durability)
-        for index, record in zip(indexes, answer.records, strict=True):
+    for indexes, response in zip(groups, responses, strict=True):
+        durability = min(durability, response.durability)
+        for index, record in zip(indexes, response.records, strict=True):
             placed[index] = record
     return pb.PublishResponse(
         records=[record for record in placed if record is not None],

@@ -9,7 +9,7 @@ from millstream_server.broker.replicas.byte_rate import ByteRate
 from millstream_server.broker.replication.transfers import Lane
 
 
-class AddedCopies:
+class ReassignmentThrottle:
     """The reassignment throttle of one leader. It does no I/O, and times are monotonic
     milliseconds."""
 

@@ -25,7 +25,7 @@ class BulkWrites:
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._portion = _PORTION_MIN
-        self._under_way = 0
+        self._in_flight_bytes = 0
         self._waiting: dict[Callable[[], None], None] = {}
         # The writer whose callback is running, and which may therefore submit one append.
         self._called: Callable[[], None] | None = None
@@ -36,18 +36,18 @@ class BulkWrites:
         if write == self._called:
             self._called = None
             return True
-        if self._under_way < self._portion and not self._waiting:
+        if self._in_flight_bytes < self._portion and not self._waiting:
             return True
         self._waiting[write] = None
         return False
 
     def begun(self, size: int, done: AppendDone) -> AppendDone:
         """Count a submitted append of ``size`` bytes, and return its completion callback."""
-        self._under_way += size
+        self._in_flight_bytes += size
         began_ms = self._clock.monotonic_ms()
 
         def ended(synced_end_offset: int, error: StorageError | None) -> None:
-            self._under_way -= size
+            self._in_flight_bytes -= size
             self._adapt(self._clock.monotonic_ms() - began_ms)
             done(synced_end_offset, error)
             self._call_waiting()
@@ -61,7 +61,7 @@ class BulkWrites:
             self._portion = min(_PORTION_MAX, self._portion + _PORTION_MIN // 4)
 
     def _call_waiting(self) -> None:
-        while self._waiting and self._under_way < self._portion:
+        while self._waiting and self._in_flight_bytes < self._portion:
             self._called = write = next(iter(self._waiting))
             del self._waiting[write]
             write()

@@ -5,9 +5,9 @@ logs diverge, the leader responds with the point of divergence, and the follower
 before the next round. Otherwise the leader pushes records. A push that does not match the log ends
 the round, and the next round starts from the log end offset. The phases are::
 
-    RESTING   no round is active: waiting for a session, a retry or pending disk work
-    BEGUN     the round's ``begin`` has been sent or is about to be; its pushes are accepted
-    CUTTING   the log is being truncated
+    RESTING     no round is active: waiting for a session, a retry or pending disk work
+    BEGUN       the round's ``begin`` has been sent or is about to be; its pushes are accepted
+    TRUNCATING  the log is being truncated
 """
 
 import enum
@@ -45,7 +45,7 @@ _log = structlog.get_logger()
 _EPOCH_RETRY_S = 0.03
 _EPOCH_RETRY_S_MAX = 1.0
 # The backoff after a problem that lasts longer, such as a full disk or a leader without its log.
-_TROUBLE_RETRY_S = 0.5
+_FAILURE_RETRY_S = 0.5
 _EPOCH_REASONS = frozenset(
     {
         Reason.UNKNOWN_LEADER_EPOCH,
@@ -61,7 +61,7 @@ class Phase(enum.Enum):
 
     RESTING = "resting"
     BEGUN = "begun"
-    CUTTING = "cutting"
+    TRUNCATING = "truncating"
 
 
 class LeaderSession(Protocol):
@@ -93,10 +93,10 @@ class FollowedPartition:
         self._session: LeaderSession | None = None
         # Increases whenever the results of pending work become obsolete: when a session starts,
         # when a round ends, and when this broker stops following.
-        self._turn = 0
+        self._generation = 0
         self._begin_due = False
         # The number of consecutive rounds that the leader rejected because an image was behind.
-        self._refusals = 0
+        self._rejections = 0
         # The log start offset, written end offset and synced end offset of the last report.
         self._reported = (-1, -1, -1)
         # The log end offset after all accepted records are staged, the leader epoch of the last of
@@ -107,7 +107,7 @@ class FollowedPartition:
         # Runs that are accepted but not yet staged, each with its lane and the credit to return.
         self._runs: deque[tuple[EpochRun, FollowerLane, int]] = deque()
         # The leader's high watermark and log start offset, from its latest push.
-        self._mark = 0
+        self._leader_high_watermark = 0
         self._leader_start = 0
         self._start_moving = False
         # The offset at which this log, while empty, last loaded the leader's producer snapshot.
@@ -146,7 +146,7 @@ class FollowedPartition:
 
         self._context.writer.run(self._log, self._log.flush, synced)
 
-    def place_may_have_changed(self) -> None:
+    def isr_may_have_changed(self) -> None:
         """Begin a new round if this replica is not in the ISR and the partition epoch has
         increased. Reports from an older round do not let a replica join (invariant 12, joining the
         ISR)."""
@@ -182,7 +182,7 @@ class FollowedPartition:
 
     def _rest(self) -> None:
         """End the round."""
-        self._turn += 1
+        self._generation += 1
         self.phase = Phase.RESTING
         self._begin_due = False
         while self._runs:
@@ -191,13 +191,13 @@ class FollowedPartition:
 
     def _begin(self) -> None:
         """Begin a round as soon as the log has no pending disk work."""
-        turn = self._turn
+        generation = self._generation
         log = self._log
         if log.failure is not None:
             return
 
         def settled(_: object, error: StorageError | None) -> None:
-            if not self._ended(turn, error):
+            if not self._ended(generation, error):
                 self._round_begins(self._session)
 
         behind = self.replica.state.fsync and log.synced_end_offset < log.end_offset
@@ -221,7 +221,7 @@ class FollowedPartition:
         self._end = log.end_offset
         self._end_epoch = end_epoch(log.epochs, log.start_offset, self._end)
         self._newest_epoch = log.epochs.latest
-        self._tell_partition()
+        self._update_replica()
         session.report_soon(self)
 
     def _begin_now(self) -> None:
@@ -230,10 +230,10 @@ class FollowedPartition:
 
     def _begin_later(self, delay_s: float) -> None:
         self._rest()
-        turn = self._turn
+        generation = self._generation
 
         def again() -> None:
-            if turn == self._turn:
+            if generation == self._generation:
                 self._begin()
 
         self._context.call_later(delay_s, again)
@@ -249,23 +249,28 @@ class FollowedPartition:
             lane.give_back(size)
             return
         if push.error:
-            self._refused(Reason.of_number(push.error), push)
+            self._rejected(Reason.of_number(push.error), push)
         elif push.leader_epoch != self.leader_epoch:
             # The leader's image or this broker's is behind. Only the image determines the leader.
             lane.give_back(size)
             self._begin_later(_EPOCH_RETRY_S)
         elif push.HasField("divergence"):
-            self._cut(push.divergence)
+            self._truncate(push.divergence)
         elif push.producers and self._lacks_producers():
             lane.give_back(size)
-            self._run_cut(partial(self._take_producers, self._log.end_offset, push.producers))
+            self._run_truncation(
+                partial(self._take_producers, self._log.end_offset, push.producers)
+            )
         else:
-            self._refusals = 0
-            self._mark, self._leader_start = push.high_watermark, push.log_start_offset
+            self._rejections = 0
+            self._leader_high_watermark, self._leader_start = (
+                push.high_watermark,
+                push.log_start_offset,
+            )
             if size:
                 self._take_frames(push, frames, lane)
             if self.phase is Phase.BEGUN:
-                self._tell_partition()
+                self._update_replica()
 
     def _lacks_producers(self) -> bool:
         log = self._log
@@ -289,7 +294,7 @@ class FollowedPartition:
         except MalformedAppendError as error:
             _log.info(
                 "records from the leader do not fit, asking again",
-                **self._place(),
+                **self._log_fields(),
                 reason=str(error),
             )
             self._context.counters.refused_pushes += 1
@@ -314,7 +319,7 @@ class FollowedPartition:
                 writer.begin_epoch(
                     log,
                     run.epoch,
-                    partial(self._epoch_begun, self._turn),
+                    partial(self._epoch_begun, self._generation),
                     at_offset=run.batches[0].header.base_offset,
                 )
                 return
@@ -327,36 +332,39 @@ class FollowedPartition:
                 if log.can_write_now:
                     writer.write_now(log, staged)
                     self._runs.popleft()
-                    self._written(self._turn, lane, size, log.synced_end_offset, None)
+                    self._written(self._generation, lane, size, log.synced_end_offset, None)
                     continue
             except StorageError as error:
-                self._trouble(error)
+                self._storage_failed(error)
                 return
-            except ServiceError as refusal:  # the disk is full
-                _log.debug("copying waits", **self._place(), reason=refusal.message)
-                self._begin_later(_TROUBLE_RETRY_S)
+            except ServiceError as error:  # the disk is full
+                _log.debug("copying waits", **self._log_fields(), reason=error.message)
+                self._begin_later(_FAILURE_RETRY_S)
                 return
             self._runs.popleft()
-            done: AppendDone = partial(self._written, self._turn, lane, size)
+            done: AppendDone = partial(self._written, self._generation, lane, size)
             writer.submit(log, staged, bulk.begun(size, done) if in_bulk else done)
 
-    def _epoch_begun(self, turn: int, _: object, error: StorageError | None) -> None:
-        if not self._ended(turn, error):
+    def _epoch_begun(self, generation: int, _: object, error: StorageError | None) -> None:
+        if not self._ended(generation, error):
             self._stage()
 
     def _written(
-        self, turn: int, lane: FollowerLane, size: int, _: int, error: StorageError | None
+        self, generation: int, lane: FollowerLane, size: int, _: int, error: StorageError | None
     ) -> None:
         lane.give_back(size)
-        if self._ended(turn, error) or self._session is None:
+        if self._ended(generation, error) or self._session is None:
             return
-        self._tell_partition()
+        self._update_replica()
         self._session.report_soon(self)
 
-    def _tell_partition(self) -> None:
+    def _update_replica(self) -> None:
         log = self._log
         self.replica.copied(
-            log.end_offset, log.written_end_offset, log.synced_end_offset, self._mark
+            log.end_offset,
+            log.written_end_offset,
+            log.synced_end_offset,
+            self._leader_high_watermark,
         )
         # Delete the records that the leader has deleted, but only below the high watermark.
         start = min(self._leader_start, self.replica.state.high_watermark)
@@ -370,64 +378,64 @@ class FollowedPartition:
 
         def again() -> None:
             if self.phase is Phase.BEGUN and self._session is not None:
-                self._tell_partition()
+                self._update_replica()
 
         def moved(_: object, error: StorageError | None) -> None:
             self._start_moving = False
             if error is not None:
                 self.replica.note_failure(error)
-                self._context.call_later(_TROUBLE_RETRY_S, again)
+                self._context.call_later(_FAILURE_RETRY_S, again)
             elif self.phase is Phase.BEGUN and self._session is not None:
-                self._tell_partition()  # the leader's log start offset may have advanced again
+                self._update_replica()  # the leader's log start offset may have advanced again
                 self._session.report_soon(self)
 
         self._context.writer.run(self._log, partial(self._log.delete_before, start), moved)
 
     # Errors and truncation
 
-    def _ended(self, turn: int, error: StorageError | None) -> bool:
-        """Return True if work that began in ``turn`` has failed or is obsolete. The error of
+    def _ended(self, generation: int, error: StorageError | None) -> bool:
+        """Return True if work that began in ``generation`` has failed or is obsolete. The error of
         obsolete work is still recorded, because it may be the only sign that the log is corrupt."""
-        if turn == self._turn and error is not None:
-            self._trouble(error)
+        if generation == self._generation and error is not None:
+            self._storage_failed(error)
         elif error is not None and not isinstance(error, LogGoneError):
             self.replica.note_failure(error)
-        return turn != self._turn or error is not None
+        return generation != self._generation or error is not None
 
-    def _trouble(self, error: StorageError) -> None:
+    def _storage_failed(self, error: StorageError) -> None:
         self.replica.note_failure(error)
-        self._begin_later(_TROUBLE_RETRY_S)
+        self._begin_later(_FAILURE_RETRY_S)
 
-    def _refused(self, reason: str, push: Any) -> None:
+    def _rejected(self, reason: str, push: Any) -> None:
         log, start = self._log, push.log_start_offset
         empty = log.start_offset == log.end_offset
         if reason == Reason.OFFSET_OUT_OF_RANGE and (empty or start >= log.end_offset):
             # Discard the log and restart at the leader's offset. Either the leader has deleted all
             # records that this log has or needs next, or this log is empty and starts inside a
             # batch or has leader epochs that the leader no longer knows.
-            self._run_cut(partial(log.restart, start))
+            self._run_truncation(partial(log.restart, start))
             return
         soon = reason in _EPOCH_REASONS
         if not soon:
             why = f"{reason}: {push.message}"
-            _log.info("leader gives no records yet", **self._place(), reason=why)
-            self._begin_later(_TROUBLE_RETRY_S)
+            _log.info("leader gives no records yet", **self._log_fields(), reason=why)
+            self._begin_later(_FAILURE_RETRY_S)
             return
-        delay_s = min(_EPOCH_RETRY_S * 2**self._refusals, _EPOCH_RETRY_S_MAX)
-        self._refusals = min(self._refusals + 1, 10)
+        delay_s = min(_EPOCH_RETRY_S * 2**self._rejections, _EPOCH_RETRY_S_MAX)
+        self._rejections = min(self._rejections + 1, 10)
         self._begin_later(delay_s)
 
-    def _place(self) -> dict[str, Any]:
+    def _log_fields(self) -> dict[str, Any]:
         """Return the topic and the partition as fields for a log line."""
         return {"topic": self.replica.state.topic, "partition": self.replica.state.number}
 
-    def _cut(self, to: Any) -> None:
+    def _truncate(self, to: Any) -> None:
         log = self._log
         ends = log.start_offset, log.end_offset
         target = truncation_target(to.epoch, to.end_offset, log.epochs, *ends)
-        self._run_cut(partial(log.truncate_to, target), target)
+        self._run_truncation(partial(log.truncate_to, target), target)
 
-    def _run_cut(self, job: Any, target: int | None = None) -> None:
+    def _run_truncation(self, job: Any, target: int | None = None) -> None:
         state = self.replica.state
         if target is not None:
             image_state = self._context.cluster.image.partition(*self.key)
@@ -444,11 +452,11 @@ class FollowedPartition:
                 self.replica.note_failure(apart)
                 return
         self._rest()
-        self.phase = Phase.CUTTING
-        turn = self._turn
+        self.phase = Phase.TRUNCATING
+        generation = self._generation
         before = self._log.end_offset
 
-        def cut(_: object, error: StorageError | None) -> None:
+        def truncated(_: object, error: StorageError | None) -> None:
             # Read the offsets from the log, because a job can fail after it has truncated.
             if self._log.end_offset < state.high_watermark:
                 # Different records will get the truncated offsets, so readers must not continue.
@@ -463,12 +471,12 @@ class FollowedPartition:
                     "log cut to agree with the leader"
                     if end < before
                     else "log begins again where the leader's records begin",
-                    **self._place(),
+                    **self._log_fields(),
                     end_offset=end,
                     end_offset_before=before,
                 )
-            if not self._ended(turn, error):
+            if not self._ended(generation, error):
                 self.phase = Phase.RESTING
                 self._begin()
 
-        self._context.writer.run(self._log, job, cut)
+        self._context.writer.run(self._log, job, truncated)

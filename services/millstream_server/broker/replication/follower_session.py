@@ -12,13 +12,17 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import replication_service_pb2 as pb
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
-from millstream_server.broker.replication.added_copies import AddedCopies
+from millstream_server.broker.replication.added_copies import ReassignmentThrottle
 from millstream_server.broker.replication.leader_wire import (
     divergence_entry,
     error_entry,
     join_entries,
 )
-from millstream_server.broker.replication.session_pushes import Entries, FollowerCopy, SessionPushes
+from millstream_server.broker.replication.session_pushes import (
+    Entries,
+    FollowerCursor,
+    SessionPushes,
+)
 from millstream_server.broker.replication.transfers import (
     BeginElsewhere,
     Lane,
@@ -50,7 +54,7 @@ class FollowerSession:
         self,
         replicas: Replicas,
         watch: CandidateWatch,
-        added_copies: AddedCopies,
+        throttle: ReassignmentThrottle,
         *,
         follower_id: int,
         node_epoch: int,
@@ -66,9 +70,9 @@ class FollowerSession:
         self._replicas = replicas
         self._context = replicas.context
         self._watch = watch
-        self._pushes = SessionPushes(replicas, added_copies)
+        self._pushes = SessionPushes(replicas, throttle)
         self.wake = self._pushes.wake
-        self._copies: dict[_Key, FollowerCopy] = {}
+        self._cursors: dict[_Key, FollowerCursor] = {}
         # Entries that need no credit: errors and divergences.
         self._notices: Entries = []
         # Rounds that are waiting for this broker to catch up, each with the error for a timeout.
@@ -85,7 +89,7 @@ class FollowerSession:
         if self.ended is not None:
             return
         self.ended = reason
-        for key in list(self._copies):
+        for key in list(self._cursors):
             self._drop(key)
         self._ahead.clear()
         if self._ahead_timer is not None:
@@ -114,11 +118,11 @@ class FollowerSession:
                     self._begin(position)
                 else:
                     self._report(position)
-            except ServiceError as refusal:
-                if not self._may_wait(position, refusal):
-                    self._refuse(position, refusal)
+            except ServiceError as error:
+                if not self._may_wait(position, error):
+                    self._reject(position, error)
 
-    def _may_wait(self, position: pb.FollowerPosition, refusal: ServiceError) -> bool:
+    def _may_wait(self, position: pb.FollowerPosition, error: ServiceError) -> bool:
         """Hold a rejected round and return True if the follower's image is ahead of this broker.
         The round then begins automatically when this broker has become the leader or has caught
         up."""
@@ -127,18 +131,18 @@ class FollowerSession:
         known = state.leader_epoch if state is not None else 0
         opening = state is not None and state.leader_id == self._context.node_id
         ahead = position.leader_epoch > known or (position.leader_epoch == known and opening)
-        if not ahead or not position.HasField("begin") or refusal.reason not in _AHEAD_REASONS:
+        if not ahead or not position.HasField("begin") or error.reason not in _AHEAD_REASONS:
             return False
-        self._ahead[key] = (position, refusal)
+        self._ahead[key] = (position, error)
         if self._ahead_timer is None:
-            self._ahead_timer = self._context.call_later(_AHEAD_S, self._refuse_ahead)
+            self._ahead_timer = self._context.call_later(_AHEAD_S, self._reject_ahead)
         return True
 
-    def _refuse_ahead(self) -> None:
+    def _reject_ahead(self) -> None:
         self._ahead_timer = None
         ahead, self._ahead = self._ahead, {}
-        for position, refusal in ahead.values():
-            self._refuse(position, refusal)
+        for position, error in ahead.values():
+            self._reject(position, error)
 
     def led(self, key: _Key) -> None:
         """Retry a held round, because this broker leads the partition after a change to it."""
@@ -146,9 +150,9 @@ class FollowerSession:
             position, _ = self._ahead.pop(key)
             try:
                 self._begin(position)
-            except ServiceError as refusal:
-                if not self._may_wait(position, refusal):
-                    self._refuse(position, refusal)
+            except ServiceError as error:
+                if not self._may_wait(position, error):
+                    self._reject(position, error)
 
     def _begin(self, position: pb.FollowerPosition) -> None:
         """Compare the logs, and push from the follower's log end offset if they match (invariants
@@ -200,24 +204,24 @@ class FollowerSession:
             )
             self.wake[Lane.TAIL].set()
             return
-        copy = self._copies[key] = FollowerCopy(self, replica, position)
-        replica.add_follower(copy)
-        self._take_report(copy, position, began=True)
-        self.moved(copy)
+        cursor = self._cursors[key] = FollowerCursor(self, replica, position)
+        replica.add_follower(cursor)
+        self._take_report(cursor, position, began=True)
+        self.moved(cursor)
 
     def _report(self, position: pb.FollowerPosition) -> None:
-        copy = self._copies.get((position.topic_id, position.partition))
-        if copy is None:
+        cursor = self._cursors.get((position.topic_id, position.partition))
+        if cursor is None:
             return  # the round has ended, and the follower has been notified
-        copy.replica.state.check_epoch(position.leader_epoch)
-        copy.transfer.reported(position.end_offset, position.synced_end_offset)
-        self._take_report(copy, position)
-        self._pushes.offer(copy)  # the transfer may be waiting to change its lane
+        cursor.replica.state.check_epoch(position.leader_epoch)
+        cursor.transfer.reported(position.end_offset, position.synced_end_offset)
+        self._take_report(cursor, position)
+        self._pushes.offer(cursor)  # the transfer may be waiting to change its lane
 
     def _take_report(
-        self, copy: FollowerCopy, position: pb.FollowerPosition, *, began: bool = False
+        self, cursor: FollowerCursor, position: pb.FollowerPosition, *, began: bool = False
     ) -> None:
-        replica, transfer = copy.replica, copy.transfer
+        replica, transfer = cursor.replica, cursor.transfer
         state = replica.state
         outcomes = state.follower_reported(
             self.follower_id,
@@ -225,7 +229,7 @@ class FollowerSession:
             transfer.reported_end,
             transfer.reported_synced_end,
             node_epoch=self.node_epoch,
-            begun_at=copy.begun_at,
+            begun_at=cursor.begun_at,
             now_ms=self._context.clock.monotonic_ms(),
         )
         if position.HasField("log_start_offset"):  # version 0.1.0 does not send it
@@ -234,55 +238,55 @@ class FollowerSession:
         if began or self.follower_id not in state.in_sync.committed:
             self._watch.candidate_reported(replica)
 
-    def _refuse(self, position: pb.FollowerPosition, refusal: ServiceError) -> None:
+    def _reject(self, position: pb.FollowerPosition, error: ServiceError) -> None:
         key = (position.topic_id, position.partition)
-        copy = self._copies.get(key)
+        cursor = self._cursors.get(key)
         round_number = position.begin.round
-        if copy is not None:
-            round_number = round_number or copy.transfer.round
+        if cursor is not None:
+            round_number = round_number or cursor.transfer.round
             self._drop(key)
-        self._note_error(key, round_number, refusal)
+        self._note_error(key, round_number, error)
 
-    def _note_error(self, key: _Key, round_number: int, refusal: ServiceError) -> None:
-        self._context.counters.errors["replicate", refusal.reason] += 1
+    def _note_error(self, key: _Key, round_number: int, error: ServiceError) -> None:
+        self._context.counters.errors["replicate", error.reason] += 1
         replica = self._replicas.by_key.get(key)
         start_offset = replica.start_offset if replica is not None else 0
-        if isinstance(refusal, BeginElsewhere):
-            start_offset = refusal.offset
+        if isinstance(error, BeginElsewhere):
+            start_offset = error.offset
         epoch = self._replicas.newest_epoch(*key)
-        self._notices.append(error_entry(key, round_number, epoch, refusal, start_offset))
+        self._notices.append(error_entry(key, round_number, epoch, error, start_offset))
         self.wake[Lane.TAIL].set()
 
     def _drop(self, key: _Key) -> None:
         self._ahead.pop(key, None)
-        copy = self._copies.pop(key, None)
-        if copy is None:
+        cursor = self._cursors.pop(key, None)
+        if cursor is None:
             return
-        self._pushes.remove(copy)
-        copy.replica.remove_follower(copy)
-        if copy.replica.state.leader_epoch == copy.transfer.leader_epoch:
-            copy.replica.state.followers.left(self.follower_id)
+        self._pushes.remove(cursor)
+        cursor.replica.remove_follower(cursor)
+        if cursor.replica.state.leader_epoch == cursor.transfer.leader_epoch:
+            cursor.replica.state.followers.left(self.follower_id)
 
     # From the partition
 
-    def moved(self, copy: FollowerCopy) -> None:
+    def moved(self, cursor: FollowerCursor) -> None:
         """Handle a change of the written end offset, high watermark, log start offset or leader."""
-        if copy.closed:
+        if cursor.closed:
             return
-        state, leader_epoch = copy.replica.state, copy.transfer.leader_epoch
+        state, leader_epoch = cursor.replica.state, cursor.transfer.leader_epoch
         if not state.leading or state.leader_epoch != leader_epoch:
             try:
                 state.check_epoch(leader_epoch)
-            except ServiceError as refusal:
-                self.fail(copy, refusal)
+            except ServiceError as error:
+                self.fail(cursor, error)
                 return
-        self._pushes.moved(copy)
+        self._pushes.moved(cursor)
 
-    def fail(self, copy: FollowerCopy, refusal: ServiceError) -> None:
+    def fail(self, cursor: FollowerCursor, error: ServiceError) -> None:
         """Stop pushing a partition, and send the error to the follower."""
-        if not copy.closed:
-            self._drop(copy.key)
-            self._note_error(copy.key, copy.transfer.round, refusal)
+        if not cursor.closed:
+            self._drop(cursor.key)
+            self._note_error(cursor.key, cursor.transfer.round, error)
 
     # Messages
 

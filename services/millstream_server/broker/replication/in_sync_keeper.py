@@ -186,21 +186,23 @@ class InSyncKeeper:
             for proposal in batch:
                 self._failed(proposal, definite=error.reason in _DEFINITE)
             return
-        answers = {
-            (answer.topic_id, answer.partition): answer
-            for answer in response.altered_partitions.partitions
+        results = {
+            (result.topic_id, result.partition): result
+            for result in response.altered_partitions.partitions
         }
         for proposal in batch:
             state = proposal.replica.state
-            place = {"topic": state.topic, "partition": state.number}
-            answer = answers.get((state.topic_id, state.number))
-            if answer is None:
+            fields = {"topic": state.topic, "partition": state.number}
+            result = results.get((state.topic_id, state.number))
+            if result is None:
                 self._failed(proposal, definite=False)
-            elif answer.reason:
-                _log.info("in-sync replicas not changed", **place, reason=answer.reason)
-                self._failed(proposal, definite=answer.reason not in _UNDECIDED)
+            elif result.reason:
+                _log.info("in-sync replicas not changed", **fields, reason=result.reason)
+                self._failed(proposal, definite=result.reason not in _UNDECIDED)
             else:
-                _log.info("in-sync replicas changed", **place, replica_ids=sorted(proposal.members))
+                _log.info(
+                    "in-sync replicas changed", **fields, replica_ids=sorted(proposal.members)
+                )
                 self._hold(proposal)  # an earlier proposal may still be in doubt
 
     def _encode(self, proposal: _Proposal) -> pb.InSyncProposal:

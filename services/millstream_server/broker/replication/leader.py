@@ -7,7 +7,7 @@ import structlog
 from millstream_metadata.delta import Delta
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.replicas.registry import Replicas
-from millstream_server.broker.replication.added_copies import AddedCopies
+from millstream_server.broker.replication.added_copies import ReassignmentThrottle
 from millstream_server.broker.replication.follower_session import CandidateWatch, FollowerSession
 from millstream_server.broker.replication.transfers import Lane
 
@@ -36,7 +36,7 @@ class Leader:
         self._watch = watch
         self._stopping = False
         self.sessions: dict[int, FollowerSession] = {}
-        self._added_copies = AddedCopies()
+        self._throttle = ReassignmentThrottle()
 
     def led(self, key: tuple[bytes, int]) -> None:
         """Notify the sessions that this broker has become a partition's leader, or is still its
@@ -66,7 +66,7 @@ class Leader:
             session = FollowerSession(
                 self._replicas,
                 self._watch,
-                self._added_copies,
+                self._throttle,
                 follower_id=hello.follower_id,
                 node_epoch=hello.follower_epoch,
                 session_id=hello.session_id,

@@ -92,7 +92,7 @@ def divergence_entry(
 
 
 def error_entry(
-    key: Key, round_number: int, leader_epoch: int, refusal: ServiceError, log_start_offset: int
+    key: Key, round_number: int, leader_epoch: int, error: ServiceError, log_start_offset: int
 ) -> tuple[bytes, ...]:
     """Encode an entry with the error that prevents the partition from being replicated."""
     return _entry(
@@ -102,8 +102,8 @@ def error_entry(
             leader_epoch=leader_epoch,
             round=round_number,
             log_start_offset=log_start_offset,
-            error=refusal.reason.number,
-            message=refusal.message,
+            error=error.reason.number,
+            message=error.message,
         ).SerializeToString()
     )
 

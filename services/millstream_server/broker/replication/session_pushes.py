@@ -10,7 +10,7 @@ from millstream_server.broker.replicas.push_queue import PushedPartition, PushQu
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.runs import Run, from_within, measure
-from millstream_server.broker.replication.added_copies import AddedCopies
+from millstream_server.broker.replication.added_copies import ReassignmentThrottle
 from millstream_server.broker.replication.leader_wire import progress_entry, push_entry
 from millstream_server.broker.replication.transfers import (
     BeginElsewhere,
@@ -27,25 +27,25 @@ _HEADER_BYTES_MAX = 1024 * 1024
 Entries = list[tuple[bytes, ...]]
 
 
-class CopySession(Protocol):
-    """The part of the follower's session that a ``FollowerCopy`` uses."""
+class CursorSession(Protocol):
+    """The part of the follower's session that a ``FollowerCursor`` uses."""
 
     follower_id: int
 
-    def moved(self, copy: "FollowerCopy") -> None:
+    def moved(self, cursor: "FollowerCursor") -> None:
         """Handle a change of the written end offset, high watermark, log start offset or leader."""
 
-    def fail(self, copy: "FollowerCopy", error: ServiceError) -> None:
+    def fail(self, cursor: "FollowerCursor", error: ServiceError) -> None:
         """Stop pushing a partition, and send the error to the follower."""
 
 
-class FollowerCopy(PushedPartition):
+class FollowerCursor(PushedPartition):
     """Connects the transfer of one partition to the leader's replica and the follower's session."""
 
     __slots__ = ("begun_at", "is_new", "session", "transfer")
 
     def __init__(
-        self, session: CopySession, replica: Replica, position: pb.FollowerPosition
+        self, session: CursorSession, replica: Replica, position: pb.FollowerPosition
     ) -> None:
         super().__init__((position.topic_id, position.partition), replica)
         self.session = session
@@ -115,7 +115,7 @@ class FollowerCopy(PushedPartition):
         self.session.fail(self, error)
 
 
-class LaneQueue(PushQueue[FollowerCopy]):
+class LaneQueue(PushQueue[FollowerCursor]):
     """The transfers that are ready to push on one lane. It moves transfers to the lane that matches
     their lag, and applies the reassignment throttle."""
 
@@ -123,8 +123,8 @@ class LaneQueue(PushQueue[FollowerCopy]):
         self,
         lane: Lane,
         replicas: Replicas,
-        added_copies: AddedCopies,
-        change_lane: Callable[[FollowerCopy], None],
+        throttle: ReassignmentThrottle,
+        change_lane: Callable[[FollowerCursor], None],
     ) -> None:
         """``change_lane`` queues a transfer on the lane that it has moved to."""
         context = replicas.context
@@ -132,11 +132,11 @@ class LaneQueue(PushQueue[FollowerCopy]):
         super().__init__(context, replicas.reader, message_bytes, throttled=False)
         self._lane = lane
         self._change_lane = change_lane
-        self._added_copies = added_copies
+        self._throttle = throttle
         from_bytes = context.config.catch_up_from_bytes
         self._bounds = LaneBounds(from_bytes, from_bytes // 4)
 
-    def read_size(self, one: FollowerCopy, space: int) -> int:
+    def read_size(self, one: FollowerCursor, space: int) -> int:
         """Return how many bytes to read. This is 0 if the transfer must wait, is throttled, or
         belongs on the other lane."""
         chosen = one.transfer.choose_lane(
@@ -150,32 +150,32 @@ class LaneQueue(PushQueue[FollowerCopy]):
         limit = self._limit(one)
         if not size or not limit:
             return size
-        wait_ms = self._added_copies.wait_ms(limit, self._context.clock.monotonic_ms())
+        wait_ms = self._throttle.wait_ms(limit, self._context.clock.monotonic_ms())
         if wait_ms:
             self.hold(one, min(wait_ms, _HELD_MS_MAX) / 1000)
             return 0
         return min(size, max(1, limit // 4))
 
-    def count(self, copy: FollowerCopy, run: Run) -> None:
+    def count(self, cursor: FollowerCursor, run: Run) -> None:
         """Count a pushed run against the reassignment throttle, if that applies to the replica."""
-        if self._limit(copy):
-            self._added_copies.pushed(len(run.data))
+        if self._limit(cursor):
+            self._throttle.pushed(len(run.data))
 
-    def _limit(self, copy: FollowerCopy) -> int:
-        image, follower_id = self._context.cluster.image, copy.session.follower_id
-        return self._added_copies.limit(image, copy.key, follower_id, self._lane)
+    def _limit(self, cursor: FollowerCursor) -> int:
+        image, follower_id = self._context.cluster.image, cursor.session.follower_id
+        return self._throttle.limit(image, cursor.key, follower_id, self._lane)
 
 
 class SessionPushes:
     """Builds the pushes and high watermark updates for both lanes of one session."""
 
-    def __init__(self, replicas: Replicas, added_copies: AddedCopies) -> None:
+    def __init__(self, replicas: Replicas, throttle: ReassignmentThrottle) -> None:
         self._context = context = replicas.context
-        self._lanes = {lane: LaneQueue(lane, replicas, added_copies, self.offer) for lane in Lane}
+        self._lanes = {lane: LaneQueue(lane, replicas, throttle, self.offer) for lane in Lane}
         # Set when ``add_entries`` may have something for the lane.
         self.wake = {lane: queue.wake for lane, queue in self._lanes.items()}
         # Transfers whose follower lacks the current high watermark or log start offset.
-        self._progress: PendingProgress[FollowerCopy] = PendingProgress(
+        self._progress: PendingProgress[FollowerCursor] = PendingProgress(
             context.call_later, self.wake[Lane.TAIL].set
         )
 
@@ -183,20 +183,20 @@ class SessionPushes:
         """Add ``size`` bytes of credit to a lane."""
         self._lanes[lane].grant(size)
 
-    def moved(self, copy: FollowerCopy) -> None:
+    def moved(self, cursor: FollowerCursor) -> None:
         """Queue a transfer that may have new records, a new high watermark or a new log start."""
-        self.offer(copy)
-        if copy.progress_unknown:
-            self._progress.note(copy, self._context.config.watermark_push_ms / 1000)
+        self.offer(cursor)
+        if cursor.progress_unknown:
+            self._progress.note(cursor, self._context.config.watermark_push_ms / 1000)
 
-    def offer(self, copy: FollowerCopy) -> None:
+    def offer(self, cursor: FollowerCursor) -> None:
         """Queue a transfer that may have records to push."""
-        self._lanes[copy.transfer.lane].offer(copy)
+        self._lanes[cursor.transfer.lane].offer(cursor)
 
-    def remove(self, copy: FollowerCopy) -> None:
+    def remove(self, cursor: FollowerCursor) -> None:
         """Stop pushing a partition."""
-        self._lanes[copy.transfer.lane].remove(copy)
-        self._progress.sent(copy)
+        self._lanes[cursor.transfer.lane].remove(cursor)
+        self._progress.sent(cursor)
 
     def close(self) -> None:
         """Stop the timers, and wake the streams so that they see that the session has ended."""
@@ -209,21 +209,21 @@ class SessionPushes:
         """Add the entries that are ready on a lane to the next message."""
         queue = self._lanes[lane]
         header_bytes = 0
-        for copy, run in queue.take():
-            entries.append(copy.advance(run))
-            queue.count(copy, run)
-            self._progress.sent(copy)
+        for cursor, run in queue.take():
+            entries.append(cursor.advance(run))
+            queue.count(cursor, run)
+            self._progress.sent(cursor)
             self._context.counters.replication_bytes_out += len(run.data)
             header_bytes += len(entries[-1][2])
             if header_bytes > _HEADER_BYTES_MAX:  # producer snapshots can make the headers large
-                self.offer(copy)
+                self.offer(cursor)
                 break
         if lane is Lane.TAIL and self._progress.due:
-            for copy in self._progress.take():
+            for cursor in self._progress.take():
                 if header_bytes > _HEADER_BYTES_MAX:
-                    self._progress.note(copy, 0)
+                    self._progress.note(cursor, 0)
                     continue
-                entries.append(copy.progress())
+                entries.append(cursor.progress())
                 header_bytes += len(entries[-1][2])
 
 
