@@ -1,4 +1,4 @@
-"""One real node with all three roles as a process, to be killed and started again."""
+"""Runs one real node with all three roles as a process that can be killed and restarted."""
 
 import asyncio
 import copy
@@ -21,8 +21,8 @@ _POLL_S = 0.01
 
 
 class EmbeddedNode:
-    """Formats a folder, unless it holds a node's data, then runs ``millstream serve`` in it. Not
-    running after construction."""
+    """Runs ``millstream serve`` in a folder. The constructor formats the folder unless it already
+    holds a node's data, but does not start the node."""
 
     def __init__(self, folder: Path, *, port: int = 0, **config: Any) -> None:
         """``port`` is a gRPC port that the caller has reserved; by default, a free one."""
@@ -56,7 +56,7 @@ class EmbeddedNode:
         return NodeProcess(command, self.log_path, outlive_parent=False)
 
     def sibling(self) -> "EmbeddedNode":
-        """Another process on the same folder with ports of its own, not running."""
+        """Return a second node, not started yet, that uses the same folder but different ports."""
         other = copy.copy(self)
         port, other.admin_port, kafka_port = self._ports.take_all([0, 0, 0])
         other.address = f"127.0.0.1:{port}"
@@ -79,10 +79,9 @@ class EmbeddedNode:
         return pid
 
     def start(self, timeout_s: float = 120.0) -> float:
-        """Start and wait until it is ready; return the seconds that this took.
+        """Start the node, wait until it is ready, and return the seconds that this took.
 
-        Raises RuntimeError with the end of the node's log if it ends or is not ready in time.
-        """
+        Raises RuntimeError with the end of the node's log if it exits or is not ready in time."""
         begin = time.monotonic()
         self._process.start()
         while not is_ready("127.0.0.1", self.admin_port):
@@ -98,7 +97,7 @@ class EmbeddedNode:
         self._process.wait(10)
 
     def stop(self, timeout_s: float = 60.0) -> bool:
-        """Stop gracefully; True if it ended in time."""
+        """Shut down gracefully. Return False if the node did not exit in time and was killed."""
         self._process.terminate()
         if self._process.wait(timeout_s):
             return True

@@ -1,4 +1,5 @@
-"""What every campaign prints and measures: the last line, progress, CPU and memory of processes."""
+"""Helpers for campaigns: the result line, progress messages, and the CPU and memory of
+processes."""
 
 import json
 import os
@@ -13,7 +14,7 @@ _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
 
 
 def commit() -> str:
-    """The commit that is measured, with a mark if the tree differs from it."""
+    """Return the current commit, with ``-dirty`` if the working tree differs from it."""
     described = subprocess.run(
         ["git", "describe", "--always", "--dirty", "--abbrev=12"],
         cwd=ROOT,
@@ -31,7 +32,7 @@ def print_result(result: dict[str, Any]) -> None:
 
 
 def progress(text: str) -> None:
-    """Say on stderr what is going on."""
+    """Print a progress message to stderr."""
     print(text, file=sys.stderr, flush=True)
 
 
@@ -47,5 +48,5 @@ def rss_megabytes(pid: int) -> float:
 
 
 def integer(name: str, default: int) -> int:
-    """A size from the environment, as make passes it."""
+    """Return an integer from an environment variable, which is how make passes its variables."""
     return int(os.environ.get(name) or default)

@@ -1,8 +1,7 @@
-"""The client of the bare path, in a process of its own; see ``bare_path``.
+"""The client of the bare path (see ``bare_path``). It runs in its own process.
 
-``python -m tools.benchmarks.bare_client WORKLOAD PARAMETERS`` prints one JSON row, counted as
-``tools.benchmarks.client`` counts: from the first send to the last acknowledgement.
-"""
+``python -m tools.benchmarks.bare_client WORKLOAD PARAMETERS`` prints one JSON row. Like
+``tools.benchmarks.client``, it measures from the first send to the last acknowledgement."""
 
 import asyncio
 import json
@@ -17,7 +16,7 @@ from millstream_server.runtime.system.memory import keep_big_blocks_on_the_heap
 from tools.benchmarks.bare_node import SERVICE
 from tools.benchmarks.client import Measured, percentiles
 
-# Unanswered messages per partition, as of our producer.
+# Messages in flight per partition, as in Millstream's producer.
 _IN_FLIGHT = 5
 Row = dict[str, Any]
 
@@ -28,8 +27,8 @@ def _streams(ports: list[int], method: str) -> list[Any]:
 
 
 async def _send(call: Any, message: bytes, count: int, before: int = 0) -> int:
-    """Send a message so often on a stream that took ``before`` bytes; return when all of it is
-    acknowledged, with all the bytes of the stream."""
+    """Send a message ``count`` times on a stream that has already carried ``before`` bytes. Wait
+    for all acknowledgements, and return the stream's total number of bytes."""
     size, total = len(message), before + len(message) * count
     sent = acknowledged = before
     while acknowledged < total:
@@ -41,7 +40,7 @@ async def _send(call: Any, message: bytes, count: int, before: int = 0) -> int:
 
 
 async def produce(parameters: Row) -> Row:
-    """Messages of one size, as many to each leader."""
+    """Send the same number of equally sized messages to each leader."""
     message, count = bytes(parameters["message_bytes"]), parameters["messages_each"]
     calls = _streams(parameters["ports"], "Produce")
     before = await asyncio.gather(*(_send(call, b"warm", 1) for call in calls))
@@ -53,7 +52,7 @@ async def produce(parameters: Row) -> Row:
 
 
 async def consume(parameters: Row) -> Row:
-    """Read so many bytes that were produced last, from each leader."""
+    """Read the last ``bytes_each`` bytes that were produced to each leader."""
     wanted = parameters["bytes_each"]
 
     async def read(call: Any) -> None:
@@ -71,7 +70,7 @@ async def consume(parameters: Row) -> Row:
 
 
 async def latency(parameters: Row) -> Row:
-    """End to end at a fixed rate, a message per record."""
+    """Measure end-to-end latency at a fixed rate, with one message per record."""
     rate, total, size = parameters["rate"], parameters["total"], parameters["message_bytes"]
     message = bytes(size)
     sent_at = [0.0] * total

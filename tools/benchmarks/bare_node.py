@@ -1,12 +1,12 @@
-"""One process of the bare path (see ``bare_path``): leads one file and follows two.
+"""One process of the bare path (see ``bare_path``). It leads one file and follows two others.
 
 ``python -m tools.benchmarks.bare_node NUMBER FOLDER FLUSH_MODE`` prints its port, reads the ports
-of all three from stdin, and serves until stdin ends. Every message is raw bytes, and every
-position in a message is a number of bytes, for nothing here knows of records::
+of all three processes from stdin, and serves until stdin is closed. The process knows nothing about
+records, so messages are raw bytes and positions are byte counts::
 
-    Produce     in: a batch                      out: bytes of this stream that all three have
-    Replicate   in: bytes that the follower has  out: batches, joined while the stream was busy
-    Fetch       in: bytes to go back at first    out: what all three have, as it comes
+      Produce     in: a batch                  out: how many of the stream's bytes are replicated
+      Replicate   in: the follower's position  out: batches, merged while the stream was busy
+      Fetch       in: how many bytes to rewind out: data, as soon as all three processes have it
 """
 
 import asyncio
@@ -30,7 +30,8 @@ from millstream_server.runtime.system.production import SystemFiles, ThreadExecu
 
 SERVICE = "bare.Path"
 NODES = 3
-# As of our brokers: bytes in one message to a follower or a reader, and bytes preallocated.
+# The size of a message to a follower or reader, and the preallocation step. Both match Millstream's
+# brokers.
 _MESSAGE_BYTES = 256 * 1024
 _ALLOCATE_BYTES = 8 * 1024 * 1024
 _Context = grpc.aio.ServicerContext[Any, Any]
@@ -38,7 +39,7 @@ _Written = Callable[[int], None]
 
 
 class BareFile:
-    """A file that grows at its end."""
+    """An append-only file."""
 
     def __init__(self, file: File) -> None:
         self.file = file
@@ -46,7 +47,7 @@ class BareFile:
         self._allocated = 0
 
     def append(self, buffers: list[bytes]) -> None:
-        """Write at the end."""
+        """Append buffers to the file."""
         if self._allocated - self.end < _ALLOCATE_BYTES // 2:
             begin = max(self._allocated, self.end)
             self.file.allocate(begin, _ALLOCATE_BYTES)
@@ -56,7 +57,8 @@ class BareFile:
 
 
 class BareDisk:
-    """Writes: on the loop, or, synced, on one thread for all files, as much at once as waits."""
+    """Writes on the event loop or, in fsync mode, on a single thread that groups all pending
+    writes."""
 
     def __init__(self, *, fsync: bool) -> None:
         loop = asyncio.get_running_loop()
@@ -65,7 +67,7 @@ class BareDisk:
         self._running = False
 
     def append(self, file: BareFile, data: bytes, written: _Written) -> None:
-        """Write; then tell ``written`` the end of the file."""
+        """Append data, then call ``written`` with the file's new end position."""
         if self._thread is None:
             file.append([data])
             written(file.end)
@@ -97,24 +99,24 @@ class BareDisk:
 
 
 class Outbox:
-    """What waits to be written to one stream."""
+    """The messages that are waiting to be written to one stream."""
 
     def __init__(self) -> None:
         self._waiting: deque[bytes] = deque()
         self._wake = asyncio.Event()
 
     def put(self, data: bytes) -> None:
-        """Send as well."""
+        """Queue a message."""
         self._waiting.append(data)
         self._wake.set()
 
     def replace(self, data: bytes) -> None:
-        """Send instead of what waits."""
+        """Queue a message in place of all waiting messages."""
         self._waiting.clear()
         self.put(data)
 
     async def send(self, write: Callable[[bytes], Any]) -> None:
-        """Write until cancelled; one message is on its way at a time."""
+        """Write messages, one at a time, until cancelled."""
         while True:
             await self._wake.wait()
             self._wake.clear()
@@ -134,7 +136,7 @@ class Outbox:
 
 
 class BareNode:
-    """What one process leads, and the streams of it."""
+    """The file that one process leads, and the streams that write and read it."""
 
     def __init__(self, number: int, folder: str, *, fsync: bool) -> None:
         files = SystemFiles()
@@ -144,15 +146,17 @@ class BareNode:
             BareFile(files.open(f"{folder}/{number}-{led}", create=True)) for led in range(NODES)
         ]
         self._own = self._files[number]
-        # Bytes of the own file: taken in; on each of the other two; on all three.
+        # Bytes of the file that this process leads: received, written locally, and written by all
+        # three processes.
         self._taken = self._synced = self._mark = 0
         self._followers: dict[Outbox, int] = {}
-        # (end, begin of its stream, where to tell) of what is not on all three.
+        # For each batch that is not fully replicated: its end position, the position at which its
+        # stream began, and the outbox for the response.
         self._unanswered: deque[tuple[int, int, Outbox]] = deque()
         self._readers: dict[asyncio.Event, None] = {}
 
     def methods(self) -> grpc.GenericRpcHandler:
-        """The three methods."""
+        """Return the gRPC handler for the three methods."""
         calls = {"Produce": self._produce, "Replicate": self._replicate, "Fetch": self._fetch}
         return grpc.method_handlers_generic_handler(
             SERVICE, {name: grpc.stream_stream_rpc_method_handler(calls[name]) for name in calls}
@@ -216,7 +220,7 @@ class BareNode:
             del self._readers[wake]
 
     async def follow(self, led: int, port: int) -> None:
-        """Copy what another process leads; ends with an error when that process is gone."""
+        """Replicate the file that another process leads. Fails when that process exits."""
         async with Channel(f"127.0.0.1:{port}", OPTIONS) as channel:
             call: Any = channel.stream_stream(f"/{SERVICE}/Replicate")()
             await call.write(bytes(8))

@@ -1,13 +1,15 @@
-"""The bare path: the least that three gRPC processes in Python must do to move our messages.
+"""The bare path: the minimum work for three Python gRPC processes to move Millstream's messages.
 
-Same machine, same run, same numbers and sizes of messages as Millstream just made: the client sends
-a batch to a leader, which pushes it to two followers and writes it; they write and report; the
-leader answers the client and sends the bytes to whoever reads. Raw bytes on ``grpc.aio`` streams,
-one file per partition and process, ``pwritev`` on the loop (page_cache) or with ``fdatasync`` on
-one thread per process (fsync). No records, metadata, checks, CRCs, producers' sequences, elections,
-retention, metrics. It is a floor, not a competitor: it loses data at the first failure. What
-Millstream takes more than this is what its guarantees, and its waste, cost.
-"""
+It runs on the same machine as Millstream, right after it, with the same number and size of
+messages. The client sends a batch to a leader, which pushes it to two followers and writes it. The
+followers write it and report their positions. The leader then responds to the client and sends the
+bytes to any readers.
+
+It sends raw bytes on gRPC streams and keeps one file per partition and process. It calls
+``pwritev`` on the event loop (page_cache mode), or with ``fdatasync`` on one thread per process
+(fsync mode). It has no records, metadata, validation, CRCs, sequence numbers, elections, retention
+or metrics, and loses data at the first failure. It is therefore a lower bound, not a competitor:
+anything that Millstream needs beyond it is the cost of its guarantees and its inefficiencies."""
 
 import json
 import math
@@ -26,7 +28,7 @@ _STOP_TIMEOUT_S = 10
 
 
 class BarePath:
-    """Three processes of one flush mode. Ends them when it is left."""
+    """A context manager that runs the three processes in one flush mode, and kills them on exit."""
 
     def __init__(self, folder: Path, flush_mode: str) -> None:
         folder.mkdir()
@@ -44,7 +46,8 @@ class BarePath:
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 text=True,
-                # As our nodes run: the kernel shares the processors out between sessions.
+                # Millstream's nodes also have one session each. The kernel divides CPU time between
+                # sessions.
                 start_new_session=True,
             )
             for number in range(NODES)
@@ -75,17 +78,18 @@ class BarePath:
         process.stdin.flush()
 
     def produce(self, records: int, traffic: Traffic) -> dict[str, Any]:
-        """The same traffic as of Millstream's run, spread over the leaders."""
+        """Send the same traffic as Millstream's run did, spread over the leaders."""
         each = math.ceil(traffic.requests / NODES)
         size = math.ceil(traffic.bytes_in / NODES / each)
         return self._run("produce", records, message_bytes=size, messages_each=each)
 
     def consume(self, records: int, traffic: Traffic) -> dict[str, Any]:
-        """The bytes of that traffic again; they must have been produced last."""
+        """Read back the bytes of that traffic, which must be the last that were produced."""
         return self._run("consume", records, bytes_each=traffic.bytes_in // NODES)
 
     def latency(self, rate: int, seconds: int, warm_s: int, traffic: Traffic) -> dict[str, Any]:
-        """A message per record, of the size that a record has in Millstream's log."""
+        """Measure latency with one message per record, each as large as a record in Millstream's
+        log."""
         records = rate * (seconds + warm_s)
         return self._run(
             "latency",
@@ -100,7 +104,7 @@ class BarePath:
         return sum(cpu_seconds(process.pid) for process in self._processes)
 
     def _run(self, workload: str, records: int, **parameters: Any) -> dict[str, Any]:
-        """Run a workload in a process of its own. Raises RuntimeError with its errors."""
+        """Run a workload in its own process. Raises RuntimeError with its stderr if it fails."""
         before = self._cpu()
         row = run_client("bare_client", workload, {"ports": self._ports, **parameters})
         row["broker_cpu_us_per_record"] = round((self._cpu() - before) / records * 1e6, 2)

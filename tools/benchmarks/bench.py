@@ -1,16 +1,20 @@
-"""``make bench``: rates, CPU and latency of the public API against a cluster of real processes.
+"""``make bench``: measures throughput, CPU and latency of the public API on a local cluster.
 
-Variables: RECORDS (of 100 B; a fifth of it for 1 KiB), REPEAT (medians are printed), SECONDS (of
-the latency runs), RATES (of them, records per second), MODES (flush modes), REPLICAS (of every
-topic), BARE (0: without the bare path).
+Variables:
 
-Each run is followed by one of the bare path (see ``bare_path``), so that noise hits both; the
-ratios are Millstream's median by that of the bare path. Where the machine is too slow for the rate
+- RECORDS: the number of 100 B records. Runs with 1 KiB records use a fifth as many.
+- REPEAT: the number of runs. Medians are printed.
+- SECONDS and RATES: the duration of the latency runs, and their rates in records per second.
+- MODES: the flush modes.
+- REPLICAS: the replication factor of every topic.
+- BARE: 0 skips the bare path.
+
+Each run is followed by a run of the bare path (see ``bare_path``), so that noise affects both. The
+ratios are Millstream's median divided by the bare path's. If the machine is too slow for the rate
 of a latency row, Millstream's producer puts several records into a request (``request_bytes``) and
-the bare path's does not: then the CPU per record says little.
+the bare path's does not. Their CPU times per record are then not comparable.
 
-Rows of the Go SDK are compared with those of the Python SDK instead (``ratio_to_python_…``).
-"""
+Rows of the Go SDK are compared with those of the Python SDK instead (``ratio_to_python_…``)."""
 
 import itertools
 import os
@@ -40,20 +44,20 @@ CONSUME = ("consume-getmany", "consume-iterate")
 
 
 def broker_cpu(cluster: LocalCluster) -> float:
-    """CPU seconds of all brokers so far."""
+    """Return the CPU seconds that all brokers have used so far."""
     return sum(
         cpu_seconds(cluster.pid(node.name) or 0) for node in cluster.plan.with_role("broker")
     )
 
 
 class Bench:
-    """The cluster and the rows so far."""
+    """Runs workloads against a cluster and collects the result rows."""
 
     def __init__(self, cluster: LocalCluster, replicas: int) -> None:
         self._cluster = cluster
         self._replicas = replicas
         self._admin = Admin(bootstrap_servers=cluster.bootstrap_servers)
-        # Of the produce run before, which is what a consume run reads.
+        # The traffic of the last produce run, which the next consume run reads.
         self._produced = Traffic()
         self._topic = ""
         self._unread = False
@@ -61,7 +65,7 @@ class Bench:
         self.rows: list[dict[str, Any]] = []
 
     def topic(self, name: str, mode: str) -> str:
-        """Make a topic led by three brokers; wait until it can be used."""
+        """Create a topic with one partition led by each broker, and wait until it is usable."""
         configs = {"flush.mode": mode}
         self._admin.create_topics([NewTopic(name, PARTITIONS, self._replicas, configs)])
         self._admin.wait_for_topics([name])
@@ -83,14 +87,14 @@ class Bench:
         progress("  ".join(f"{key}={value}" for key, value in self.rows[-1].items()))
 
     def run(self, workload: str, mode: str, **parameters: Any) -> dict[str, Any]:
-        """Run a workload once. To consume is to read what was produced last."""
+        """Run a workload once. A consume workload reads the topic that was produced to last."""
         if workload not in (*CONSUME, GO_CONSUME, RAW_CONSUME):
             self._topic, self._unread = self.topic(f"bench-{next(self._numbers)}", mode), True
             run, self._produced = self._run(workload, **parameters)
             return run
         if self._unread:
-            # After new records, brokers slow down readers of old ones for a second. That would
-            # count against whichever client comes first.
+            # Brokers throttle readers of old records for a second after new records arrive. Without
+            # this unmeasured run, that would penalize the first client.
             self._run(workload, **parameters)
             time.sleep(1)
             self._unread = False
@@ -124,7 +128,7 @@ def _name(parameters: dict[str, Any]) -> str:
 
 
 def _records(parameters: dict[str, Any]) -> int:
-    """Records that a workload sends or reads, with those that warm up."""
+    """Return the number of records that a workload sends or reads, including the warm-up."""
     if "records" in parameters:
         return int(parameters["records"])
     return int(parameters["rate"] * (parameters["seconds"] + LATENCY_WARM_S))
@@ -147,7 +151,7 @@ def medians(runs: list[dict[str, Any]]) -> dict[str, Any]:
 
 
 def _compare(ours: dict[str, Any], bare: dict[str, Any]) -> dict[str, Any]:
-    """The figures of the bare path, and ours divided by them."""
+    """Return the bare path's figures, and Millstream's figures divided by them."""
     row = {f"bare_{key}": value for key, value in bare.items()}
     for key, value in bare.items():
         row[f"ratio_{key}"] = round(ours[key] / value, 2) if value else None
@@ -165,7 +169,8 @@ def main() -> int:
     if no_go := missing("go"):
         progress(f"skipping the Go SDK: {no_go}")
     else:
-        build("go", "bench")  # now, so that no row counts the brokers' CPU during it
+        # Build now, so that no row includes the brokers' CPU time during the build.
+        build("go", "bench")
     begin = time.monotonic()
     with tempfile.TemporaryDirectory(prefix="millstream-bench-") as folder:
         progress("starting 3 metadata nodes, 3 brokers, 1 coordinator")

@@ -1,9 +1,8 @@
-"""One workload in a process of its own, so that its CPU can be told from the servers'.
+"""Runs one workload in its own process, so that its CPU time is separate from the servers'.
 
-``python -m tools.benchmarks.client WORKLOAD PARAMETERS`` with the parameters as JSON; prints one
-JSON row. Rates count from the first send to the last acknowledgement, or from subscribing to the
-last record.
-"""
+``python -m tools.benchmarks.client WORKLOAD PARAMETERS`` takes the parameters as JSON and prints
+one JSON row. Rates are measured from the first send to the last acknowledgement, or from
+subscribing to the last record."""
 
 import asyncio
 import json
@@ -22,7 +21,7 @@ from millstream import (
 from millstream.transport.event_loop import new_event_loop
 from tools.benchmarks.records import make_records
 
-# Records of these seconds are not counted in latencies.
+# The warm-up period, whose records are excluded from the latencies.
 LATENCY_WARM_S = 2
 Parameters = dict[str, Any]
 Row = dict[str, Any]
@@ -59,7 +58,7 @@ def _producer_config(parameters: Parameters) -> dict[str, Any]:
 
 
 async def produce_receipts(parameters: Parameters) -> Row:
-    """AsyncProducer.send, every receipt kept and looked at in the end."""
+    """Measure ``AsyncProducer.send``, keeping every receipt and checking it at the end."""
     count, size = parameters["records"], parameters["size"]
     keys, values = make_records(count, size)
     topic = parameters["topic"]
@@ -76,7 +75,7 @@ async def produce_receipts(parameters: Parameters) -> Row:
 
 
 async def produce_many(parameters: Parameters) -> Row:
-    """AsyncProducer.send_many, 5,000 records a call."""
+    """Measure ``AsyncProducer.send_many`` with 5,000 records per call."""
     count, size = parameters["records"], parameters["size"]
     keys, values = make_records(count, size)
     topic = parameters["topic"]
@@ -151,7 +150,7 @@ async def consume_iterate(parameters: Parameters) -> Row:
 
 
 def percentiles(latencies_s: list[float]) -> Row:
-    """Median, 99 % and 99.9 % of latencies, as milliseconds."""
+    """Return the p50, p99 and p99.9 latencies in milliseconds."""
     ordered = sorted(latencies_s)
 
     def at(fraction: float) -> float:
@@ -161,7 +160,8 @@ def percentiles(latencies_s: list[float]) -> Row:
 
 
 async def latency(parameters: Parameters) -> Row:
-    """End to end at a fixed rate, linger 0: from handing over to having it back as a consumer."""
+    """Measure the latency from ``send`` to the consumer, at a fixed rate and with
+    ``linger_ms=0``."""
     rate, seconds, topic = parameters["rate"], parameters["seconds"], parameters["topic"]
     warm = rate * LATENCY_WARM_S
     total = warm + rate * seconds

@@ -1,4 +1,4 @@
-"""A workload in a process of its own, so that its CPU is its own."""
+"""Starts a workload in its own process, so that its CPU time can be measured separately."""
 
 import json
 import subprocess
@@ -11,8 +11,8 @@ _TIMEOUT_S = 600
 
 
 def run_client(module: str, workload: str, parameters: dict[str, Any]) -> dict[str, Any]:
-    """Run a workload of a module of ``tools.benchmarks``; the row that it prints. Raises
-    RuntimeError with its errors."""
+    """Run a workload from a module of ``tools.benchmarks``, and return the row that it prints.
+    Raises RuntimeError with its stderr if it fails."""
     done = subprocess.run(
         [sys.executable, "-m", f"tools.benchmarks.{module}", workload, json.dumps(parameters)],
         cwd=ROOT,

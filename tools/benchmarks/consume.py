@@ -1,8 +1,7 @@
-"""How fast consumers hand records out when the server is not the bottleneck.
+"""Measures how fast consumers return records when the server is not the bottleneck.
 
-A process of its own serves the same encoded batches of 100-byte records again and again. Run:
-``python -m tools.benchmarks.consume [records]``.
-"""
+A separate process repeatedly serves the same encoded batches of 100-byte records. Run ``python -m
+tools.benchmarks.consume [records]``."""
 
 import asyncio
 import multiprocessing
@@ -21,7 +20,7 @@ _BATCH_RECORDS = 2_500
 
 
 def serve(connection: Connection, records: int) -> None:
-    """The server process: fill the logs, tell the address, wait for the end."""
+    """Run the server process: fill the logs, send the address, and serve until told to stop."""
 
     async def run() -> None:
         async with FakeBroker({"bench": _PARTITIONS}) as broker:
@@ -37,7 +36,7 @@ def serve(connection: Connection, records: int) -> None:
 
 
 async def read_getmany(address: str, records: int) -> int:
-    """asyncio, lists of objects."""
+    """Read lists of records with the asyncio consumer."""
     count = 0
     async with _consumer(AsyncConsumer, address) as consumer:
         while count < records:
@@ -47,7 +46,7 @@ async def read_getmany(address: str, records: int) -> int:
 
 
 async def read_each(address: str, records: int) -> int:
-    """asyncio, one object after another."""
+    """Iterate over records with the asyncio consumer."""
     count = 0
     async with _consumer(AsyncConsumer, address) as consumer:
         async for _ in consumer:
@@ -58,7 +57,7 @@ async def read_each(address: str, records: int) -> int:
 
 
 async def read_columns(address: str, records: int) -> int:
-    """asyncio, columns."""
+    """Read columnar batches with the asyncio consumer."""
     count = 0
     async with _consumer(AsyncConsumer, address) as consumer:
         while count < records:
@@ -68,7 +67,7 @@ async def read_columns(address: str, records: int) -> int:
 
 
 def read_getmany_sync(address: str, records: int) -> int:
-    """Threads, lists of objects."""
+    """Read lists of records with the blocking consumer."""
     count = 0
     with _consumer(Consumer, address) as consumer:
         while count < records:
@@ -78,7 +77,7 @@ def read_getmany_sync(address: str, records: int) -> int:
 
 
 def read_each_sync(address: str, records: int) -> int:
-    """Threads, one object after another."""
+    """Iterate over records with the blocking consumer."""
     count = 0
     with _consumer(Consumer, address) as consumer:
         for _ in consumer:

@@ -1,4 +1,4 @@
-"""The workloads of the Go SDK, with the records of the Python ones."""
+"""Runs the Go SDK's workloads with the same records as the Python workloads."""
 
 import json
 import subprocess
@@ -9,13 +9,13 @@ from tools.benchmarks.client import Parameters, Row, rate_row
 from tools.benchmarks.records import make_records
 
 GO_PRODUCE, GO_CONSUME = "go-produce-receipts", "go-consume-poll"
-# The Python workload that each is compared with.
+# The Python workload that each Go workload is compared with.
 COUNTERPARTS = {GO_CONSUME: "consume-getmany", GO_PRODUCE: "produce-receipts"}
 _TIMEOUT_S = 600
 
 
 def run_go(workload: str, parameters: Parameters) -> Row:
-    """Run a workload in a process of its own. Raises RuntimeError with its errors."""
+    """Run a workload in its own process. Raises RuntimeError with its stderr if it fails."""
     records = _records(parameters) if workload == GO_PRODUCE else {}
     done = subprocess.run(
         [build("go", "bench")],
@@ -31,7 +31,7 @@ def run_go(workload: str, parameters: Parameters) -> Row:
 
 
 def _records(parameters: Parameters) -> Parameters:
-    """Equal keys and values share their memory, as they do in Python."""
+    """Encode the records so that equal keys and values share memory, as they do in Python."""
     keys, values = make_records(parameters["records"], parameters["size"])
     places = {data: place for place, data in enumerate(dict.fromkeys(keys + values))}
     return {

@@ -28,7 +28,7 @@ def _median_us(work, number):
 
 
 def messages():
-    """To read a Produce request of one partition, and to write its response."""
+    """Measure reading a Produce request for one partition and writing its response."""
     request = Requests("logs", bytes(range(16))).produce(kafka_batch([Sent()]), version=_VERSION)
     data = encoded_request(request)
     topic = produce.TopicProduceResponse(partition_responses=[produce.PartitionProduceResponse()])
@@ -54,7 +54,7 @@ def messages():
 
 
 def batches():
-    """For each record of 100 bytes in a large batch."""
+    """Measure the time per 100-byte record to validate and convert a large batch."""
     keys, values = make_records(_RECORDS, 100)
     sent = kafka_batch(map(Sent, values, keys))
     [stored] = taken_in(sent)

@@ -1,7 +1,6 @@
-"""A client that costs next to nothing, and so shows the most that an SDK could reach.
+"""A client with almost no overhead, which shows the upper limit for any SDK.
 
-Its requests are encoded before the clock starts, and of what it fetches it only counts the bytes.
-"""
+It encodes its requests before the measurement starts, and only counts the bytes that it fetches."""
 
 import asyncio
 import json
@@ -80,7 +79,7 @@ async def produce(parameters):
 async def consume(parameters):
     count, size = parameters["records"], parameters["size"]
     topic_id, calls = await _streams(parameters, "Fetch")
-    left = count * (len(KEYS[0]) + size + 8)  # keys, values, and where each of them ends
+    left = count * (len(KEYS[0]) + size + 8)  # keys, values, and their end positions
 
     async def read(number, call):
         nonlocal left

@@ -7,7 +7,8 @@ KEYS = [f"service-{number:04d}".encode() for number in range(1000)]
 
 
 def make_records(count: int, size_bytes: int, seed: int = 1) -> tuple[list[bytes], list[bytes]]:
-    """``count`` (keys, values) of about ``size_bytes`` each; the same for the same seed."""
+    """Return ``count`` keys and values. Each value has about ``size_bytes``, and the same seed
+    gives the same records."""
     rng = random.Random(seed)
     keys = [KEYS[rng.randrange(len(KEYS))] for _ in range(count)]
     pool = [_line(rng, size_bytes) for _ in range(min(count, 5000))]

@@ -1,10 +1,9 @@
-"""How fast a log directory writes, and how long a start takes after a kill.
+"""Measures how fast a log directory writes, and how long it takes to open after a kill.
 
-    python tools/benchmarks/storage_bench.py [--folder DIR] [--seconds 3] [--restart-mib 1024]
+      python tools/benchmarks/storage_bench.py [--folder DIR] [--seconds 3] [--restart-mib 1024]
 
-Prints one line per measure and, as the last line, one JSON object with all figures. Writes to a
-temporary folder on the disk that holds ``--folder`` and removes it at the end.
-"""
+Prints one line per measurement, and then one JSON object with all figures. Writes to a temporary
+folder inside ``--folder``, and removes it at the end."""
 
 import argparse
 import asyncio
@@ -32,7 +31,7 @@ RECORD_BYTES = 100
 
 
 def batch_of(size: int) -> IncomingBatch:
-    """A batch of 100-byte records of about that many bytes."""
+    """Return a batch of 100-byte records with a total size of about ``size`` bytes."""
     value = RECORD.ljust(RECORD_BYTES)
     count = size // (RECORD_BYTES + 4)
     payload = encode_records([value] * count)
@@ -44,7 +43,7 @@ def batch_of(size: int) -> IncomingBatch:
 
 
 def directory_at(path: str) -> LogDirectory:
-    """A directory on the real disk, opened."""
+    """Open a log directory on the real disk."""
     config = DirectoryConfig("bench", 1)
     directory = LogDirectory(path, SystemFiles(), SystemClock(), config, random=SystemRandom())
     directory.open()
@@ -64,7 +63,7 @@ class Load:
         self.finished = asyncio.get_running_loop().create_future()
 
     def next(self, log: Log) -> None:
-        """Append once more to a log, unless time or bytes are used up."""
+        """Append another batch to a log, unless the time limit or the byte limit is reached."""
         if time.perf_counter() > self.deadline or self.bytes_left <= 0:
             if not self.finished.done():
                 self.finished.set_result(None)
@@ -91,7 +90,7 @@ async def measure_appends(
     folder: str, mode: FlushMode, batch_bytes: int, *, seconds: float, bytes_max: int = 1 << 62,
     logs: int = 3, in_flight: int = 4,
 ) -> dict[str, float]:  # fmt: skip
-    """Appends a second and their latency, from ``logs`` logs with some appends in flight each."""
+    """Measure append throughput and latency on ``logs`` logs with ``in_flight`` appends each."""
     directory = directory_at(f"{folder}/log")
     writer = DirectoryWriter(directory, ThreadExecutor("log-directory", asyncio.get_running_loop()))
     batch = batch_of(batch_bytes)
@@ -124,7 +123,7 @@ async def measure_appends(
 
 
 def measure_start(folder: str) -> dict[str, float]:
-    """Open a directory that was left without a clean stop."""
+    """Measure how long it takes to open a log directory."""
     began = time.perf_counter()
     directory = directory_at(f"{folder}/log")
     elapsed = time.perf_counter() - began
@@ -137,7 +136,7 @@ def measure_start(folder: str) -> dict[str, float]:
 
 
 def main() -> None:
-    """Run every measure."""
+    """Run all measurements."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument(
         "--folder", default=None, help="where to write (default: the system's temporary folder)"
@@ -160,7 +159,7 @@ def main() -> None:
             print(name, figures[name], flush=True)
     folder = tempfile.mkdtemp(dir=arguments.folder)
     try:
-        # Most of what may lie above the recovery point: a start has to scan that much.
+        # Write almost the maximum that can lie above the recovery point, which recovery must scan.
         size = (arguments.restart_mib << 20) + (24 << 20)
         asyncio.run(
             measure_appends(folder, FlushMode.FSYNC, 64 * 1024, seconds=600, bytes_max=size, logs=1)

@@ -1,4 +1,4 @@
-"""What the brokers of a cluster counted: requests, messages between processes, bytes of batches."""
+"""Reads the brokers' counters of requests, messages between processes, and batch bytes."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -14,17 +14,17 @@ _BYTES_OUT = "millstream_topic_bytes_out_total"
 
 @dataclass(frozen=True)
 class Traffic:
-    """Of all brokers together, since they started or since another look."""
+    """The total traffic of all brokers, since they started or since an earlier sample."""
 
-    # Messages of producers.
+    # Produce requests.
     requests: float = 0
     # Messages in and out of the streams for producing, replicating and fetching.
     messages: float = 0
-    # Bytes of batches that leaders took in.
+    # Bytes of the batches that leaders received.
     bytes_in: int = 0
 
     def since(self, before: "Traffic") -> "Traffic":
-        """What came after an earlier look."""
+        """Return the traffic since an earlier sample."""
         return Traffic(
             self.requests - before.requests,
             self.messages - before.messages,
@@ -33,7 +33,7 @@ class Traffic:
 
 
 def traffic_of(cluster: LocalCluster) -> Traffic:
-    """Ask the metrics of every broker. Raises OSError."""
+    """Scrape the metrics of every broker. Raises OSError."""
     requests = messages = size = 0.0
     for name, labels, value in _samples(cluster):
         if name == _BYTES_IN:
@@ -46,7 +46,7 @@ def traffic_of(cluster: LocalCluster) -> Traffic:
 
 
 def bytes_out(cluster: LocalCluster, topic: str) -> float:
-    """Bytes of batches of a topic that consumers were given so far. Raises OSError."""
+    """Return the bytes of a topic's batches that were sent to consumers. Raises OSError."""
     return sum(
         value
         for name, labels, value in _samples(cluster)
@@ -55,7 +55,7 @@ def bytes_out(cluster: LocalCluster, topic: str) -> float:
 
 
 def metric_sum(cluster: LocalCluster, metric: str) -> float:
-    """A metric of all brokers together. Raises OSError."""
+    """Return the sum of a metric over all brokers. Raises OSError."""
     return sum(value for name, _, value in _samples(cluster) if name == metric)
 
 

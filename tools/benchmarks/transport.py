@@ -1,7 +1,7 @@
-"""``make bench-transport``: one open stream between two processes, by grpcio and by our transport.
+"""``make bench-transport``: compares grpcio with Millstream's transport on one stream between two
+processes.
 
-Each message is answered by a small one. Variables: REPEAT (runs of every row; medians are printed).
-"""
+Each message receives a small response. REPEAT sets the number of runs, and medians are printed."""
 
 import asyncio
 import multiprocessing
@@ -17,9 +17,9 @@ from millstream.transport.event_loop import new_event_loop
 from millstream_server.runtime.system.memory import keep_big_blocks_on_the_heap
 from tools.figures import cpu_seconds, integer, print_result, progress
 
-# Bytes of a message, messages under way, messages in all.
+# The message size in bytes, the messages in flight, and the total number of messages.
 ROWS = ((300, 1, 3_000), (300, 16, 20_000), (64 * 1024, 8, 4_000), (256 * 1024, 4, 1_500))
-# The same of the large messages that small ones are measured beside.
+# The size and the number in flight of the large messages that compete with small ones.
 BULK = (256 * 1024, 32)
 _SMALL_MESSAGES = 1_000
 ENDS = (("grpcio", "grpcio"), ("own", "grpcio"), ("own", "own"))
@@ -84,7 +84,7 @@ async def _measure(channel: grpc.aio.Channel, pid: int) -> list[dict[str, float]
 
 
 async def _beside_bulk(channel: grpc.aio.Channel) -> dict[str, float]:
-    """How long a small message and its answer take while large ones fill the connection."""
+    """Measure the round trip of a small message while large messages fill the connection."""
     size, window = BULK
     bulk: Any = channel.stream_stream(_METHOD)()
     room = asyncio.Semaphore(window)

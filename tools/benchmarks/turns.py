@@ -1,8 +1,7 @@
 """``python -m tools.benchmarks.turns``: the rows of ``make bench`` that compare Go with Python.
 
-Here the clients take turns run by run, so that a machine whose speed varies treats them alike, and
-a client that costs next to nothing takes part. Variables: RECORDS, SIZE (bytes), REPEAT.
-"""
+The clients alternate after every run, so that changes in the machine's speed affect them equally.
+The minimal client in ``raw_client`` is also measured. Variables: RECORDS, SIZE (bytes), REPEAT."""
 
 import tempfile
 from pathlib import Path
@@ -19,7 +18,8 @@ def take_turns(bench, clients, repeat, parameters):
     """A row for each client, compared with the first."""
     runs = {client: [] for client in clients}
     for _ in range(repeat):
-        for client in reversed(clients):  # so consumers read what Python wrote, as in `make bench`
+        # Python produces last, so consumers read its records, as in `make bench`.
+        for client in reversed(clients):
             runs[client].append(bench.run(client, "page_cache", **parameters))
     rows = [{"client": client, **medians(runs[client])} for client in clients]
     for row in rows:

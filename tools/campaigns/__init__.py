@@ -1,1 +1,1 @@
-"""Programs that print figures: each is a make target and ends with one JSON object on stdout."""
+"""Long-running tests and measurements. Each prints one JSON object as its last line on stdout."""

@@ -1,10 +1,9 @@
-"""``make backlog``: what the newest records feel of consumers that read old ones.
+"""``make backlog``: measures how consumers of old records affect the latency of new records.
 
-Fills a topic with MEGABYTES, then measures the latency of single records (RATE a second, for
-SECONDS) on another topic of the same brokers, in turn without and with READERS consumers that read
-the old records again and again. They run at the lowest priority, so that what is measured is the
-brokers' doing rather than the fight of clients for processors.
-"""
+Fills a topic with MEGABYTES of data. Then measures the latency of single records (RATE per second,
+for SECONDS) on another topic of the same brokers, alternately without and with READERS consumers
+that read the old records in a loop. These consumers run at the lowest priority, so that the result
+reflects the brokers' behavior and not the clients' competition for CPU."""
 
 import os
 import statistics
@@ -29,7 +28,7 @@ _MB = 1_000_000
 
 
 def fill(address: str, megabytes: int) -> None:
-    """Write what will be read as a backlog."""
+    """Write the records that will be read as a backlog."""
     with Producer(bootstrap_servers=address, linger_ms=5, batch_size=500_000) as producer:
         for number in range(megabytes):
             producer.send_many(_OLD, [_VALUE] * 1_000, keys=[b"%d" % number] * 1_000)
@@ -37,7 +36,7 @@ def fill(address: str, megabytes: int) -> None:
 
 
 def read_again_and_again(address: str) -> None:
-    """Consume the old records from their beginning until this process is ended."""
+    """Consume the old records in a loop until this process is killed."""
     partitions = [TopicPartition(_OLD, number) for number in range(PARTITIONS)]
     with Consumer(bootstrap_servers=address, auto_offset_reset="earliest") as consumer:
         consumer.assign(partitions)
@@ -47,7 +46,8 @@ def read_again_and_again(address: str) -> None:
 
 
 def measure(cluster: LocalCluster, readers: int, rate: int, seconds: int) -> dict[str, Any]:
-    """Latencies of new records while so many consumers read old ones, and how fast these do."""
+    """Measure the latency of new records, and the throughput of ``readers`` consumers of old
+    ones."""
     address = cluster.bootstrap_servers
     with ExitStack() as stack:
         for _ in range(readers):

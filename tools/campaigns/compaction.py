@@ -1,9 +1,9 @@
-"""``make compaction``: what compaction does in a second, and what new records feel of it.
+"""``make compaction``: measures compaction throughput and its effect on latency.
 
-Writes MEGABYTES of records of KEYS keys to a compacted topic, in rounds, and measures the latency
-of single records (RATE a second, for SECONDS) on another topic of the same brokers, before and
-while they compact. ``alone``: how fast they compact when nothing else arrives.
-"""
+Each round writes MEGABYTES of records with KEYS distinct keys to a compacted topic. It measures the
+latency of single records (RATE per second, for SECONDS) on another topic of the same brokers,
+before and during compaction. ``mb_per_s_alone`` is the compaction throughput without other
+traffic."""
 
 import random
 import statistics
@@ -36,7 +36,7 @@ def fill(address: str, megabytes: int, keys: int) -> None:
 
 
 def latency(cluster: LocalCluster, rate: int, seconds: int) -> dict[str, Any]:
-    """Latencies of new records, and megabytes compacted in a second meanwhile."""
+    """Measure the latency of new records, and the compaction throughput during that time."""
     before, began_s = metric_sum(cluster, _BYTES), time.monotonic()
     row = run_client(
         "client",
@@ -56,7 +56,7 @@ def latency(cluster: LocalCluster, rate: int, seconds: int) -> dict[str, Any]:
 
 
 def compact_alone(cluster: LocalCluster) -> float:
-    """Wait until nothing is left to compact; megabytes a second."""
+    """Wait until nothing is left to compact, and return the throughput in MB/s."""
     began_s = ended_s = time.monotonic()
     before = done = metric_sum(cluster, _BYTES)
     while time.monotonic() - ended_s < _IDLE_S:

@@ -1,9 +1,8 @@
-"""``make crash-embedded``: kill -9 of the embedded node while producing, ROUNDS times at random.
+"""``make crash-embedded``: kills the embedded node ROUNDS times at random moments while producing.
 
-A round counts only if some produce was unanswered at the kill. After every restart the log is read
-from its beginning: every acknowledged record must be there, once, and at the offset acknowledged.
-The producer lives on across the kills and retries by itself.
-"""
+A round counts only if a produce request was in flight at the ``kill -9``. After every restart, the
+log is read from its beginning. Every acknowledged record must appear exactly once, at the offset
+that was acknowledged. The same producer runs throughout, and retries automatically."""
 
 import random
 import sys
@@ -24,7 +23,7 @@ _PAUSE_S = 0.0005
 
 @dataclass
 class Sent:
-    """What the writer handed over and what was acknowledged, by the record's number."""
+    """The number of records sent, and the acknowledgements by record number."""
 
     handed: int = 0
     acknowledged: dict[int, tuple[int, int]] = field(default_factory=dict)
@@ -66,7 +65,7 @@ class Writer(threading.Thread):
 
 
 def read_all(address: str) -> dict[int, list[tuple[int, int]]]:
-    """Every record in the log: number → places."""
+    """Read the whole log, and return the partitions and offsets at which each number appears."""
     places: dict[int, list[tuple[int, int]]] = {}
     parts = [TopicPartition(TOPIC, number) for number in range(PARTITIONS)]
     with Consumer(bootstrap_servers=address, auto_offset_reset="earliest") as consumer:
@@ -83,7 +82,7 @@ def read_all(address: str) -> dict[int, list[tuple[int, int]]]:
 
 
 def judge(acknowledged: dict[int, tuple[int, int]], address: str) -> tuple[int, int]:
-    """(lost, duplicated) among the records acknowledged so far."""
+    """Return the numbers of lost and of duplicated records."""
     places = read_all(address)
     lost = sum(place not in places.get(number, []) for number, place in acknowledged.items())
     duplicated = sum(len(found) > 1 for found in places.values())

@@ -1,12 +1,11 @@
-"""``make damage``: files of one broker's log directory are damaged, ROUNDS times.
+"""``make damage``: corrupts files in one broker's log directory, ROUNDS times.
 
-Every kind of file, every kind of damage, under the broker while it runs, after a kill and after a
-clean stop. Meanwhile records are written, and a reader reads all of them again and again. After
-each round every replica must be in sync again and the damaged logs sound, without an operator's
-help; only a damaged identity makes the broker refuse to start, and it is put back then, or the
-whole directory is moved away. In the end everything acknowledged is read, and the replicas are
-compared byte for byte.
-"""
+Every kind of file receives every kind of damage: while the broker runs, after a kill, and after a
+clean shutdown. Meanwhile a writer produces records, and a reader reads all of them in a loop. After
+each round, every replica must rejoin the ISR and the corrupt logs must be repaired, without help
+from an operator. Only a corrupt identity file stops the broker from starting. The campaign then
+restores that file or moves the whole directory away. At the end, all acknowledged records are read
+back, and the replicas are compared byte for byte."""
 
 import collections
 import os
@@ -50,12 +49,12 @@ CONFIG = {
 }
 _PADDING = b"." * 1000
 _RECORDS_BEFORE = 1_500
-# What a process notices that runs; the other files it reads when it starts.
+# The files in which a running broker detects corruption. It reads the others only at startup.
 _LIVE_FILES = ("segment", "offset-index", "time-index")
 
 
 class Reader(threading.Thread):
-    """Reads everything again and again; counts what nobody wrote."""
+    """Reads all records in a loop, and counts those that differ from the records written."""
 
     def __init__(self, cluster: LocalCluster, writer: Writer) -> None:
         super().__init__(daemon=True)
@@ -63,12 +62,12 @@ class Reader(threading.Thread):
         self._writer = writer
         self._stop_asked = threading.Event()
         self.records = 0
-        # Values that are wrong for where they stand; and calls that failed.
+        # The records with the wrong value for their offset, and the calls that failed.
         self.wrong = 0
         self.errors: collections.Counter[str] = collections.Counter()
 
     def run(self) -> None:
-        """Until ``end``."""
+        """Read until ``end`` is called."""
         while not self._stop_asked.is_set():
             try:
                 self._read_all()
@@ -76,7 +75,7 @@ class Reader(threading.Thread):
                 self.errors[error.code or type(error).__name__] += 1
 
     def end(self) -> None:
-        """Read no more; returns when it has ended."""
+        """Stop reading, and wait for the thread to exit."""
         self._stop_asked.set()
         self.join()
 
@@ -119,7 +118,7 @@ class DamageCampaign:
             yield from cards
 
     def run(self, rounds: int) -> dict[str, Any]:
-        """The figures. Raises AssertionError."""
+        """Run the rounds and return the results. Raises AssertionError."""
         self.cluster.start()
         self.cluster.wait_ready()
         with Admin(bootstrap_servers=self.cluster.bootstrap_servers) as admin:
@@ -232,7 +231,7 @@ class DamageCampaign:
 
 
 def damage(rounds: int, seed: int, folder: Path) -> dict[str, Any]:
-    """Run the campaign in a folder. Raises AssertionError."""
+    """Run the campaign in a folder, and return its results. Raises AssertionError."""
     campaign = DamageCampaign(folder, seed)
     try:
         return campaign.run(rounds)
@@ -241,7 +240,7 @@ def damage(rounds: int, seed: int, folder: Path) -> dict[str, Any]:
 
 
 def main() -> int:
-    """See the module's docstring."""
+    """Run the campaign and print its results."""
     rounds, seed = integer("ROUNDS", 18), integer("SEED", 1)
     with tempfile.TemporaryDirectory(prefix="millstream-damage-") as folder:
         result = damage(rounds, seed, Path(folder))

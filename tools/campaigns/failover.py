@@ -1,10 +1,13 @@
-"""``make failover``: how long a local cluster is without what was taken from it.
+"""``make failover``: measures how many milliseconds a local cluster needs to recover from failures.
 
-ROUNDS times each: the leader of the metadata quorum is stopped (SIGSTOP) or told to end (SIGTERM)
-while a client writes through a broker; a broker is killed until another one knows that it is
-fenced; a coordinator is killed until all its shards are served elsewhere, and until a group's
-member can commit again; both also together with the leader. Milliseconds. KINDS chooses some.
-"""
+Each of these runs ROUNDS times, and KINDS selects a subset:
+
+- The controller is paused (SIGSTOP) or shut down (SIGTERM) while a client writes metadata through a
+  broker.
+- A broker is killed. The time runs until another broker reports it as fenced.
+- A coordinator is killed. The time runs until another coordinator serves all its shards, and until
+  a group member can commit again.
+- The broker or the coordinator is killed together with the controller."""
 
 import asyncio
 import os
@@ -40,7 +43,7 @@ _POLL_S = 0.01
 
 
 class Member(threading.Thread):
-    """A member of a group that commits all the time."""
+    """A group member that commits continuously."""
 
     def __init__(self, bootstrap: str, group: str) -> None:
         super().__init__(daemon=True)
@@ -63,7 +66,7 @@ class Member(threading.Thread):
                 self.commits_s.append(time.monotonic())
 
     def gap_ms(self, since_s: float) -> float:
-        """The longest time without a commit since then; so far, if none came."""
+        """Return the longest interval between two commits since ``since_s``."""
         times = [one for one in list(self.commits_s) if one > since_s - 0.5]
         return 1000 * max((after - before for before, after in pairwise(times)), default=0.0)
 
@@ -113,7 +116,7 @@ class Failover:
                 progress(f"round {number + 1}/{rounds} {kind}: {shown}")
         await self.end()
 
-    # What is measured
+    # Measurements
 
     async def _stop_controller(self) -> None:
         leader = await self._leader()
@@ -137,7 +140,7 @@ class Failover:
         await self._write_during("controller_told_to_end", end)
 
     async def _write_during(self, kind: str, fault: Callable[[], Awaitable[None]]) -> None:
-        """The longest pause of a writer around a fault."""
+        """Measure the longest pause in metadata writes during a fault."""
         await self._calls.open_session(_LIMIT_S)
         times_s, stop = [], asyncio.Event()
 
@@ -148,7 +151,8 @@ class Failover:
                     set={"retention.ms": str(1_000_000 + len(times_s))},
                     request_id=self._calls.next_request_id(),
                 )
-                # One try with a long deadline: the gap is the cluster's, not this client's.
+                # Use one attempt with a long deadline, so that client retries do not add to the
+                # gap.
                 await self._metadata.AlterConfigs(request, timeout=_LIMIT_S)
                 times_s.append(time.monotonic())
                 await asyncio.sleep(0.005)
@@ -187,7 +191,7 @@ class Failover:
             await asyncio.to_thread(self.cluster.restart, node.name)
 
     async def kill_coordinator(self) -> None:
-        """Kill one, and wait until its groups are served elsewhere."""
+        """Kill a coordinator, and wait until another one serves its groups."""
         await self._until_coordinated("coordinator_killed")
 
     async def _kill_coordinator_and_controller(self) -> None:
@@ -264,7 +268,7 @@ class Failover:
     async def until(self, condition: Callable[[], bool]) -> None:
         """Wait for a condition."""
         async with asyncio.timeout(_LIMIT_S):
-            while not await asyncio.to_thread(condition):  # noqa: ASYNC110 - of processes
+            while not await asyncio.to_thread(condition):  # noqa: ASYNC110 - polls
                 await asyncio.sleep(_POLL_S)
 
     def _signal(self, node: NodePlan, number: signal.Signals) -> None:

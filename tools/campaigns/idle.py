@@ -1,8 +1,7 @@
-"""``make idle``: what the embedded node and the demo's cluster cost when nothing happens, and what
-a broker's idle clients cost it.
+"""``make idle``: measures the CPU and memory of an idle embedded node, of the demo's cluster, and
+of a broker with idle clients.
 
-SECONDS is how long each is watched, after five seconds of settling. CLIENTS is their number.
-"""
+Each is measured for SECONDS, after five seconds of settling. CLIENTS is the number of clients."""
 
 import asyncio
 import contextlib
@@ -45,7 +44,7 @@ def watch(pids: Mapping[str, int], seconds: int) -> dict[str, dict[str, float]]:
 async def watch_with_clients(
     pid: int, address: str, clients: int, seconds: int
 ) -> dict[str, float]:
-    """The same of a broker that so many producers are connected to."""
+    """Measure a broker that has ``clients`` idle producers connected."""
     async with contextlib.AsyncExitStack() as stack:
         for _ in range(clients):
             await stack.enter_async_context(AsyncProducer(bootstrap_servers=address))

@@ -1,4 +1,4 @@
-"""Many members of a group in one process, and what each was given, for campaigns."""
+"""Runs many members of a group in one process, and tracks the records that each receives."""
 
 import asyncio
 import time
@@ -10,16 +10,16 @@ from millstream import AsyncConsumer, MillstreamError, RebalanceListener, TopicP
 
 @dataclass
 class Partition:
-    """What members were given of one partition."""
+    """The records that members received from one partition."""
 
     offsets: set[int] = field(default_factory=set)
-    # (seconds, member) of each delivery, and when members got it.
+    # The time and member of each delivery, and when each member was assigned the partition.
     deliveries: list[tuple[float, str]] = field(default_factory=list)
     assigned_at: dict[str, float] = field(default_factory=dict)
     owned_twice: int = 0
 
     def take(self, member: str, offsets: list[int]) -> None:
-        """A member was given records."""
+        """Note that a member received records."""
         now_s = time.monotonic()
         if self.deliveries:
             at_s, other = self.deliveries[-1]
@@ -28,7 +28,7 @@ class Partition:
         self.offsets.update(offsets)
 
     def longest_gap_s(self, begin_s: float, end_s: float) -> float:
-        """The longest time between two deliveries to the same member within a time."""
+        """Return the longest gap between consecutive deliveries to the same member in a period."""
         inside = [one for one in self.deliveries if begin_s <= one[0] <= end_s]
         return max((b[0] - a[0] for a, b in pairwise(inside) if a[1] == b[1]), default=0.0)
 
@@ -43,12 +43,13 @@ class Members:
         self._started = 0
         self.running: dict[str, asyncio.Task[None]] = {}
         self.partitions: dict[int, Partition] = {}
-        # Which member has which partitions, by what they were told; and when that last changed.
+        # Each member's partitions according to its rebalance callbacks, and the time of the last
+        # change.
         self.owned: dict[str, set[int]] = {}
         self.changed_at_s = 0.0
 
     def of(self, number: int) -> Partition:
-        """What is known of a partition."""
+        """Return the state of a partition."""
         return self.partitions.setdefault(number, Partition())
 
     def join(self) -> str:
@@ -60,19 +61,19 @@ class Members:
         return name
 
     async def leave(self, name: str) -> None:
-        """Let a member close its consumer."""
+        """Stop a member, which closes its consumer."""
         task = self.running.pop(name)
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
 
     async def close(self) -> None:
-        """Let all members go."""
+        """Stop all members."""
         await asyncio.gather(*map(self.leave, list(self.running)))
 
     async def until_settled(self, partitions: int, limit_s: float = 60.0) -> None:
-        """Wait until the members have every partition, each in equal parts."""
+        """Wait until all partitions are assigned and evenly spread over the members."""
         async with asyncio.timeout(limit_s):
-            while not self._settled(partitions):  # noqa: ASYNC110 - of a cluster
+            while not self._settled(partitions):  # noqa: ASYNC110 - polls a cluster
                 await asyncio.sleep(0.002)
 
     def _settled(self, partitions: int) -> bool:

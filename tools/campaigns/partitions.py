@@ -1,12 +1,14 @@
-"""``make partitions``: what many partitions cost a cluster of three brokers.
+"""``make partitions``: measures the cost of many partitions on a cluster of three brokers.
 
-For each number in PARTITIONS a new cluster, with three metadata nodes, gets that many partitions
-with three replicas. The table says after how long every leader has acknowledged a record (from the
-request that makes the topics); what the cluster then costs at rest, watched for SECONDS; how long a
-single broker needs after kill -9 until it is in sync everywhere again, and how long all of them,
-killed together, until every leader has acknowledged a record. Of processes of a kind the most
-expensive one is shown.
-"""
+For each number in PARTITIONS, a new cluster with three metadata nodes gets that many partitions,
+each with three replicas. The table shows:
+
+- the time from the request that creates the topics until every leader has acknowledged a record;
+- the resources that the idle cluster then uses, measured for SECONDS;
+- the time that one broker needs after kill -9 to rejoin every ISR;
+- the time until every leader has acknowledged a record after all brokers were killed together.
+
+For each role, the table shows the process that uses the most resources."""
 
 import os
 import sys
@@ -23,7 +25,8 @@ from tools.figures import cpu_seconds, integer, print_result, progress, rss_mega
 _TOPIC_PARTITIONS_MAX = 500
 _LIMIT_S = 900.0
 _POLL_S = 0.25
-# Half a minute after the last record recovery points move up, of 200 logs a second at most.
+# Wait for the recovery points to advance. This starts half a minute after the last record, for at
+# most 200 logs per second.
 _SETTLE_S, _SETTLED_PER_S = 40, 150
 _COLUMNS = (
     ("partitions", "partitions"),
@@ -55,7 +58,7 @@ class ManyPartitions:
         }
 
     def measure(self, idle_s: int) -> dict[str, float]:
-        """Everything, in the order of the table's columns."""
+        """Run all measurements and return the figures."""
         figures: dict[str, float] = {"partitions": self._partitions}
         pids = [self._cluster.pid(node.name) or 0 for node in self._cluster.plan.nodes]
         cpu = sum(map(cpu_seconds, pids))
@@ -113,7 +116,7 @@ class ManyPartitions:
         self._write_everywhere()
         return round(time.monotonic() - begin, 2)
 
-    # What is known of the partitions
+    # Partition state
 
     def _wait_in_sync(self) -> None:
         self._wait_until(
@@ -135,7 +138,7 @@ class ManyPartitions:
                 for partition in topic.partitions
             )
 
-    # At rest
+    # The idle cluster
 
     def _rest(self, idle_s: int) -> dict[str, float]:
         time.sleep(_SETTLE_S + self._partitions / _SETTLED_PER_S)
@@ -163,7 +166,7 @@ class ManyPartitions:
 
 
 def _scrape(node: NodePlan) -> tuple[int, float]:
-    """Bytes and seconds of one answer, asked for as Prometheus does."""
+    """Scrape a node as Prometheus does, and return the response's bytes and seconds."""
     begin = time.monotonic()
     url = f"http://127.0.0.1:{node.admin_port}/metrics"
     request = urllib.request.Request(url, headers={"Accept-Encoding": "gzip"})

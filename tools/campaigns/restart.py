@@ -1,8 +1,8 @@
-"""``make restart``: start-up after kill -9 is bounded by the recovery point, not by the log.
+"""``make restart``: shows that startup time after kill -9 depends on the recovery point, not on the
+size of the log.
 
-Fills a log with MEGABYTES, kills the node, and compares the start with that of a node that was
-killed with a small log. Prints both times.
-"""
+Fills a log with MEGABYTES of data, kills the node, and compares its startup time with that of a
+node killed with a small log. Prints both times."""
 
 import sys
 import tempfile
@@ -17,7 +17,7 @@ _SMALL_MB = 20
 
 
 def fill(address: str, megabytes: int) -> None:
-    """Produce that much, all of it acknowledged."""
+    """Produce this many megabytes, and wait for the acknowledgements."""
     with Producer(bootstrap_servers=address, linger_ms=5, batch_size=1_000_000) as producer:
         for number in range(megabytes):
             producer.send_many("big", [_VALUE] * 100, keys=[b"%d" % number] * 100)

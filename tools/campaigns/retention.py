@@ -1,9 +1,8 @@
-"""``make retention``: how fast retention gives the disk back, and what appends feel of it.
+"""``make retention``: measures how fast retention frees disk space, and its effect on appends.
 
-Writes for SECONDS as fast as it can to a topic that may keep little, and looks at how much it holds
-meanwhile. Then fills another one with MEGABYTES, lowers what it may keep, and takes the time until
-the room is free, while single records are appended.
-"""
+First writes at full speed for SECONDS to a topic with a small ``retention.bytes``, and tracks the
+disk usage. Then fills another topic with MEGABYTES, lowers its ``retention.bytes``, and measures
+the time until the space is free, while appending single records."""
 
 import sys
 import tempfile
@@ -24,18 +23,19 @@ _GIVE_UP_S = 120
 
 
 def held_mb(node: EmbeddedNode) -> float:
-    """Room that all logs take on the disk, set aside ones too."""
+    """Return the disk space that all logs use, including logs that were set aside."""
     blocks = 0
     for path in (node.folder / "data" / "log").rglob("*"):
         try:
             blocks += path.stat().st_blocks
-        except FileNotFoundError:  # removed meanwhile
+        except FileNotFoundError:  # The file was removed in the meantime.
             continue
     return blocks * 512 / _MB
 
 
 def write(node: EmbeddedNode, topic: str, *, seconds: float = 0, megabytes: int = 0) -> int:
-    """Produce for so long, or so much; returns the megabytes."""
+    """Produce for ``seconds`` or until ``megabytes`` are written, and return the megabytes
+    written."""
     began = time.monotonic()
     written = 0
     with Producer(bootstrap_servers=node.address, linger_ms=5, batch_size=1_000_000) as producer:
@@ -47,7 +47,7 @@ def write(node: EmbeddedNode, topic: str, *, seconds: float = 0, megabytes: int 
 
 
 def steady(node: EmbeddedNode, seconds: int) -> dict[str, float]:
-    """Write faster than a small topic may grow."""
+    """Write at full speed to a topic with a small retention limit, and track the disk usage."""
     most, done = 0.0, threading.Event()
 
     def watch() -> None:
@@ -71,8 +71,9 @@ def steady(node: EmbeddedNode, seconds: int) -> dict[str, float]:
 
 
 def backlog(node: EmbeddedNode, admin: Admin, megabytes: int) -> dict[str, float]:
-    """Have a large topic keep little from one moment on."""
-    # What may be kept, the segment that begins in it, and the open one, in each partition.
+    """Lower the retention limit of a large topic, and measure how fast the space is freed."""
+    # Each partition keeps its retained bytes, the segment in which they begin, and the active
+    # segment.
     target = held_mb(node) + 3 * _KEPT_MB * _PARTITIONS
     write(node, "large", megabytes=megabytes)
     before = held_mb(node)

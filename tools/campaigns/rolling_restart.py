@@ -1,10 +1,9 @@
-"""``make rolling-restart``: every process of a cluster is restarted in turn, as Kubernetes does it
-(SIGTERM, start, wait until ready), while a client writes with acks=all.
+"""``make rolling-restart``: restarts every node of a cluster in turn while a client writes with
+acks=all. As in Kubernetes, each node gets SIGTERM, is started, and must become ready.
 
-Each broker returns with an empty disk, so that it has to copy MEGABYTES before the next one may
-stop. Prints how many partitions had fewer replicas in sync than they need, or no leader, for longer
-than an election takes; the longest write; and what was acknowledged and lost.
-"""
+Each broker returns with an empty disk, so it must replicate MEGABYTES before the next one may stop.
+Prints how many partitions were below ``min.insync.replicas`` or had no leader for longer than an
+election takes, the longest write, and the numbers of acknowledged and lost records."""
 
 import os
 import shutil
@@ -34,9 +33,9 @@ from tools.figures import integer, print_result, progress
 
 TOPIC = "rolling"
 PARTITIONS = 12
-#: A leader is replaced within this, on a machine that has other things to do too.
+# A leader election finishes within this time, even on a busy machine.
 ELECTION_S = 1.0
-#: What Kubernetes grants a broker.
+# A broker's termination grace period in Kubernetes.
 _GRACE_S = 120.0
 _READY_S = 1_800.0
 _POLL_S = 0.05
@@ -45,7 +44,7 @@ _PADDING = b"." * 1_000
 
 
 class Load(threading.Thread):
-    """A client that writes so many records a second until it is stopped."""
+    """A client that writes records at a fixed rate until it is stopped."""
 
     def __init__(self, servers: str, per_second: int) -> None:
         super().__init__(daemon=True)
@@ -54,11 +53,11 @@ class Load(threading.Thread):
         self._stopping = threading.Event()
         self.acknowledged: set[int] = set()
         self.failures: list[str] = []
-        #: Time and length of the longest write, seconds.
+        # The duration of the longest write, in seconds.
         self.longest_s = 0.0
 
     def run(self) -> None:
-        """Write."""
+        """Write until stopped."""
         number = 0
         with Producer(bootstrap_servers=self._servers, acks="all", linger_ms=0) as producer:
             while not self._stopping.is_set():
@@ -79,24 +78,24 @@ class Load(threading.Thread):
             self.failures.append(str(error))
 
     def stop(self) -> None:
-        """End when everything is settled."""
+        """Stop writing, and wait for all delivery results."""
         self._stopping.set()
         self.join()
 
 
 class Watch(threading.Thread):
-    """Looks for partitions that take no writes, and how long that lasts."""
+    """Detects partitions that cannot accept writes, and measures for how long."""
 
     def __init__(self, servers: str) -> None:
         super().__init__(daemon=True)
         self._servers = servers
         self._stopping = threading.Event()
         self._since_s: dict[int, float] = {}
-        #: By partition: the longest time, seconds.
+        # For each partition, the longest time that it could not accept writes, in seconds.
         self.short_s: dict[int, float] = defaultdict(float)
 
     def run(self) -> None:
-        """Look again and again."""
+        """Poll the partitions until stopped."""
         with Admin(bootstrap_servers=self._servers) as admin:
             while not self._stopping.wait(_POLL_S):
                 try:
@@ -113,30 +112,30 @@ class Watch(threading.Thread):
                         self._since_s.pop(one.partition, None)
 
     def stop(self) -> None:
-        """End."""
+        """Stop polling."""
         self._stopping.set()
         self.join()
 
 
 @dataclass
 class Outcome:
-    """What a rolling restart did to a cluster."""
+    """The results of a rolling restart."""
 
     restarted: int = 0
     copied_megabytes: int = 0
-    #: Partitions that took no writes for longer than an election.
+    # The partitions that could not accept writes for longer than an election takes.
     below_min_in_sync: int = 0
     longest_below_s: float = 0.0
     longest_write_s: float = 0.0
     acknowledged: int = 0
     failed: int = 0
     lost: int = 0
-    #: By node: from SIGTERM until it was ready again.
+    # For each node, the time from SIGTERM until it was ready again.
     seconds: dict[str, float] = field(default_factory=dict)
 
     @property
     def is_good(self) -> bool:
-        """True if nobody noticed."""
+        """Whether the restart was invisible to clients."""
         return (
             self.acknowledged > 0
             and not (self.below_min_in_sync or self.failed or self.lost)
@@ -145,7 +144,7 @@ class Outcome:
 
 
 def fill(servers: str, megabytes: int) -> None:
-    """Write that much, all of it acknowledged."""
+    """Write this many megabytes, and wait for the acknowledgements."""
     with Producer(bootstrap_servers=servers, linger_ms=5, batch_size=500_000) as producer:
         for number in range(megabytes):
             producer.send_many(TOPIC, [_VALUE] * 100, partition=number % PARTITIONS)
@@ -155,8 +154,8 @@ def fill(servers: str, megabytes: int) -> None:
 
 
 def restart(cluster: LocalCluster, node: NodePlan, *, keep_disk: bool = False) -> float:
-    """SIGTERM, an empty disk if it is a broker, start, wait until ready; seconds. Raises
-    TimeoutError."""
+    """Restart a node with SIGTERM, and return the seconds until it is ready. A broker's log
+    directory is deleted unless ``keep_disk`` is set. Raises TimeoutError."""
     began_s = time.monotonic()
     pid = cluster.pid(node.name)
     assert pid is not None
@@ -182,7 +181,7 @@ def restart(cluster: LocalCluster, node: NodePlan, *, keep_disk: bool = False) -
 
 
 def lost_records(servers: str, load: Load, starts: dict[TopicPartition, int]) -> int:
-    """How many acknowledged records are not where they were written, read from these offsets."""
+    """Read from the ``starts`` offsets, and return how many acknowledged records are missing."""
     missing = set(load.acknowledged)
     with Consumer(bootstrap_servers=servers) as consumer:
         ends = consumer.end_offsets(list(starts))
@@ -199,9 +198,9 @@ def lost_records(servers: str, load: Load, starts: dict[TopicPartition, int]) ->
 
 
 def roll(folder: Path, megabytes: int, per_second: int) -> Outcome:
-    """Start a cluster, fill it, restart all of it."""
+    """Start a cluster, fill it, and restart each of its nodes."""
     outcome = Outcome()
-    # As in a real cluster: the next one waits for as long as this one copies.
+    # As in a real cluster, the next restart waits for as long as this broker needs to catch up.
     config = {"ready.timeout.ms": int(_READY_S * 1000)}
     with LocalCluster.create(folder, config=config) as cluster:
         cluster.start()

@@ -1,11 +1,12 @@
-"""``make storm``: a group whose members come and go all the time, and lose their coordinators.
+"""``make storm``: tests a group whose members constantly join and leave while coordinators fail.
 
-MEMBERS read PARTITIONS, first in peace, then for SECONDS with a member that joins or leaves each
-second and a coordinator killed every ten. Nobody may own what another one has, and no record may be
-skipped. ``pause`` is the longest time that a partition which stayed with its member was silent, in
-peace and in the storm. Then, for each of SIZES, how long it takes after a member joined or left
-until all have their parts again.
-"""
+MEMBERS members read PARTITIONS partitions, first undisturbed. Then, for SECONDS, a member joins or
+leaves every second and a coordinator is killed every ten seconds. No partition may have two owners,
+and no record may be skipped. The ``pause`` figures are the longest time that a partition delivered
+no records while it stayed with one member, before and during the storm.
+
+Finally, for each group size in SIZES, it measures how long a rebalance takes after a member joins
+or leaves."""
 
 import asyncio
 import os
@@ -44,7 +45,7 @@ class Storm:
         self._random = random.Random(integer("SEED", 1))
 
     async def _write(self) -> None:
-        """A record for each partition, some times a second."""
+        """Write a record to each partition several times per second."""
         async with AsyncProducer(
             bootstrap_servers=self._cluster.bootstrap_servers, linger_ms=5
         ) as producer:
@@ -55,7 +56,7 @@ class Storm:
                 await asyncio.sleep(1 / _RECORDS_PER_S)
 
     async def run(self, size: int, seconds: int) -> dict[str, Any]:
-        """The storm, and what it did."""
+        """Run the storm and return its results."""
         members = Members(self._cluster.bootstrap_servers, _TOPIC, "storm")
         writing = asyncio.create_task(self._write())
         for _ in range(size):
@@ -71,7 +72,7 @@ class Storm:
         await asyncio.gather(writing, return_exceptions=True)
         await members.until_settled(self._partitions)
         async with asyncio.timeout(60):
-            while self._missing(members):  # noqa: ASYNC110 - of a cluster
+            while self._missing(members):  # noqa: ASYNC110 - polls a cluster
                 await asyncio.sleep(0.1)
         await members.close()
         parts = members.partitions.values()
@@ -112,7 +113,7 @@ class Storm:
         return kills
 
     async def rebalance(self, size: int) -> dict[str, int]:
-        """How long changes of a group of this size take, with two partitions for each member."""
+        """Measure the rebalance times of a group of this size, with two partitions per member."""
         topic, partitions = f"of-{size}", 2 * size
         with Admin(bootstrap_servers=self._cluster.bootstrap_servers) as admin:
             admin.create_topics([NewTopic(topic, partitions)])

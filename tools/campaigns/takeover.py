@@ -1,11 +1,10 @@
-"""``make takeover``: how long groups cannot commit when their coordinator dies, by the number of
-commits that they have made.
+"""``make takeover``: measures how coordinator failover time depends on the number of stored
+commits.
 
-COMMITS (a list, ascending) are stored one level after another, in 64 groups of 100 partitions each.
-At each level a coordinator is killed three times. The gap is the longest time between two commits
-of a member; "served" is when the last of the groups answers elsewhere. SETTLE seconds pass before
-the first kill, so that compaction has had its turn.
-"""
+COMMITS is an ascending list of levels. The campaign stores commits up to each level in turn, in 64
+groups of 100 partitions each, and then kills a coordinator three times. The gap is the longest time
+between two commits of a member. "served" is the time until another coordinator serves all of the
+groups. The first kill waits SETTLE seconds, to let compaction run."""
 
 import asyncio
 import os
@@ -31,7 +30,7 @@ _AT_ONCE = 8
 
 
 class Takeover(Failover):
-    """A cluster whose groups commit much."""
+    """A cluster whose groups store many commits."""
 
     async def run_levels(self, levels: list[int], settle_s: int) -> dict[str, Any]:
         """The figures of each level."""
@@ -58,7 +57,7 @@ class Takeover(Failover):
         return results
 
     async def _commit(self, count: int) -> None:
-        """Store so many commits, a hundred with each call."""
+        """Store ``count`` commits, a hundred per call."""
         channel = grpc.aio.insecure_channel(self.cluster.bootstrap_servers.split(",")[0])
         stub = pb_grpc.GroupCoordinatorServiceStub(channel)
         offsets = [pb.OffsetCommit(topic=_TOPIC, partition=n) for n in range(_PARTITIONS)]

@@ -1,4 +1,5 @@
-"""Checks the alert rules: fresh for the operator, valid, and with a unit test each."""
+"""Checks that the alert rules are valid, that each has a unit test, and that the Prometheus
+Operator's version of them is up to date."""
 
 import os
 import shutil

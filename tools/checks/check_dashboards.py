@@ -1,4 +1,5 @@
-"""Checks the Grafana dashboards: fresh, every query parses and names metrics that exist."""
+"""Checks that the Grafana dashboards are up to date, and that every query parses and uses metrics
+that exist."""
 
 import json
 import re
@@ -30,10 +31,10 @@ def queries(board: dict[str, Any]) -> Iterator[tuple[str, str]]:
 
 
 def known_metrics() -> tuple[set[str], set[str]]:
-    """Whole names, and beginnings that code completes with another literal.
+    """Return the string literals in the server's source that could be metric names or prefixes.
 
-    A test against real processes holds the names that really are served; this finds drift early.
-    """
+    A test against real processes checks the names that are really served. This heuristic finds
+    drift earlier."""
     literals: set[str] = set()
     prefixes: set[str] = set()
     for path in (ROOT / "services" / "millstream_server").rglob("*.py"):

@@ -1,4 +1,4 @@
-"""The committed messages of Kafka's protocol match the output of their generator."""
+"""Checks that the committed Kafka message modules match the output of their generator."""
 
 import sys
 import tempfile

@@ -26,14 +26,14 @@ GRPC_PROBES = {
     "readinessProbe": {"port": 9092, "service": "ready"},
     "livenessProbe": {"port": 9092},
 }
-# Kubelets have no certificate.
+# With TLS, probes use the admin port, because kubelets have no client certificate.
 ADMIN_PROBES = {
     "startupProbe": {"port": "admin", "path": "/startupz"},
     "readinessProbe": {"port": "admin", "path": "/readyz"},
     "livenessProbe": {"port": "admin", "path": "/healthz"},
 }
 KUBERNETES_VERSIONS = ("1.30", "1.33", "1.37")
-# Beyond shutdown.timeout.ms, for the hook before the stop and the end of the process.
+# The time needed beyond shutdown.timeout.ms, for the preStop hook and for the process to exit.
 STOP_MARGIN_MS = 15_000
 # With Parallel, a rolling update stops a pod while another is not ready. Only metadata nodes need
 # it, because none of them is ready without a majority.
@@ -54,7 +54,8 @@ def documents(text: str) -> list[dict[str, Any]]:
 
 
 def rendered(folder: Path) -> list[dict[str, Any]] | None:
-    """A folder as kustomize renders it; None where no kustomize is installed."""
+    """Return a folder's objects as kustomize renders them, or None if kustomize is not
+    installed."""
     for command in (["kubectl", "kustomize"], ["kustomize", "build"]):
         if shutil.which(command[0]):
             done = subprocess.run(
@@ -83,7 +84,8 @@ def check_kubernetes() -> None:
 
 
 def check_kafka_port(objects: list[dict[str, Any]]) -> None:
-    """A patch whose target matches nothing is no error to kustomize."""
+    """Check that the Kafka overlay was applied, since kustomize ignores a patch that matches
+    nothing."""
     found = {(one["kind"], one["metadata"]["name"]) for one in objects if "'kafka'" in str(one)}
     wanted = {("Service", "millstream"), ("NetworkPolicy", "millstream")} | {
         (kind, f"millstream-{role}")
@@ -112,8 +114,8 @@ def check_objects(objects: list[dict[str, Any]], probes: dict[str, Any]) -> None
 
 
 def check_pods(objects: list[dict[str, Any]]) -> None:
-    """Every container must get a valid configuration, find the files that it names, see the keys
-    of its own role alone, and have the time to stop in order."""
+    """Check that every container has a valid configuration, has the files that it refers to, sees
+    only its own role's private keys, and has enough time to shut down gracefully."""
     manifests = read_manifests(objects)
     links = service_links([("millstream", "10.96.0.10", [("grpc", 9092)])])
     for workload in manifests.sets:

@@ -1,4 +1,4 @@
-"""Checks that the reference pages say what the descriptions in the code say."""
+"""Checks that the generated reference pages match the descriptions in the code."""
 
 import sys
 

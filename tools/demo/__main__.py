@@ -14,7 +14,7 @@ EXIT_OK, EXIT_FAILED, EXIT_USAGE, EXIT_INTERRUPTED = 0, 1, 2, 130
 
 
 def main() -> int:
-    """Run the demo as the environment says; return the exit code."""
+    """Run the demo with the settings from the environment, and return the exit code."""
     try:
         settings = read_settings(os.environ)
     except SettingsError as error:
@@ -28,7 +28,7 @@ def main() -> int:
         except KeyboardInterrupt:
             demo.abort()
             return EXIT_INTERRUPTED
-        except Exception as error:  # noqa: BLE001 - whatever failed, everything must be ended
+        except Exception as error:  # noqa: BLE001 - clean up after any failure
             display.close()
             print(f"demo: {type(error).__name__}: {error}", file=sys.stderr)
             demo.close()

@@ -1,13 +1,13 @@
-"""Compares what was read back with what was sent and acknowledged. Pure.
+"""Compares the records read with the records sent and acknowledged. This module does no I/O.
 
-A record's key decides its partition, and ids ascend in the order of sending; so within a partition
-the ids that are read must ascend, and each must stand at the offset of its acknowledgement.
+A record's key determines its partition, and ids increase in the order of sending. Within a
+partition, the ids read must therefore increase, and each must be at its acknowledged offset.
 
-    lost           an acknowledged record that no member got as it was sent
-    duplicated     one sent record at a second offset, or a record that was never sent
-    redelivered    one offset delivered once more (allowed after the kill of a coordinator)
-    out_of_order   a record after a later one of its partition, or not at its acknowledged offset
-    committed_lag  records between the committed offset and the end of the log
+      lost           an acknowledged record that no member received unaltered
+      duplicated     a record stored at a second offset, or a record that was never sent
+      redelivered    an offset delivered twice (allowed after a coordinator was killed)
+      out_of_order   a record that follows a later one, or is not at its acknowledged offset
+      committed_lag  records between the committed offset and the end of the log
 """
 
 from array import array
@@ -25,7 +25,7 @@ class PartitionTally:
 
     partition: int
     acknowledged: int = 0
-    # Records read, repeated deliveries of one offset not counted.
+    # The number of records read, not counting redeliveries.
     consumed: int = 0
     lost: int = 0
     duplicated: int = 0
@@ -42,11 +42,11 @@ class PartitionTally:
 
 @dataclass(frozen=True)
 class Comparison:
-    """Figures of each partition, and samples of what went wrong for people."""
+    """The figures of each partition, and readable examples of any problems."""
 
     partitions: tuple[PartitionTally, ...]
     samples: tuple[str, ...]
-    # Deliveries once more that a kill excuses; not among those of the partitions.
+    # Redeliveries that a coordinator's kill allows. The partitions' figures exclude them.
     redeliveries_excused: int
 
     def total(self, name: str) -> int:
@@ -68,8 +68,10 @@ def compare(
     *,
     excuse_redelivery: bool = False,
 ) -> Comparison:
-    """Compare. ``deliveries`` are in the order of reading within each partition; ``committed`` and
-    ``ends`` are offsets by partition; a partition without a committed offset counts from 0."""
+    """Compare the deliveries with the records sent.
+
+    ``deliveries`` must be in reading order within each partition. ``committed`` and ``ends`` map
+    partitions to offsets. A partition without a committed offset counts from 0."""
     reading = _Reading(sent)
     for delivery in deliveries:
         reading.take(delivery)
@@ -95,11 +97,11 @@ def compare(
 
 
 class _Reading:
-    """Follows the deliveries."""
+    """Checks the deliveries one by one."""
 
     def __init__(self, sent: SentRecords) -> None:
         self._sent = sent
-        # Where each record was read first.
+        # The partition and offset at which each record was first read.
         self._partitions = array("q", [UNKNOWN]) * len(sent)
         self._offsets = array("q", [UNKNOWN]) * len(sent)
         self._highest: dict[int, int] = {}
@@ -128,7 +130,7 @@ class _Reading:
         if fingerprint != self._sent.fingerprints[record_id]:
             tally.consumed += 1
             self.report(f"altered: {what} differs from the record sent")
-            return  # and so it stays unread: lost
+            return  # The record stays unread, so it counts as lost.
         if self.was_read(record_id):
             if (self._partitions[record_id], self._offsets[record_id]) == (partition, offset):
                 tally.redelivered += 1

@@ -1,9 +1,8 @@
-"""The file to which a member of the group writes what it was given, row by row.
+"""The file in which a group member logs each record that it receives, one row per record.
 
-A row is five 64-bit numbers: partition, offset, record id, fingerprint, and the time of the poll
-(monotonic, nanoseconds; one clock for all processes of a machine). A member writes the rows of a
-poll before it commits them, so a row is missing only if its record was not committed either.
-"""
+A row is five 64-bit numbers: partition, offset, record id, fingerprint, and the time of the poll in
+nanoseconds on the monotonic clock, which all processes on a machine share. A member writes the rows
+of a poll before it commits their offsets, so every committed record has a row."""
 
 from array import array
 from collections.abc import Iterable, Sequence
@@ -46,7 +45,7 @@ class DeliveryFile:
         return len(self._numbers) // ROW_NUMBERS
 
     def read_new(self) -> Sequence[int]:
-        """Record ids of the rows that came since the last call; a row half written waits."""
+        """Return the record ids of the complete rows that were added since the last call."""
         before = len(self)
         try:
             with open(self._path, "rb") as file:
@@ -63,13 +62,13 @@ class DeliveryFile:
         return map(Row._make, zip(*columns, strict=True))
 
     def partitions(self) -> set[int]:
-        """The partitions from which the member was given records."""
+        """Return the partitions from which the member received records."""
         return set(self._numbers[0::ROW_NUMBERS])
 
 
 def merge(files: Iterable[DeliveryFile]) -> Deliveries:
-    """All deliveries in the order of the polls, so each partition's in the order of its reading
-    also where it moved from one member to the other."""
+    """Merge all deliveries by the time of their polls. This keeps each partition in reading order,
+    even if it moved from one member to the other."""
     rows = [row for file in files for row in file.rows()]
     rows.sort(key=lambda row: row.polled_ns)
     out = Deliveries()

@@ -1,4 +1,5 @@
-"""Shows the demo at work: bars on a terminal, plain lines elsewhere; a table at the end."""
+"""Shows the demo's progress, as bars on a terminal and as plain lines elsewhere, and its final
+table."""
 
 import sys
 import time
@@ -36,14 +37,14 @@ class Display:
         self.close()
 
     def say(self, text: str) -> None:
-        """Tell an event."""
+        """Print a message."""
         if self._bars is not None:
             self._bars.console.print(text, markup=False, highlight=False)
         else:
             print(text, file=sys.stderr, flush=True)
 
     def show(self, acknowledged: int, consumed: int) -> None:
-        """Show how far it has come."""
+        """Show the current progress."""
         if sys.stderr.isatty():
             self._draw(acknowledged, consumed)
         elif time.monotonic() - self._told_at >= _PLAIN_PERIOD_S:
@@ -55,7 +56,7 @@ class Display:
             )
 
     def close(self) -> None:
-        """Take the bars away."""
+        """Remove the progress bars."""
         if self._bars is not None:
             self._bars.stop()
             self._bars = None
@@ -83,7 +84,7 @@ class Display:
 def table_lines(
     comparison: Comparison, leaders: Mapping[int, str], members: Mapping[int, Sequence[str]]
 ) -> list[str]:
-    """The figures of each partition as aligned lines. Pure."""
+    """Format the figures of each partition as aligned lines."""
     rows = [
         (
             tally.partition,

@@ -1,4 +1,4 @@
-"""The two members of the group as processes, and what they were given."""
+"""Runs the two group members as processes, and tracks the records that they receive."""
 
 import sys
 import time
@@ -12,7 +12,7 @@ from tools.demo.ledger import Deliveries
 _REPOSITORY = Path(__file__).resolve().parents[2]
 _POLL_S = 0.05
 _STOP_TIMEOUT_S = 45.0
-# In the directory of the repository, for the program is part of the tests.
+# Add the repository to ``sys.path``, because ``tools`` is not an installed package.
 _RUN = (
     "import sys; sys.path.insert(0, sys.argv.pop(1)); "
     "from tools.demo.member import main; main(sys.argv[1:])"
@@ -20,7 +20,7 @@ _RUN = (
 
 
 class MemberFailedError(RuntimeError):
-    """A member ended by itself, or got no partition in time; shows the end of its log."""
+    """A member exited unexpectedly, or was not assigned a partition in time."""
 
 
 class GroupMembers:
@@ -47,8 +47,8 @@ class GroupMembers:
         self.distinct = 0
 
     def start(self) -> None:
-        """Start the members. From the thread that lives as long as the program: they die with
-        it."""
+        """Start the members. Call this from a thread that lives as long as the program, because the
+        members are killed when that thread exits."""
         for process in self._processes.values():
             process.start()
 
@@ -65,14 +65,14 @@ class GroupMembers:
             time.sleep(_POLL_S)
 
     def check(self) -> None:
-        """Raise MemberFailedError if a member ended."""
+        """Raise MemberFailedError if a member has exited."""
         for name, process in self._processes.items():
             if not process.is_running:
                 tail = "\n  ".join(process.log_tail(8))
                 raise MemberFailedError(f"{name} exited with code {process.exit_code}:\n  {tail}")
 
     def count_new(self) -> int:
-        """Look at what the members were given; the number of different records so far."""
+        """Read the members' new deliveries, and return the number of distinct records so far."""
         for file in self._files.values():
             for record_id in file.read_new():
                 if record_id >= len(self._seen):
@@ -83,7 +83,7 @@ class GroupMembers:
         return self.distinct
 
     def stop(self) -> list[str]:
-        """Let the members commit and leave; what went wrong, if anything."""
+        """Make the members commit and leave the group, and return any problems."""
         problems = []
         for process in self._processes.values():
             process.terminate()
@@ -98,12 +98,12 @@ class GroupMembers:
         return problems
 
     def kill(self) -> None:
-        """End the members at once."""
+        """Kill the members."""
         for process in self._processes.values():
             process.kill()
 
     def deliveries(self) -> Deliveries:
-        """Everything the members were given, in order."""
+        """Return all deliveries to the members, in order."""
         return merge(self._files.values())
 
     def readers(self) -> dict[int, list[str]]:

@@ -1,8 +1,7 @@
-"""Kills nodes of the running cluster, one role after another, and starts them again.
+"""Kills and restarts nodes of the running cluster, one role after another.
 
-The records are divided into equal shares, one more than there are kills. At the end of each share a
-node is killed while records go on flowing; the next share does not end before that node is back.
-"""
+The kills divide the records into equal shares. After each share except the last, a node is killed
+while records keep flowing. The next kill waits until that node is ready again."""
 
 import threading
 import time
@@ -22,12 +21,13 @@ _RPC_TIMEOUT_S = 10.0
 
 
 def kill_points(total: int, kills: int) -> list[int]:
-    """After how many records each kill happens. Pure."""
+    """Return the number of records after which each kill happens."""
     return [total * (number + 1) // (kills + 1) for number in range(kills)]
 
 
 class Killing:
-    """Kills in a thread of its own; ``gate`` holds the producer where it would outrun it."""
+    """Kills nodes on a separate thread. ``gate`` blocks the producer if it reaches the next kill
+    before the last killed node is ready again."""
 
     def __init__(
         self,
@@ -73,7 +73,7 @@ class Killing:
             self._cluster.restart(name)
             self._cluster.wait_ready(_READY_TIMEOUT_S)
             self._say(f"{name} is back")
-        except Exception as error:  # noqa: BLE001 - in a thread: the main one reports it
+        except Exception as error:  # noqa: BLE001 - the main thread reports it
             self.failures.append(f"killing a {role} failed: {type(error).__name__}: {error}")
 
     def _victim(self, role: str) -> str:
@@ -84,7 +84,7 @@ class Killing:
             with Admin.from_config({"bootstrap.servers": bootstrap}) as admin:
                 (topic,) = admin.wait_for_topics([self._topic])
             leader = topic.partitions[0].leader_id
-            assert leader is not None  # it was waited for
+            assert leader is not None  # wait_for_topics has waited for a leader.
             return self._cluster.node_by_id(leader).name
         return self._cluster.node_by_id(self._coordinator_id()).name
 

@@ -1,4 +1,5 @@
-"""What was sent, and what was read: columns of numbers, so that millions of records fit. Pure."""
+"""The records sent and the records read, stored as columns of numbers so that millions fit in
+memory."""
 
 from array import array
 from collections.abc import Iterator
@@ -40,7 +41,7 @@ class SentRecords:
         return len(self.fingerprints) - 1
 
     def acknowledge(self, record_id: int, partition: int, offset: int | None) -> None:
-        """Note an acknowledgement; an offset of None is not known any more."""
+        """Note an acknowledgement. ``offset`` is None if the broker no longer knows it."""
         self.partitions[record_id] = partition
         self.offsets[record_id] = UNKNOWN if offset is None else offset
         self._acknowledged[record_id] = 1

@@ -1,4 +1,4 @@
-"""Real log lines as keyed records, repeated until there are enough. Pure."""
+"""Turns real log lines into keyed records, and repeats them until there are enough."""
 
 import json
 import zlib
@@ -17,7 +17,7 @@ class LogLine:
     # Counted from 1, in its file.
     number: int
     text: bytes
-    # What the line is about; see ``key_of``.
+    # The subject of the line (see ``key_of``).
     key: bytes
 
 
@@ -31,8 +31,8 @@ def split_log(source: str, content: bytes) -> list[LogLine]:
 
 
 def key_of(source: str, text: bytes) -> bytes:
-    """What the line is about, so that the order of what belongs together is kept: the event of a
-    structured line, the last word but one of any other (in dpkg.log that is the package)."""
+    """Return a key that keeps related lines in order: the event of a JSON line, or the second to
+    last word of any other line (in dpkg.log, the package)."""
     subject = b""
     if text.startswith(b"{"):
         try:
@@ -46,12 +46,12 @@ def key_of(source: str, text: bytes) -> bytes:
 
 
 def repeat(lines: Sequence[LogLine], total: int) -> Iterator[LogLine]:
-    """The lines over and over, ``total`` of them. Raises ValueError if there is none."""
+    """Cycle through the lines to yield ``total`` of them. Raises ValueError if there are none."""
     if not lines:
         raise ValueError("there are no log lines to ship")
     return islice((line for _ in count() for line in lines), total)
 
 
 def fingerprint(key: bytes | None, value: bytes | None, line_header: bytes) -> int:
-    """CRC-32 over what makes a record the one that was sent."""
+    """Return a CRC-32 of the fields that identify a record's content."""
     return zlib.crc32(line_header, zlib.crc32(value or b"", zlib.crc32(key or b"")))

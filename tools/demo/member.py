@@ -1,9 +1,9 @@
-"""One member of the group, as a process of its own: reads in order, writes down, commits.
+"""A group member process, which consumes records, logs them to a file, and commits.
 
-    python -m tools.demo.member BOOTSTRAP TOPIC GROUP ROWS_FILE STATUS_FILE
+      python -m tools.demo.member BOOTSTRAP TOPIC GROUP ROWS_FILE STATUS_FILE
 
-SIGTERM makes it commit, leave the group and end. The status file tells how many partitions it owns.
-"""
+SIGTERM makes it commit, leave the group and exit. The status file contains the number of partitions
+that it owns."""
 
 import os
 import signal
@@ -27,7 +27,7 @@ _RETRY_PAUSE_S = 0.2
 
 
 def row_of(record: Any, polled_ns: int) -> Row:
-    """What is written down of a record."""
+    """Return the row that is logged for a record."""
     headers = dict(record.headers)
     record_id = headers.get(HEADER_ID) or b""
     return Row(
@@ -66,7 +66,7 @@ class Member:
             records = self._consumer.consume(_RECORDS_PER_POLL, _POLL_S)
             if records:
                 polled_ns = time.monotonic_ns()
-                # Written before the commit: what is committed was surely written down.
+                # Write the rows before committing, so that every committed record has a row.
                 self._rows.write(encode_rows(row_of(record, polled_ns) for record in records))
                 self._rows.flush()
                 self._uncommitted = True
@@ -77,7 +77,8 @@ class Member:
             time.sleep(_RETRY_PAUSE_S)
 
     def _commit(self) -> bool:
-        """Commit what was read; False if the coordinator is away, a later commit holds it all."""
+        """Commit the positions. Return False if this fails, in which case a later commit covers
+        them."""
         self._committed_at = time.monotonic()
         if not self._uncommitted:
             return True

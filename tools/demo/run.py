@@ -1,4 +1,4 @@
-"""The demo from start to end; see the package."""
+"""Runs the demo: starts a cluster, sends log lines, kills nodes, and checks the records read."""
 
 import shutil
 import tempfile
@@ -27,17 +27,17 @@ DPKG_LOG = Path("/var/log/dpkg.log")
 _START_TIMEOUT_S = 90.0
 _SHARE_TIMEOUT_S = 60.0
 _LOOK_PERIOD_S = 0.1
-# Without any record acknowledged or consumed for so long, something hangs.
+# The demo stops if no record is acknowledged or consumed for this long.
 _STALL_S = 120.0
 
 
 class DemoError(RuntimeError):
-    """The demo cannot go on; the message is for people."""
+    """The demo cannot continue. The message is shown to the user."""
 
 
 @dataclass(frozen=True)
 class Outcome:
-    """What the demo found."""
+    """The results of the demo."""
 
     comparison: Comparison
     produced: int
@@ -50,11 +50,11 @@ class Outcome:
 
     @property
     def is_good(self) -> bool:
-        """True if every zero is a zero and everything was acknowledged."""
+        """Whether every record was acknowledged and no problem was found."""
         return self.comparison.is_clean and self.acknowledged == self.produced and not self.problems
 
     def document(self) -> dict[str, int | float]:
-        """The last line of the demo."""
+        """Return the figures for the demo's result line."""
         total = self.comparison.total
         consumed = total("consumed")
         return {
@@ -73,7 +73,8 @@ class Outcome:
 
 
 class Demo:
-    """One run. Everything it starts it ends, unless it is to be kept."""
+    """One run of the demo. It stops everything that it starts, except the cluster if KEEP is
+    set."""
 
     def __init__(self, settings: Settings, display: Display) -> None:
         self._settings = settings
@@ -86,7 +87,8 @@ class Demo:
         self._stopped = threading.Event()
 
     def run(self) -> Outcome:
-        """Do it. Raises DemoError, ClusterStartError, MemberFailedError and MillstreamError."""
+        """Run the demo. Raises DemoError, ClusterStartError, MemberFailedError or
+        MillstreamError."""
         say = self._display.say
         counts = len(self.cluster.plan.nodes)
         say(f"starting {counts} processes in {self.folder}")
@@ -147,7 +149,7 @@ class Demo:
         shutil.rmtree(self.folder, ignore_errors=True)
 
     def abort(self) -> None:
-        """End everything at once; what ``close`` does gracefully."""
+        """Kill all processes and remove the folder. ``close`` is the graceful version."""
         self._stopped.set()
         self.cluster.kill_all()
         self._members.kill()
@@ -187,7 +189,8 @@ class Demo:
         return lines
 
     def _ship(self, shipping: Shipping, lines: list[LogLine]) -> None:
-        """Ship in a thread; watch until everything acknowledged was consumed."""
+        """Send the lines from a thread, and wait until every acknowledged record has been
+        consumed."""
         error: list[BaseException] = []
 
         def work() -> None:
@@ -217,7 +220,7 @@ class Demo:
             time.sleep(_LOOK_PERIOD_S)
 
     def _offsets(self) -> tuple[dict[int, int], dict[int, int]]:
-        """Committed offsets of the group, and ends of the logs, by partition."""
+        """Return the group's committed offsets and the end offsets, by partition."""
         partitions = [TopicPartition(TOPIC, number) for number in range(PARTITIONS)]
         config = {"bootstrap.servers": self.cluster.bootstrap_servers}
         with Admin.from_config(config) as admin:

@@ -1,4 +1,4 @@
-"""What the environment asks of the demo. Pure."""
+"""Parses the demo's settings from environment variables."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -10,28 +10,28 @@ TAMPERS = ("drop", "duplicate", "swap")
 
 
 class SettingsError(ValueError):
-    """A variable has a value that means nothing; the message is one plain sentence."""
+    """A variable has an invalid value. The message is shown to the user."""
 
 
 @dataclass(frozen=True)
 class Settings:
-    """See ``make help`` and the README."""
+    """The demo's settings. ``make help`` describes the variables."""
 
     # How many records to ship (RECORDS).
     records: int = DEFAULT_RECORDS
-    # Log files to ship (LOGS); empty: the cluster's own logs and the machine's dpkg.log.
+    # The log files to send (LOGS). By default, the cluster's own logs and the machine's dpkg.log.
     logs: tuple[str, ...] = ()
     # Leave the cluster running at the end (KEEP).
     keep: bool = False
-    # Roles of which a node is killed while the demo works (KILL), of brokers the one that leads
-    # partition 0.
+    # The roles of the nodes to kill during the demo (KILL). For "broker", the leader of partition 0
+    # is killed.
     kill: tuple[str, ...] = ("broker",)
-    # How to spoil seven of the records read (DEMO_TAMPER); empty: not at all.
+    # How to falsify seven of the records read (DEMO_TAMPER), or empty to leave them alone.
     tamper: str = ""
 
     @property
     def excuse_redelivery(self) -> bool:
-        """True if an offset may be delivered again: a coordinator was killed."""
+        """Whether redeliveries are allowed, because a coordinator is killed."""
         return "coordinator" in self.kill
 
 

@@ -16,21 +16,21 @@ from tools.demo.log_lines import (
     fingerprint,
 )
 
-# Receipts kept; beyond it the oldest is waited for.
+# With more pending receipts than this, the sender waits for the oldest.
 _PENDING_MAX = 50_000
 
 
 class Shipping:
-    """Sends records one after another; ``sent`` tells what became of them."""
+    """Sends records in order, and tracks their acknowledgements in ``sent``."""
 
     def __init__(
         self, bootstrap: str, topic: str, gate: Callable[[int], None], stopped: threading.Event
     ) -> None:
-        """``gate`` is called with the number of records sent before each; it may wait."""
+        """``gate`` is called before each record with the number sent so far, and may block."""
         self.sent = SentRecords()
         self.acknowledged = 0
         self.failures: list[str] = []
-        # Longest time without an acknowledgement while one was waited for, seconds.
+        # The longest time without an acknowledgement while a record was in flight, in seconds.
         self.ack_gap_s_max = 0.0
         self._acknowledged_at_s = 0.0
         self._topic = topic
@@ -44,8 +44,8 @@ class Shipping:
         }
 
     def run(self, lines: Iterable[LogLine]) -> None:
-        """Send all lines, each with its source line number in a header, and wait for all answers;
-        end early when ``stopped`` is set."""
+        """Send all lines, each with its line number in a header, and wait for all results. Return
+        early if ``stopped`` is set."""
         pending: deque[tuple[int, float, Any]] = deque()
         with Producer.from_config(dict(self._config)) as producer:
             for line in lines:

@@ -1,4 +1,4 @@
-"""Spoils exactly seven of the records read, so that the comparison can be seen to notice. Pure."""
+"""Falsifies exactly seven of the records read, to show that the comparison detects it."""
 
 from collections.abc import Callable, Mapping
 
@@ -8,12 +8,12 @@ SPOILED = 7
 
 
 class TooFewRecordsError(ValueError):
-    """There are not enough records to spoil seven."""
+    """There are too few records to falsify seven."""
 
 
 def tamper(mode: str, deliveries: Deliveries) -> Deliveries:
-    """``drop``: seven records are gone. ``duplicate``: seven stand at a second offset. ``swap``:
-    seven records of one partition have changed places. Raises ValueError for another mode,
+    """Falsify seven records: ``drop`` removes them, ``duplicate`` adds them at a second offset, and
+    ``swap`` reorders them within one partition. Raises ValueError for any other mode, and
     TooFewRecordsError."""
     if mode not in _SPOILERS:
         raise ValueError(f"DEMO_TAMPER={mode} is unknown: use one of {', '.join(_SPOILERS)}")
@@ -40,7 +40,7 @@ def _drop(deliveries: Deliveries) -> Deliveries:
     dropped = {deliveries[index].record_id for index in _spread(deliveries)}
     out = Deliveries()
     for delivery in deliveries:
-        # All deliveries of the record, or a second one after a kill would hide the loss.
+        # Drop every delivery of the record. Otherwise a redelivery would hide the loss.
         if delivery.record_id not in dropped:
             out.add(delivery)
     return out
@@ -74,7 +74,7 @@ def _swap(deliveries: Deliveries) -> Deliveries:
         raise TooFewRecordsError(f"no partition has {SPOILED} records")
     middle = len(longest) // 2 - SPOILED // 2
     chosen = longest[middle : middle + SPOILED]
-    # Each takes the record of the one before it, the first that of the last.
+    # Rotate the records: each position gets the previous record, and the first gets the last.
     moved: dict[int, Delivery] = {
         index: deliveries[source] for index, source in zip(chosen, rotated(chosen), strict=True)
     }
@@ -89,7 +89,7 @@ def _swap(deliveries: Deliveries) -> Deliveries:
 
 
 def rotated(items: list[int]) -> list[int]:
-    """The items moved on by one place."""
+    """Return the items rotated right by one position."""
     return [items[-1], *items[:-1]]
 
 

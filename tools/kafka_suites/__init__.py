@@ -1,1 +1,1 @@
-"""The integration tests that Kafka's clients have written for themselves."""
+"""Runs the Kafka clients' own integration tests against Millstream."""

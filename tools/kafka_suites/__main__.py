@@ -1,13 +1,16 @@
-"""``make kafka-suites``: the integration tests of Kafka's clients, on Millstream.
+"""``make kafka-suites``: runs the Kafka clients' own integration tests against Millstream.
 
-Those of kafka-python come from its source package, and those of franz-go from its Go module. The
-packages of the other two have no tests: AIOKAFKA and CONFLUENT_KAFKA name git clones to read them
-from, and without one that suite is left out. The clients themselves are always the released
-packages. ONLY chooses suites, PROGRAMS is a folder that keeps what was fetched, PYTEST_ADDOPTS
-reaches pytest, and KGO_TEST_RECORDS is the number of records in franz-go's tests.
+kafka-python's tests come from its source package, and franz-go's from its Go module. The packages
+of aiokafka and confluent-kafka contain no tests, so those suites are skipped unless AIOKAFKA and
+CONFLUENT_KAFKA name git clones. The clients themselves are always the released packages. Each suite
+gets a fresh node with all roles, since the tests expect a single broker.
 
-Each suite gets a fresh node with all roles, since they were written for a single broker.
-"""
+Other variables:
+
+- ONLY: the suites to run.
+- PROGRAMS: a folder in which to keep the downloads for the next run.
+- PYTEST_ADDOPTS: options for pytest.
+- KGO_TEST_RECORDS: the number of records in franz-go's tests."""
 
 import os
 import signal
@@ -24,7 +27,7 @@ SUITES = {**python_clients.SUITES, "franz-go": FranzGo()}
 
 
 def main() -> int:
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # so that the node is ended
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # Exit normally, to stop the node.
     only = os.environ.get("ONLY")
     chosen = only.split(",") if only else list(SUITES)
     if unknown := set(chosen) - set(SUITES):

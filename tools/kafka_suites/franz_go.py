@@ -33,7 +33,8 @@ class FranzGo:
         return "" if shutil.which("go") or os.environ.get("CI") else "Go is not installed"
 
     def run(self, programs, folder):
-        """How many tests had which outcome, and an exit code. Raises NotInstalledError."""
+        """Run the tests, and return the count of each outcome and an exit code. Raises
+        NotInstalledError."""
         source = _download(self.version)
         tests = broker_tests(path.read_text() for path in (source / _PACKAGE).glob("*_test.go"))
         listed = _listed()
@@ -89,8 +90,8 @@ def broker_tests(sources):
 
 
 def read_events(lines):
-    """The result and the output lines of each test, from the output of ``go test -json``. A
-    subtest's output belongs to its test, and that of no test to the empty name."""
+    """Parse ``go test -json`` output into each test's result and output lines. A subtest's output
+    is stored under its parent test, and output outside any test under the empty name."""
     results, output = {}, defaultdict(list)
     for event in map(json.loads, lines):
         name = event.get("Test", "")
@@ -102,7 +103,8 @@ def read_events(lines):
 
 
 def outcome(result, output, entry):
-    """``result`` is None if the test did not finish. ``entry`` lists it in left_out.toml."""
+    """Classify a test's result, which is None if the test did not finish. ``entry`` is its entry in
+    left_out.toml, if it has one."""
     if entry is not None:
         return (
             "failed_as_listed" if result == "fail" and entry["fails_with"] in output else "failed"

@@ -34,10 +34,10 @@ class Suite:
     version: str
     # For pytest.
     arguments: tuple[str, ...]
-    # What the tests expect of a topic that is created by its first use.
+    # The partition count that the tests expect of an automatically created topic.
     partitions: int
     extras: str = ""
-    # Names a git clone, if the source package has no tests.
+    # The variable that names a git clone, for clients whose source package has no tests.
     clone_variable: str = ""
     environment: Mapping[str, str] = field(default_factory=dict)
 
@@ -51,7 +51,8 @@ class Suite:
         return ""
 
     def run(self, programs: Path, folder: Path) -> dict[str, int]:
-        """How many tests had which outcome, and pytest's exit code. Raises NotInstalledError."""
+        """Run the tests, and return the count of each outcome and pytest's exit code. Raises
+        NotInstalledError."""
         fetched = self._fetch(programs)
         report = folder / "report.xml"
         with single_node(folder, num_partitions=self.partitions) as node:
@@ -94,7 +95,7 @@ class Suite:
         return fetched
 
     def _archive(self, folder: str) -> list[str]:
-        """A file with the tests, and what else tar must know to unpack them alone."""
+        """Fetch an archive with the tests, and return the tar arguments that extract them."""
         if self.clone_variable:
             git = [program("git"), "-C", os.environ[self.clone_variable]]
             run([*git, "archive", f"--output={folder}/tests.tar", f"v{self.version}", "tests"])

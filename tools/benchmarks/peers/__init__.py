@@ -1,6 +1,5 @@
-"""``make bench-peers``: Millstream beside the systems that users would choose instead.
+"""``make bench-peers``: compares Millstream with the systems that users might choose instead.
 
-``systems`` lists what is compared. ``servers`` installs and runs the servers of each system,
-``clients`` has one module for each client library, and ``workload`` runs one measurement in a
-process of its own. ``__main__`` goes through all of it and prints the table.
-"""
+``systems`` lists the systems. ``servers`` installs and runs their servers, ``clients`` has one
+module per client library, and ``workload`` runs one measurement in its own process. ``__main__``
+runs all measurements and prints the table."""

@@ -1,14 +1,19 @@
-"""``make bench-peers``: Millstream and other systems, with the same records and promises.
+"""``make bench-peers``: compares Millstream with other systems, using the same records and
+guarantees.
 
-Variables: RECORDS (of 100 B; a fifth of it for 1 KiB), REPEAT (medians are printed, with the lowest
-and the highest run), SECONDS (of each latency run), READS (how often a turn reads its records; the
-median counts), ONLY (a choice of systems, such as ``millstream,kafka``), PROGRAMS (a folder that
-keeps the programs of the others for the next time).
-``ONLY=millstream-kafka,kafka`` runs the same clients with the same settings on both.
+Variables:
 
-The systems take turns, each alone on the machine and with fresh servers. Everything is installed
-into a temporary folder, which is removed in the end. A system that cannot be had is left out.
-"""
+- RECORDS: the number of 100 B records. Runs with 1 KiB records use a fifth as many.
+- REPEAT: the number of runs. The median, the minimum and the maximum are printed.
+- SECONDS: the duration of each latency run.
+- READS: how often each run reads its records. The median is used.
+- ONLY: the systems to compare, such as ``millstream,kafka``. ``millstream-kafka,kafka`` runs the
+  same clients with the same settings against both.
+- PROGRAMS: a folder in which to keep the other systems' programs for the next run.
+
+The systems take turns, each alone on the machine and with fresh servers. By default, everything is
+installed into a temporary folder that is removed at the end. A system that cannot be installed is
+skipped."""
 
 import os
 import signal
@@ -26,7 +31,7 @@ from tools.figures import integer, print_result, progress
 
 
 class Comparison:
-    """The systems that can be had, and their figures so far."""
+    """The systems that could be installed, and their results so far."""
 
     def __init__(self, programs: Path, records: int, seconds: int, reads: int) -> None:
         self._programs = programs
@@ -34,12 +39,12 @@ class Comparison:
         self._seconds = seconds
         self._reads = reads
         self.versions: dict[str, str] = {}
-        # Runs of each measure, by column of the table.
+        # For each column of the table, the results of each measurement.
         self.figures: dict[str, dict[str, list[float]]] = {}
         self.notes: list[str] = []
 
     def install(self, key: str) -> None:
-        """Get a system, or note why not."""
+        """Install a system, or record why it cannot be installed."""
         system = SYSTEMS[key]
         progress(f"installing {system.name}")
         folder = self._programs / key
@@ -91,7 +96,7 @@ class Comparison:
 
 
 def main() -> int:
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # so that all servers are ended
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # Exit normally, to stop all servers.
     records = integer("RECORDS", 200_000)
     repeat = integer("REPEAT", 3)
     seconds = integer("SECONDS", 5)

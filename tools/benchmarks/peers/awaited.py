@@ -1,4 +1,4 @@
-"""What aiokafka and our asyncio client do in the same way."""
+"""Workloads shared by aiokafka and Millstream's asyncio client."""
 
 import time
 from typing import Any
@@ -9,7 +9,7 @@ from tools.benchmarks.peers.paced import PacedRecords
 
 
 async def produce(producer: Any, topic: str, load: Load) -> Rate:
-    """Send all records, a call for each, until they are acknowledged."""
+    """Send all records, one per call, and wait for their acknowledgements."""
     await send_first(producer, topic)
     receipts = []
     begin = time.perf_counter()
@@ -24,7 +24,8 @@ async def produce(producer: Any, topic: str, load: Load) -> Rate:
 
 
 async def send_first(producer: Any, topic: str) -> None:
-    """The first records wait for connections and the producer's id, up to a second."""
+    """Warm up the producer. Its first records wait up to a second for connections and a producer
+    id."""
     for partition in range(PARTITIONS):
         await producer.send_and_wait(topic, b"", partition=partition)
 

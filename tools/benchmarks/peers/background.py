@@ -1,4 +1,4 @@
-"""Work of a blocking client beside the thread that sends."""
+"""Runs work for a blocking client in a background thread."""
 
 import threading
 from collections.abc import Callable, Iterator
@@ -9,8 +9,8 @@ _TIMEOUT_S = 30
 
 @contextmanager
 def in_background(work: Callable[[threading.Event, threading.Event], None]) -> Iterator[None]:
-    """Run ``work(ready, over)`` in a thread: it sets the first event when the other thread may
-    begin, and returns soon after the second one is set. Raises TimeoutError."""
+    """Run ``work(ready, over)`` in a thread. ``work`` must set ``ready`` when the caller may
+    continue, and return soon after ``over`` is set. Raises TimeoutError."""
     ready, over = threading.Event(), threading.Event()
     thread = threading.Thread(target=work, args=(ready, over), daemon=True)
     thread.start()

@@ -1,5 +1,5 @@
-"""Producers that call a function for each delivery: confluent-kafka's, and ours, which has the same
-methods."""
+"""Workloads for producers with delivery callbacks: confluent-kafka's and Millstream's, which have
+the same methods."""
 
 import time
 from typing import Any
@@ -10,7 +10,7 @@ from tools.benchmarks.peers.paced import PacedRecords, send_paced_blocking
 
 
 def produce(producer: Any, topic: str, load: Load) -> Rate:
-    """Send all records, a call for each, until they are acknowledged."""
+    """Send all records, one per call, and wait for their acknowledgements."""
     delivered = 0
 
     def on_delivery(error: object, _: object) -> None:
@@ -32,7 +32,7 @@ def produce(producer: Any, topic: str, load: Load) -> Rate:
 
 
 def produce_paced(producer: Any, topic: str, records: PacedRecords) -> None:
-    """Send each record when it is due, and again if it fails."""
+    """Send each record when it is due, and retry it if it fails."""
 
     def send(number: int) -> None:
         def on_delivery(error: object, _: object) -> None:

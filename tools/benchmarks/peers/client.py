@@ -1,4 +1,4 @@
-"""What a client library must do to take part."""
+"""The interface that the benchmark needs from each client library."""
 
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable
@@ -10,32 +10,33 @@ from tools.benchmarks.peers.paced import PacedRecords
 Value = TypeVar("Value")
 # Blocking libraries return a value, the others a coroutine.
 Outcome: TypeAlias = Value | Awaitable[Value]
-# Records, and the seconds that they took: from the first that was sent to the last acknowledgement,
-# or from subscribing to the last that was read.
+# The number of records and the elapsed seconds, measured from the first send to the last
+# acknowledgement, or from subscribing to the last record read.
 Rate = tuple[int, float]
 LINGER_MS = 5
 
 
 class Client(ABC):
-    """``connection`` is what the servers of the system have told."""
+    """A client library. ``connection`` holds the connection settings that the servers provide."""
 
     def __init__(self, connection: dict[str, Any]) -> None:
         self.connection = connection
 
     @abstractmethod
     def create_topic(self, topic: str) -> Outcome[None]:
-        """Make three partitions with three replicas; return when all of them are in sync."""
+        """Create a topic with three partitions of three replicas, and wait until all are in
+        sync."""
 
     @abstractmethod
     def leader(self, topic: str) -> Outcome[str]:
-        """The process that leads the first partition."""
+        """Return the name of the server that leads the first partition."""
 
     @abstractmethod
     def produce(self, topic: str, load: Load) -> Outcome[Rate]:
-        """Send all records, a call for each, until they are acknowledged."""
+        """Send all records, one per call, and wait for their acknowledgements."""
 
     def produce_bulk(self, topic: str, load: Load) -> Outcome[Rate]:
-        """The same with many records in a call."""
+        """Like ``produce``, but with many records per call."""
         raise NotImplementedError
 
     @abstractmethod
@@ -43,10 +44,10 @@ class Client(ABC):
         """Read a topic from the start, an object for each record."""
 
     def consume_columns(self, topic: str, records: int) -> Outcome[Rate]:
-        """The same without an object for each record."""
+        """Like ``consume``, but without creating an object per record."""
         raise NotImplementedError
 
     @abstractmethod
     def send_paced(self, topic: str, records: PacedRecords) -> Outcome[None]:
-        """Send records at their rate without lingering, and read them at the same time if they are
-        to be received."""
+        """Send records at a fixed rate without lingering. If ``records.are_received`` is set,
+        consume them concurrently."""

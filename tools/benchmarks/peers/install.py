@@ -1,4 +1,4 @@
-"""Gets programs and packages from their registries, with the registries' own clients."""
+"""Installs programs and packages with their registries' own clients."""
 
 import shutil
 import subprocess
@@ -10,11 +10,11 @@ _TIMEOUT_S = 900
 
 
 class NotInstalledError(Exception):
-    """A system cannot be had on this machine. The message says why."""
+    """A system cannot be installed on this machine. The message gives the reason."""
 
 
 def program(name: str) -> str:
-    """The path of a program of this machine. Raises NotInstalledError."""
+    """Return the path of an installed program. Raises NotInstalledError."""
     path = shutil.which(name)
     if path is None:
         raise NotInstalledError(f"{name} is not installed")
@@ -22,7 +22,7 @@ def program(name: str) -> str:
 
 
 def run(command: Sequence[str], environment: Mapping[str, str] | None = None) -> str:
-    """Run an installer; what it printed. Raises NotInstalledError with the last line of it."""
+    """Run an installer and return its output. Raises NotInstalledError with its last line."""
     done = subprocess.run(
         command,
         env=None if environment is None else dict(environment),
@@ -42,7 +42,8 @@ def run(command: Sequence[str], environment: Mapping[str, str] | None = None) ->
 
 
 def conda_package(name: str, folder: Path) -> str:
-    """Install a package of conda-forge into a folder; its version. Raises NotInstalledError."""
+    """Install a conda-forge package into a folder, and return its version. Raises
+    NotInstalledError."""
     records = folder / "conda-meta"
     if not list(records.glob(f"{name}-*.json")):
         command = ["create", "--yes", "--quiet", "--prefix", str(folder)]
@@ -52,7 +53,7 @@ def conda_package(name: str, folder: Path) -> str:
 
 
 def python_packages(names: Sequence[str], folder: Path) -> list[str]:
-    """Install packages into a folder for ``sys.path``; "name version" of each. Raises
+    """Install packages into a folder for ``sys.path``, and return "name version" for each. Raises
     NotInstalledError."""
     if names and not folder.exists():
         run([sys.executable, "-m", "pip", "install", "--quiet", "--target", str(folder), *names])

@@ -1,4 +1,4 @@
-"""What producers send: the records of ``make bench``, and numbered log lines."""
+"""The records that producers send: those of ``make bench``, and numbered log lines."""
 
 import time
 import zlib
@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from tools.benchmarks.records import KEYS, make_records
 
 PARTITIONS = 3
-# The same for every client. Systems without partitions get a stream for each.
+# Every client uses this mapping. Systems without partitions use one stream per partition.
 _PARTITION_OF = {key: zlib.crc32(key) % PARTITIONS for key in KEYS}
 _CHUNK_RECORDS = 5000
 _NUMBER = slice(7, 19)
@@ -30,7 +30,8 @@ class Chunk:
 
 
 class Load:
-    """The records of one run, which ends early if the client is slow."""
+    """The records of one run. The run has a time limit, so a slow client sends only some of
+    them."""
 
     def __init__(self, records: int, size_bytes: int, seconds_max: float) -> None:
         keys, values = make_records(records, size_bytes)
@@ -43,7 +44,7 @@ class Load:
         ]
 
     def chunks(self) -> Iterator[Chunk]:
-        """The records, until the time is over."""
+        """Yield chunks of records until the time limit is reached."""
         end_s = time.perf_counter() + self._seconds_max
         for chunk in self._chunks:
             if time.perf_counter() >= end_s:
@@ -52,7 +53,7 @@ class Load:
 
 
 def numbered_line(number: int) -> tuple[int, bytes, bytes]:
-    """Partition, key and value of a record that can be told from all others: 108 B of JSON."""
+    """Return the partition, key and value of a unique record. The value is 108 B of JSON."""
     key = KEYS[number * 7 % len(KEYS)]
     host = key.decode()
     value = (
@@ -63,5 +64,5 @@ def numbered_line(number: int) -> tuple[int, bytes, bytes]:
 
 
 def number_of(value: bytes) -> int:
-    """The number in such a line."""
+    """Return the number in a value from ``numbered_line``."""
     return int(value[_NUMBER])

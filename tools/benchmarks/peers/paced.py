@@ -1,4 +1,4 @@
-"""Records at a fixed rate: when each was sent, acknowledged and received."""
+"""Sends records at a fixed rate, and tracks when each was sent, acknowledged and received."""
 
 import asyncio
 import time
@@ -9,16 +9,15 @@ from tools.benchmarks.peers.log_lines import PARTITIONS, number_of, numbered_lin
 
 _RETRY_S = 0.05
 _POLL_S = 0.01
-# For what is still on its way when the last record was sent.
+# How long to wait for records in flight after the last record was sent.
 _REST_TIMEOUT_S = 30
 
 
 class PacedRecords:
-    """``total`` records, ``rate`` a second. Before record ``mark`` is sent, ``on_mark`` is called.
+    """``total`` records to send at ``rate`` records per second.
 
-    ``until_recovered``: stop sending once every partition has acknowledged a record that was sent
-    after the mark.
-    """
+    ``on_mark`` is called just before record number ``mark`` is sent. With ``until_recovered``,
+    sending stops once every partition has acknowledged a record that was sent after that."""
 
     def __init__(
         self,
@@ -36,7 +35,7 @@ class PacedRecords:
         self.received_at = [0.0] * total
         self.mark = mark
         self.marked_at = 0.0
-        # Whether a consumer is to read them.
+        # Whether a consumer should read the records.
         self.are_received = received
         self._rate = rate
         self._on_mark = on_mark
@@ -57,30 +56,30 @@ class PacedRecords:
             yield number, begin + number / self._rate - time.perf_counter()
 
     def sent(self) -> None:
-        """The next record is handed to the client now."""
+        """Note that the next record is being passed to the client."""
         self.sent_at.append(time.perf_counter())
 
     def acknowledged(self, number: int) -> None:
-        """The client was told that a record is safe."""
+        """Note that a record was acknowledged."""
         self.acknowledged_at[number] = time.perf_counter()
         self._acknowledged += 1
         if self.marked_at and self.sent_at[number] > self.marked_at:
             self._recovered.add(self.lines[number][0])
 
     def received(self, value: bytes) -> None:
-        """A consumer has a record."""
+        """Note that the consumer received a record."""
         number = number_of(value)
-        if not self.received_at[number]:  # a record that was sent again can come twice
+        if not self.received_at[number]:  # A retried record can arrive twice.
             self.received_at[number] = time.perf_counter()
             self._received += 1
 
     def is_complete(self) -> bool:
-        """Whether everything that was sent is acknowledged, and received."""
+        """Return whether all sent records were acknowledged and, if required, received."""
         sent = len(self.sent_at)
         return self._acknowledged >= sent and (not self.are_received or self._received >= sent)
 
     def latencies_s(self) -> list[float]:
-        """End to end, of the records from the mark on."""
+        """Return the end-to-end latencies of the records from number ``mark`` on."""
         return [
             received - sent
             for received, sent in zip(
@@ -97,7 +96,7 @@ class PacedRecords:
 
 
 def longest_gap(times: Sequence[float], after: float) -> float:
-    """The longest time between two neighbours that ends after a moment."""
+    """Return the longest interval between consecutive times that ends after ``after``."""
     ordered = sorted(times)
     return max((end - begin for begin, end in pairwise(ordered) if end > after), default=0.0)
 
@@ -107,8 +106,8 @@ async def send_paced(
     send: Callable[[int, bytes, bytes], Awaitable[object]],
     retriable: tuple[type[Exception], ...],
 ) -> None:
-    """Send each record when it is due, all on their way at the same time, and again after an error.
-    ``send`` returns when the record is acknowledged. Raises TimeoutError."""
+    """Send each record when it is due, without waiting for earlier ones, and retry after errors.
+    ``send`` must return when the record is acknowledged. Raises TimeoutError."""
 
     async def deliver(number: int) -> None:
         while True:

@@ -1,5 +1,5 @@
-"""Processes by session: every server is started as the leader of a session of its own, and some
-have children that do the work."""
+"""Finds and kills processes by session. Every server leads its own session, and some servers do
+their work in child processes."""
 
 import os
 import signal
@@ -16,7 +16,7 @@ def processes_of(leaders: Collection[int]) -> list[int]:
         if entry.name.isdigit():
             try:
                 state, _, _, session = (entry / "stat").read_text().rpartition(")")[2].split()[:4]
-            except OSError:  # it ended
+            except OSError:  # The process has exited.
                 continue
             if int(session) in leaders and state != "Z":
                 found.append(int(entry.name))
@@ -24,7 +24,7 @@ def processes_of(leaders: Collection[int]) -> list[int]:
 
 
 def cpu_seconds_of(processes: Collection[int]) -> float:
-    """CPU time of these processes so far, seconds; nothing for those that ended."""
+    """Return the CPU seconds that these processes have used, ignoring any that have exited."""
     total = 0.0
     for process in processes:
         try:

@@ -1,4 +1,4 @@
-"""What is compared."""
+"""The systems and client libraries that are compared."""
 
 from dataclasses import dataclass
 
@@ -16,7 +16,7 @@ class Library:
 
     name: str
     module: str
-    # What it offers beyond a call and an object for each record.
+    # Whether the library can produce many records per call, and consume in columns.
     bulk: bool = False
     columns: bool = False
 

@@ -1,4 +1,4 @@
-"""The table: a row for each measure, a column for each client library."""
+"""Formats the results as a table with a row per measurement and a column per client library."""
 
 import statistics
 from collections.abc import Mapping, Sequence
@@ -23,7 +23,7 @@ Figures = Mapping[str, Sequence[float]]
 
 
 def number(value: float) -> str:
-    """Three digits that count, with separators."""
+    """Format a value with three significant digits and thousands separators."""
     if value >= 1000:
         digits = 3 - len(str(round(value)))
         return f"{round(value, digits):,.0f}"
@@ -43,7 +43,8 @@ def cell(values: Sequence[float]) -> str:
 
 
 def advantages(ours: Figures, theirs: Figures) -> Figures:
-    """By what factor our medians are better: higher for rates, lower for all else."""
+    """Return the factor by which each of Millstream's medians is better. Higher is better for
+    rates, and lower for everything else."""
     factors = {}
     for measure in ours.keys() & theirs.keys():
         ratio = statistics.median(ours[measure]) / statistics.median(theirs[measure])
@@ -52,7 +53,7 @@ def advantages(ours: Figures, theirs: Figures) -> Figures:
 
 
 def table(columns: Mapping[str, Figures]) -> str:
-    """Markdown. ``columns`` has the runs of each measure by client library."""
+    """Return the table as Markdown. ``columns`` holds the results of each client library."""
     rows = [["", *columns]]
     for measure, title in MEASURES.items():
         rows.append([title, *(cell(figures.get(measure, ())) for figures in columns.values())])

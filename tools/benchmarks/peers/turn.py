@@ -1,4 +1,4 @@
-"""One turn of a system: every measure of its client libraries, on fresh servers."""
+"""One turn of a system: all measurements of its client libraries, on fresh servers."""
 
 from pathlib import Path
 from statistics import median
@@ -16,8 +16,8 @@ _KIB = 1024
 
 
 class Turn:
-    """``results`` maps each library to its figures, ``failures`` has a sentence for each measure
-    that failed."""
+    """Runs one turn. ``results`` maps each library to its figures, and ``failures`` has a message
+    for each measurement that failed."""
 
     def __init__(
         self,
@@ -41,7 +41,7 @@ class Turn:
         self.failures: list[str] = []
 
     def measure(self) -> None:
-        """Go through all measures."""
+        """Run all measurements."""
         libraries = self._system.libraries
         # Fresh servers are slow at first, those in Java most of all.
         self._produce_and_consume(libraries[0], warm=True)
@@ -98,7 +98,7 @@ class Turn:
     def _run(
         self, library: Library, workload: str, topic: str, **parameters: Any
     ) -> dict[str, float]:
-        """The row of a workload; nothing if it failed."""
+        """Run a workload and return its row, which is empty if the workload failed."""
         given = {
             "client": library.module,
             "packages": str(self._packages),

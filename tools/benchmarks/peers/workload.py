@@ -22,7 +22,7 @@ from tools.benchmarks.peers.sessions import cpu_seconds_of, kill_session, proces
 
 Parameters = dict[str, Any]
 Row = dict[str, float]
-# A client that hangs ends with the stack of every thread on stderr.
+# After this time, a hanging client prints the stack of every thread to stderr and exits.
 _TIMEOUT_S = 180
 _WARM_S = 2
 _GAP_RATE = 500
@@ -30,7 +30,7 @@ _GAP_SECONDS_MAX = 60
 
 
 def _done(outcome: Outcome[Value]) -> Value:
-    """What a method of a client returns, whether it is a coroutine or not."""
+    """Return the result of a client method, running it first if it is a coroutine."""
     if not isinstance(outcome, Awaitable):
         return outcome
 
@@ -50,29 +50,29 @@ def _load(parameters: Parameters) -> Load:
 
 
 def produce(client: Client, topic: str, parameters: Parameters) -> Row:
-    """A call for each record."""
+    """Produce one record per call."""
     _done(client.create_topic(topic))
     return _row(_done(client.produce(topic, _load(parameters))))
 
 
 def produce_bulk(client: Client, topic: str, parameters: Parameters) -> Row:
-    """Many records in a call."""
+    """Produce many records per call."""
     _done(client.create_topic(topic))
     return _row(_done(client.produce_bulk(topic, _load(parameters))))
 
 
 def consume(client: Client, topic: str, parameters: Parameters) -> Row:
-    """An object for each record."""
+    """Consume with one object per record."""
     return _row(_done(client.consume(topic, parameters["records"])))
 
 
 def consume_columns(client: Client, topic: str, parameters: Parameters) -> Row:
-    """No object for each record."""
+    """Consume without creating an object per record."""
     return _row(_done(client.consume_columns(topic, parameters["records"])))
 
 
 def latency(client: Client, topic: str, parameters: Parameters) -> Row:
-    """End to end at a fixed rate, and what the servers' processors did for it."""
+    """Measure end-to-end latency at a fixed rate, and the servers' CPU time per record."""
     rate = parameters["rate"]
     warm = rate * _WARM_S
     total = warm + rate * parameters["seconds"]
@@ -88,7 +88,8 @@ def latency(client: Client, topic: str, parameters: Parameters) -> Row:
 
 
 def gap(client: Client, topic: str, parameters: Parameters) -> Row:
-    """``kill -9`` of a leader, and the longest time that a partition takes no records then."""
+    """Kill a leader with ``kill -9``, and measure the longest time that a partition accepts no
+    records."""
     _done(client.create_topic(topic))
     leader = parameters["sessions"][_done(client.leader(topic))]
     records = PacedRecords(
@@ -116,15 +117,15 @@ WORKLOADS = {
 def main() -> None:
     name, parameters = sys.argv[1], json.loads(sys.argv[2])
     faulthandler.dump_traceback_later(_TIMEOUT_S, exit=True)
-    # What libraries say about lost connections is expected.
+    # The libraries' messages about lost connections are expected.
     logging.disable(logging.CRITICAL)
-    # Behind the packages of the project, whose versions must not change.
+    # Append the path, so that the project's own package versions take precedence.
     sys.path.append(parameters["packages"])
     module = importlib.import_module(f"tools.benchmarks.peers.clients.{parameters['client']}")
     client: Client = module.Client(parameters["connection"])
     row = WORKLOADS[name](client, parameters["topic"], parameters)
     print(json.dumps(row), flush=True)
-    # Threads of a client may wait for a server that was killed.
+    # Exit immediately, because client threads may be waiting for a server that was killed.
     os._exit(0)
 
 

@@ -1,1 +1,1 @@
-"""Faults put upon a cluster of real processes: on its links, its processes and its disks."""
+"""Injects network, process and disk faults into a cluster of real processes."""

@@ -1,13 +1,19 @@
-"""``make faults``: a real cluster behind proxies, under faults by a schedule; everything that its
-clients were told is judged.
+"""``make faults``: injects scheduled faults into a real cluster behind proxies, and checks every
+result that its clients received.
 
-Variables: MINUTES, SEED, FAULTS (names of classes such as ``F1,F4``; unset: all that work on this
-machine), RATE (records per second and writer), EDN (a file that gets the history of the topic that
-promises most, in the form of ``jepsen.tests.kafka``), FOLDER (where everything is kept; unset:
-nothing is, unless it failed), FAULTS_TAMPER (``lost`` or ``duplicated``: falsify what was read; the
-run must then fail). Ctrl-C ends the faults, heals, checks and prints. A run in which the writers
-got less than a tenth of what they offer through, or without any fault, is void: it fails.
-"""
+Variables:
+
+- MINUTES and SEED: the duration, and the seed of the schedule.
+- FAULTS: the fault classes, such as ``F1,F4``. The default is all that work on this machine.
+- RATE: records per second for each writer.
+- EDN: a file that receives the history of the topic with the strongest guarantees, in the format of
+  ``jepsen.tests.kafka``.
+- FOLDER: where to keep all files. By default, they are kept only if the run fails.
+- FAULTS_TAMPER: ``lost`` or ``duplicated`` falsifies the records read, so the run must fail.
+
+Ctrl-C stops the faults, heals the cluster, runs the checks and prints the result. A run is void,
+and fails, if it injected no fault or if less than a tenth of the offered records were
+acknowledged."""
 
 import os
 import shutil
@@ -28,9 +34,9 @@ _WRITERS = 4
 
 
 def main() -> int:
-    """Exit code 0 if nothing was lost, doubled or out of order, and enough was exercised."""
+    """Return 0 if no record was lost, duplicated or reordered, and the run was not void."""
     begin_s = time.monotonic()
-    # Also where a shell started it in the background, with SIGINT ignored.
+    # A shell starts background jobs with SIGINT ignored, so install the handler explicitly.
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, signal.default_int_handler)
     given = os.environ.get("FOLDER")
@@ -98,12 +104,12 @@ def _result(campaign: Campaign, verdict: Verdict, skipped: dict[str, str]) -> di
         "not_possible": dict(campaign.impossible),
         "counts": dict(sorted(world.counts.items())),
         "ended_by_themselves": dict(world.ended_alone),
-        # After a leader's kill -9 with nothing else wrong; then after other losses.
+        # Unavailability after a leader's kill -9 with no other fault, and then after other faults.
         "unavailable_ms": killed.figures(),
         "unavailable_otherwise_ms": {
             kind: gaps.figures() for kind, gaps in sorted(verdict.gaps.items())
         },
-        # Of readers; "at_end" must be 0.
+        # The readers' lag. "at_end" must be 0.
         "realtime_lag_ms": verdict.lag_ms,
         "void": bool(void),
         "acknowledged_per_second": round(per_second, 1),

@@ -1,4 +1,5 @@
-"""The classes of faults by their names in ``make faults FAULTS=``, and which of them work here."""
+"""The fault classes that ``make faults FAULTS=`` accepts, and which of them work on this
+machine."""
 
 from tools.campaigns.faults.client_faults import Clients, Membership
 from tools.campaigns.faults.disk_faults import (
@@ -47,15 +48,15 @@ CLASSES: dict[str, tuple[type[Fault], ...]] = {
     "F19": (Membership,),
     "F20": (Clients,),
 }
-#: To be asked for by name: they need everything else to be well.
+# These classes run only when they are named, because they need an otherwise healthy cluster.
 CLASSES_ALONE = ("F1-leader", "F1-all", "F4-leader")
 _NEED_DISKS = ("F8", "F13")
 _NEED_TRACING = ("F10", "F11")
 
 
 def choose(wanted: list[str], *, disks: bool) -> tuple[list[str], dict[str, str]]:
-    """The classes that are wanted (none named: all), and of those that cannot be injected on this
-    machine, why. Raises ValueError for a name that is no class."""
+    """Return the wanted classes (by default all but ``CLASSES_ALONE``), and the reason for each
+    that cannot be injected on this machine. Raises ValueError for an unknown name."""
     unknown = [name for name in wanted if name not in CLASSES]
     if unknown:
         raise ValueError(

@@ -1,12 +1,17 @@
-"""A client of the cluster under faults, in a process of its own: it writes, reads, or is a member.
+"""A client process of the fault campaign: a writer, a reader or a group member.
 
-python -m tools.campaigns.faults.client ROLE NOTES_FOLDER NAME SERVERS [KEY=VALUE …]
+      python -m tools.campaigns.faults.client ROLE NOTES_FOLDER NAME SERVERS [KEY=VALUE …]
 
-Roles: ``writer`` (topic, partitions, rate, acks, patience), ``reader`` (all partitions of the
-topics, until it is told to end and has read all there is), ``final`` (the same, to the end offsets
-of its begin, then it ends) and ``member`` of a group. SIGTERM ends one in order; SIGUSR1 makes a
-member leave and join again. ``properties`` names a file with more properties of the client.
-"""
+Roles:
+
+- ``writer`` produces records. Its options are ``topics``, ``rate``, ``acks`` and ``patience`` (the
+  delivery timeout in milliseconds).
+- ``reader`` reads all partitions of the topics until it is told to stop and has caught up.
+- ``final`` reads all partitions up to the end offsets at its start, and then exits.
+- ``member`` consumes as a member of a group.
+
+SIGTERM stops a client gracefully, and SIGUSR1 makes a member leave and rejoin its group. The option
+``properties`` names a file with additional client properties."""
 
 import contextlib
 import signal
@@ -34,13 +39,13 @@ _ENDS_S = 1.0
 _LOOKUP_MS = 1_000
 _POLL_MS = 100
 _FINAL_S = 300.0
-# How long a reader that is told to end still reads what there is then.
+# How long a reader that was told to stop may take to catch up.
 _DRAIN_S = 30.0
 _DRAIN_LOOKUP_MS = 5_000
 
 
 class Flags:
-    """What signals asked for."""
+    """The flags that signal handlers set."""
 
     def __init__(self) -> None:
         self.stopping = False
@@ -57,7 +62,7 @@ class Flags:
 
 
 class Client:
-    """What all roles share."""
+    """The base class of all roles."""
 
     def __init__(self, folder: Path, name: str, servers: str, options: dict[str, str]) -> None:
         self.flags = Flags()
@@ -76,16 +81,16 @@ class Client:
         self.incarnation = 0
 
     def open_notes(self, mark: str) -> Notes:
-        """Notes of a new life of this client: under another name, for it begins anew."""
+        """Open a new notes file for the next incarnation of this client."""
         self.incarnation += 1
         return Notes(self.folder / f"{self.name}.{self.incarnation}.{mark}.notes")
 
 
 class Writer(Client):
-    """Sends at a constant rate, whatever is answered."""
+    """Sends records at a constant rate, regardless of the responses."""
 
     def run(self) -> None:
-        """Until told to end; a producer that cannot go on is replaced."""
+        """Write until told to stop, and replace the producer after a fatal error."""
         while not self.flags.stopping:
             self._run_producer()
 
@@ -93,7 +98,7 @@ class Writer(Client):
         acks = self.options["acks"]
         mark = IDEMPOTENT if acks == "all" else PLAIN
         notes = self.open_notes(mark)
-        # The name of the notes is the name of the values.
+        # Each value starts with the name of its notes file.
         prefix = f"{self.name}.{self.incarnation}.{mark}:"
         patience_ms = int(self.options["patience"])
         life = _Life(notes)
@@ -129,7 +134,7 @@ class Writer(Client):
 
 
 class _Life:
-    """What one producer was told."""
+    """Records the delivery results of one producer."""
 
     def __init__(self, notes: Notes) -> None:
         self._notes = notes
@@ -151,7 +156,7 @@ class _Life:
         try:
             producer.produce(place.topic, value, partition=place.partition, on_delivery=settled)
         except (MillstreamError, BufferFullError) as error:
-            # It was never taken, so it can never be written.
+            # The producer never accepted the record, so it cannot have been written.
             self.fatal |= getattr(error, "fatal", False)
             self._notes.note("f", number, getattr(error, "code", type(error).__name__))
         else:
@@ -159,13 +164,13 @@ class _Life:
 
 
 class Reader(Client):
-    """Reads all partitions by itself, and asks for end offsets."""
+    """Reads all partitions without a group, and periodically requests their end offsets."""
 
     _caught_up = False
     _stopping_s: float | None = None
 
     def run(self) -> None:
-        """Until told to end, and then to what the end is, or for as long as that may take."""
+        """Read until told to stop, and then until caught up or until ``_DRAIN_S`` has passed."""
         positions = dict.fromkeys(self.partitions, 0)
         while not self._is_over:
             notes = self.open_notes("r")
@@ -181,7 +186,8 @@ class Reader(Client):
 
     @property
     def _is_over(self) -> bool:
-        # All is healed and nobody writes any more: whoever has not read everything then lags.
+        # All faults are healed and the writers have stopped, so a reader that does not catch up in
+        # time is lagging.
         if not self.flags.stopping:
             return False
         if self._stopping_s is None:
@@ -222,7 +228,7 @@ class FinalReader(Client):
     """Reads everything once, from the beginning to the end offsets."""
 
     def run(self) -> None:
-        """Exit code 1, by an exception, if the end is not reached."""
+        """Read to the end offsets. Raises TimeoutError if they are not reached in time."""
         notes = self.open_notes("r")
         positions = dict.fromkeys(self.partitions, 0)
         _note_positions(notes, positions)
@@ -246,10 +252,10 @@ class FinalReader(Client):
 
 
 class Member(Client):
-    """A member of a group: commits what it was given, twice a second."""
+    """A group member that commits its positions twice per second."""
 
     def run(self) -> None:
-        """Until told to end."""
+        """Consume until told to stop."""
         while not self.flags.stopping:
             self.flags.rejoining = False
             notes = self.open_notes("r")
@@ -294,18 +300,18 @@ class _Listener(RebalanceListener):
         self._given = given
 
     def on_assign(self, partitions: list[TopicPartition]) -> None:
-        """Ours."""
+        """Note that the member owns the partitions."""
         for place in partitions:
             self._notes.note("o", place.topic, place.partition)
 
     def on_revoke(self, partitions: list[TopicPartition]) -> None:
-        """Not ours in a moment: what was given is committed first."""
+        """Commit the partitions' positions, and then note that the member no longer owns them."""
         leaving = {place: self._given[place] for place in partitions if place in self._given}
         _commit(self._consumer, self._notes, leaving)
         self.on_lost(partitions)
 
     def on_lost(self, partitions: list[TopicPartition]) -> None:
-        """Not ours any more."""
+        """Note that the member no longer owns the partitions."""
         for place in partitions:
             self._given.pop(place, None)
             self._notes.note("l", place.topic, place.partition)
@@ -350,7 +356,7 @@ _ROLES: dict[str, type[Writer | Reader | FinalReader | Member]] = {
 
 
 def main(role: str, folder: str, name: str, servers: str, *options: str) -> None:
-    """Play a role."""
+    """Run a client in the given role."""
     table = dict(option.split("=", 1) for option in options)
     _ROLES[role](Path(folder), name, servers, table).run()
 

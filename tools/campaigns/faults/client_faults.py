@@ -23,17 +23,18 @@ _PATIENCE_MS = 20_000
 
 
 class Membership(Fault):
-    """F19: replicas removed and added, preferred leaders elected, a topic deleted and made again
-    under its name, while other faults go on. A thread of its own asks the cluster."""
+    """F19: removes and adds replicas, elects preferred leaders, or deletes and recreates a topic,
+    while other faults are active. The admin requests run on a separate thread."""
 
     def begin(self) -> tuple[str, float]:
-        """Whatever the cluster answers; the end makes all replicas complete again."""
+        """Start one operation. It may fail, because missing replicas are restored at the end of the
+        campaign."""
         kind = self.random.choice((self._shrink, self._elect, self._recreate))
         self._work = self.world.operator.submit(kind)
         return f"membership: {kind.__name__.strip('_')}", self.random.uniform(2, 15)
 
     def heal(self) -> bool:
-        """Wait until it was answered, then give back what was taken."""
+        """Return whether the operation has finished, and count it if the cluster rejected it."""
         if not self._work.done():
             return False
         error = self._work.exception()
@@ -69,7 +70,7 @@ class Membership(Fault):
 
 
 class Recreation:
-    """A topic is deleted and made again: the new one holds what was sent to it, and only that."""
+    """Deletes and recreates a topic. The new topic must hold exactly the records sent to it."""
 
     _name = "again"
 
@@ -78,14 +79,17 @@ class Recreation:
         self._random = random
 
     def run(self) -> None:
-        """Raises MillstreamError where the cluster does not answer. One after the other: else one
-        would delete what the other is yet to read, and take the new topic for its own."""
+        """Recreate the topic, write to it and read it back. Raises MillstreamError.
+
+        Recreations run one at a time. Otherwise one could delete the topic before another has read
+        it, and the other would mistake the new topic for its own."""
         with self._world.recreating:
             self._run()
 
     def _run(self) -> None:
         self._world.counts["recreations"] += 1
-        # Another client per topic id: what was sent to the former one must not turn up here.
+        # Each topic id gets a new client. Records sent to the old topic must not appear in the new
+        # one.
         number = self._world.counts["recreations"]
         servers = self._world.cluster.bootstrap_servers
         with Admin(bootstrap_servers=servers, default_api_timeout_ms=_PATIENCE_MS) as admin:
@@ -141,10 +145,11 @@ class Recreation:
 
 
 class Clients(Fault):
-    """F20: a client is killed, a producer sleeps and wakes as a zombie, members come and go."""
+    """F20: kills a client, pauses a producer so that it resumes as a zombie, or makes members leave
+    and rejoin their group."""
 
     def begin(self) -> tuple[str, float]:
-        """One of the three."""
+        """Inject one of the three faults at random."""
         kind = self.random.choice(("crash", "zombie", "storm"))
         self._kind, self._next_s = kind, 0.0
         fleet = self.world.fleet
@@ -165,7 +170,7 @@ class Clients(Fault):
         return f"{self._name} is paused", self.random.choice((1.0, 5.0, 20.0, 40.0))
 
     def heal(self) -> bool:
-        """Start it again, wake it, or let the storm go on to its end."""
+        """Restart or resume the client, or continue the rebalance storm until its time is up."""
         fleet = self.world.fleet
         if self._kind == "storm":
             now_s = time.monotonic()
@@ -184,7 +189,7 @@ class Clients(Fault):
 
 
 def complete_replicas(world: World) -> None:
-    """Give every partition all its replicas again. Raises MillstreamError."""
+    """Restore the full replication factor of every partition. Raises MillstreamError."""
     with Admin(bootstrap_servers=world.cluster.bootstrap_servers) as admin:
         topics = admin.describe_topics(list(world.topics))
         short = {
@@ -198,8 +203,7 @@ def complete_replicas(world: World) -> None:
 
 
 def group_lag(world: World) -> dict[str, int]:
-    """Partition → records between the committed position of the group and the end, where there are
-    any. Raises MillstreamError."""
+    """Return the group's lag for each partition that has any. Raises MillstreamError."""
     places = [TopicPartition(FSYNC, number) for number in range(world.topics[FSYNC])]
     with Admin(bootstrap_servers=world.cluster.bootstrap_servers) as admin:
         ends = admin.list_offsets(dict.fromkeys(places, OffsetSpec.latest()))

@@ -1,8 +1,7 @@
-"""Which process holds the other end of a loopback connection (Linux).
+"""Finds the process that holds the other end of a loopback connection (Linux only).
 
-The kernel is asked for the one socket by ``sock_diag(7)``; the tables in ``/proc/net`` would have
-to be read whole, which takes long on a machine that opened many connections lately.
-"""
+It looks up the single socket with ``sock_diag(7)``. The tables in ``/proc/net`` would have to be
+read in full, which is slow on a machine that has recently opened many connections."""
 
 import os
 import socket
@@ -47,7 +46,7 @@ def _inode(local: Address, remote: Address) -> int:
         kernel.send(header + request)
         answer = kernel.recv(4096)
     if _HEADER.unpack_from(answer)[1] != _SOCK_DIAG_BY_FAMILY:
-        return 0  # an error: the connection is over already
+        return 0  # An error response: the connection is already closed.
     return int(struct.unpack_from("=I", answer, _INODE_AT)[0])
 
 
@@ -58,8 +57,8 @@ def _open_files(pid: int) -> set[str]:
         for descriptor in os.listdir(folder):
             try:
                 found.add(os.readlink(f"{folder}/{descriptor}"))
-            except OSError:  # closed meanwhile
+            except OSError:  # The descriptor was closed in the meantime.
                 continue
-    except OSError:  # the process ended
+    except OSError:  # The process has exited.
         pass
     return found

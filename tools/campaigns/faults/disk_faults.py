@@ -1,4 +1,4 @@
-"""Faults of disks: full, read-only, failing, slow, without power (F8 to F11, F13)."""
+"""Disk faults: full, read-only, failing or slow disks, and power loss (F8 to F11, F13)."""
 
 import os
 import signal
@@ -13,7 +13,7 @@ class FullDisk(Fault):
     """F8: ENOSPC on a broker's disk."""
 
     def begin(self) -> tuple[str, float]:
-        """For 3 to 15 s; what is left is less than a segment or an index needs."""
+        """Fill the disk for 3 to 15 s, leaving less space than a segment or an index needs."""
         self._name = self.choose("broker")
         self.hold(self._name)
         left = self.random.choice((0, 4096, 16_384, 65_536))
@@ -21,16 +21,16 @@ class FullDisk(Fault):
         return f"disk of {self._name} filled, {left} bytes left", self.random.uniform(3, 15)
 
     def heal(self) -> bool:
-        """Make room."""
+        """Free the disk space."""
         self.world.disks[self._name].empty()
         return self.world.mend(self._name)
 
 
 class ReadOnlyDisk(Fault):
-    """F9: the file system turns read-only under a broker."""
+    """F9: a running broker's file system becomes read-only."""
 
     def begin(self) -> tuple[str, float]:
-        """For 3 to 15 s."""
+        """Make the disk read-only for 3 to 15 s."""
         self._name = self.choose("broker")
         _check_others_hold_everything(self.world)
         self.hold(self._name)
@@ -38,7 +38,7 @@ class ReadOnlyDisk(Fault):
         return f"disk of {self._name} read-only", self.random.uniform(3, 15)
 
     def heal(self) -> bool:
-        """As an operator would: end the broker, repair the disk, start it again."""
+        """Kill the broker, remount its disk and restart it, as an operator would."""
         self.world.kill(self._name)
         disk = self.world.disks[self._name]
         disk.unmount()
@@ -49,32 +49,34 @@ class ReadOnlyDisk(Fault):
 
 
 def _check_others_hold_everything(world: World) -> None:
-    """Whoever's disk fails leaves every set (invariant 6): after two in a row nobody would be left
-    that could lead without an operator's order. Raises NotPossibleNow."""
+    """Raise NotPossibleNow unless the cluster can tolerate a disk failure.
+
+    A replica whose disk fails leaves both the ISR and the ELR (invariant 6, eligible replicas).
+    After two such failures in a row, only an unclean election could provide a leader."""
     ending = {ReadOnlyDisk.__name__, FailedSync.__name__}
     if ending & set(world.held.values()) or not world.is_covered():
         raise NotPossibleNow("a partition has only one in-sync replica, or another disk is failing")
 
 
 class NoDescriptorsOrReadOnly(Fault):
-    """F9, in both its forms."""
+    """F9: either exhausts a broker's file descriptors or makes its disk read-only."""
 
     def begin(self) -> tuple[str, float]:
-        """Either."""
+        """Inject one of the two faults at random."""
         either = OpenFiles if self.random.random() < 0.5 or not self.world.disks else ReadOnlyDisk
         self._one = either(self.world, self.random)
         return self._one.begin()
 
     def heal(self) -> bool:
-        """Of the one that was chosen."""
+        """Heal the fault that was chosen."""
         return self._one.heal()
 
 
 class _Traced(Fault):
-    """A tracer of system calls is attached to a broker that runs, and changes what they do."""
+    """A fault that attaches strace to a running broker to alter its system calls."""
 
     def attach(self, name: str, injection: str) -> None:
-        """Change every fdatasync of a broker. Raises NotPossibleNow."""
+        """Apply an strace injection to a broker's fdatasync calls. Raises NotPossibleNow."""
         command = ["strace", "-f", "-qq", "-o", "/dev/null", "-p", str(self.world.pid(name))]
         command += ["-e", "trace=fdatasync", "-e", f"inject=fdatasync:{injection}"]
         try:
@@ -85,7 +87,7 @@ class _Traced(Fault):
             raise NotPossibleNow(str(error)) from None
 
     def detach(self) -> None:
-        """Let it run freely again."""
+        """Detach strace from the broker."""
         self._tracer.send_signal(signal.SIGINT)
         try:
             self._tracer.wait(5)
@@ -95,10 +97,11 @@ class _Traced(Fault):
 
 
 class FailedSync(_Traced):
-    """F10: EIO on fdatasync: the folder is done with (invariant 32)."""
+    """F10: fdatasync fails with EIO, which takes the log directory offline (invariant 32,
+    syncs)."""
 
     def begin(self) -> tuple[str, float]:
-        """From the first or a later sync on, for 2 to 6 s."""
+        """Inject the error for 2 to 6 s, starting with the first sync or a later one."""
         self._name = self.choose("broker")
         _check_others_hold_everything(self.world)
         when = self.random.choice(("1+", "3", "10+"))
@@ -107,7 +110,7 @@ class FailedSync(_Traced):
         return f"EIO on fdatasync ({when}) of {self._name}", self.random.uniform(2, 6)
 
     def heal(self) -> bool:
-        """Detach; a broker whose folder is offline is started again."""
+        """Detach strace, and restart the broker if its log directory is offline."""
         if self._tracer.poll() is None:
             self.detach()
         return self.world.mend(self._name)
@@ -117,7 +120,7 @@ class SlowSync(_Traced):
     """F11: every fdatasync takes 0.2 to 5 s longer."""
 
     def begin(self) -> tuple[str, float]:
-        """For 5 to 15 s."""
+        """Delay syncs for 5 to 15 s."""
         self._name = self.choose("broker")
         delay_s = self.random.choice((0.2, 1.0, 5.0))
         self.attach(self._name, f"delay_enter={int(delay_s * 1e6)}")
@@ -132,13 +135,12 @@ class SlowSync(_Traced):
 
 
 class PowerLoss(Fault):
-    """F13: kill -9, and what was not synced is gone: the file system is shut down without a flush.
+    """F13: simulates power loss with kill -9 and a file system shutdown that drops unsynced data.
 
-    One broker, one metadata node, or now and then all brokers at once.
-    """
+    It hits one broker, one metadata node or, occasionally, all brokers at once."""
 
     def begin(self) -> tuple[str, float]:
-        """Power is back after 0 to 10 s."""
+        """Cut the power for 0 to 10 s."""
         kind = self.random.choice(("broker", "broker", "broker", "metadata", "brokers"))
         self._names = self._chosen(kind)
         self.hold(*self._names)
@@ -159,8 +161,8 @@ class PowerLoss(Fault):
         return [self.choose(kind)]
 
     def _may_lose_page_cache(self, names: list[str]) -> bool:
-        """True if a record that only memories held may be gone: all copies at once, or the last of
-        them because the others were not in sync."""
+        """Return whether records that are only in the page cache may be lost. This can happen if
+        several brokers lose power at once, or if one does while the ISR is incomplete."""
         brokers = [name for name in names if name.startswith("broker")]
         leads = self.world.leads()
         topic = self.world.page_cache
@@ -171,7 +173,7 @@ class PowerLoss(Fault):
         return len(brokers) > 1 or (bool(brokers) and not whole)
 
     def heal(self) -> bool:
-        """Power is back."""
+        """Remount the disks and restart the nodes."""
         for name in self._names:
             disk = self.world.disks[name]
             disk.unmount()
@@ -182,7 +184,7 @@ class PowerLoss(Fault):
 
 
 def tracing_works() -> bool:
-    """True if a tracer may be attached to a process here."""
+    """Return whether this machine allows strace to attach to a process."""
     child = subprocess.Popen(["sleep", "5"])
     try:
         done = subprocess.run(
@@ -195,5 +197,5 @@ def tracing_works() -> bool:
     finally:
         child.kill()
         child.wait()
-    # Still attached when its time was over.
+    # Exit code 124 means that strace was still attached at the timeout.
     return done.returncode == 124

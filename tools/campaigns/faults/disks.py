@@ -1,9 +1,8 @@
-"""Small disks of our own: an ext4 file system in a file each, whose power can be cut.
+"""Small virtual disks, each an ext4 file system in a file, that can simulate power loss.
 
-Cutting is ``EXT4_IOC_SHUTDOWN`` without a flush, as the file system tests of Linux do it: what was
-not synced is gone after the next mount. Everything is mounted in a mount namespace of this process
-and its children, so nothing stays behind, however they end.
-"""
+Power loss is ``EXT4_IOC_SHUTDOWN`` without a flush, as in Linux's file system tests: unsynced data
+is gone after the next mount. All mounts are in a mount namespace that only this process and its
+children use, so no mount is left behind, even after a crash."""
 
 import ctypes
 import errno
@@ -21,17 +20,17 @@ _NO_FLUSH = 2
 _UNMOUNT_S = 20.0
 _FILL_STEP_BYTES = 16 * 1024
 _TRIED_MEGABYTES = 4
-# Not on everybody's path.
+# These folders are not on every user's PATH.
 _SYSTEM_PROGRAMS = ("/usr/sbin", "/sbin")
 
 
 class DisksForbidden(RuntimeError):
-    """This machine lets us mount nothing; the message says why."""
+    """This machine does not allow mounting. The message gives the reason."""
 
 
 def enter_own_namespace(folder: Path) -> None:
-    """Let mounts be seen by this thread and whatever it starts, only; and try a disk, in this
-    folder. To be called first of all, before there are other threads. Raises DisksForbidden."""
+    """Move this thread and its future children to a private mount namespace, and test that a disk
+    can be mounted in ``folder``. Call this before starting other threads. Raises DisksForbidden."""
     library = ctypes.CDLL(None, use_errno=True)
     if library.unshare(_CLONE_NEWNS) != 0:
         raise DisksForbidden(f"unshare: {os.strerror(ctypes.get_errno())}")
@@ -42,10 +41,10 @@ def enter_own_namespace(folder: Path) -> None:
 
 
 class Disk:
-    """One disk, made and mounted on construction."""
+    """One disk. The constructor creates and mounts it."""
 
     def __init__(self, image: Path, folder: Path, megabytes: int) -> None:
-        """``folder`` is where it is mounted. Raises DisksForbidden."""
+        """Create the disk and mount it at ``folder``. Raises DisksForbidden."""
         self.folder = folder
         self._image = image
         self._ballast = folder / "ballast"
@@ -57,14 +56,13 @@ class Disk:
         self.mount()
 
     def mount(self) -> None:
-        """Mount it (again). Raises DisksForbidden."""
+        """Mount the disk. Raises DisksForbidden."""
         _run("mount", "-o", "loop", str(self._image), str(self.folder))
-        if not self._is_filled:  # its removal may be among what was lost
+        if not self._is_filled:  # A power loss may have undone the removal of the ballast file.
             self._ballast.unlink(missing_ok=True)
 
     def unmount(self) -> None:
-        """Take it away; nobody may use it any more. Raises DisksForbidden if somebody does for
-        long."""
+        """Unmount the disk. Raises DisksForbidden if it is still in use after a timeout."""
         deadline_s = time.monotonic() + _UNMOUNT_S
         while True:
             try:
@@ -77,8 +75,7 @@ class Disk:
                 return
 
     def cut_power(self) -> None:
-        """Lose everything that was not synced; no operation on the disk succeeds until it was
-        unmounted and mounted."""
+        """Drop all unsynced data. Every operation on the disk fails until it is remounted."""
         folder = os.open(self.folder, os.O_RDONLY)
         try:
             fcntl.ioctl(folder, _SHUTDOWN, struct.pack("I", _NO_FLUSH))
@@ -86,12 +83,11 @@ class Disk:
             os.close(folder)
 
     def make_read_only(self) -> None:
-        """Turn it read-only, as ext4 itself does when it meets an error; unmount and mount to
-        mend."""
+        """Make the disk read-only until it is remounted, as ext4 does after an error."""
         _run("mount", "-o", "remount,abort", str(self.folder))
 
     def fill(self, leave_bytes: int) -> None:
-        """Take all room but so much."""
+        """Fill the disk, leaving ``leave_bytes`` free."""
         self._is_filled = True
         status = os.statvfs(self.folder)
         size = max(0, status.f_bavail * status.f_frsize - leave_bytes)
@@ -100,7 +96,7 @@ class Disk:
                 try:
                     os.posix_fallocate(ballast.fileno(), 0, size)
                 except OSError as error:
-                    # Others write meanwhile, and the ballast itself needs room for its extents.
+                    # Other processes are writing too, and the ballast's extents also need space.
                     if error.errno != errno.ENOSPC:
                         raise
                     size -= _FILL_STEP_BYTES
@@ -108,7 +104,7 @@ class Disk:
                     return
 
     def empty(self) -> None:
-        """Give the room back."""
+        """Free the space that ``fill`` took."""
         self._is_filled = False
         self._ballast.unlink(missing_ok=True)
 

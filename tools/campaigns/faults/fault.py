@@ -1,4 +1,4 @@
-"""What every fault is: it begins, lasts for some time, and is healed by code."""
+"""The base class of faults. A fault is injected, lasts for some time, and is then healed."""
 
 from abc import ABC, abstractmethod
 from random import Random
@@ -7,11 +7,11 @@ from tools.campaigns.faults.world import World
 
 
 class NotPossibleNow(Exception):
-    """There is nothing at present that this fault could hit."""
+    """The fault currently has no suitable target."""
 
 
 class Fault(ABC):
-    """One fault; made anew for each injection. Everything random comes from its own generator."""
+    """One injection of a fault. All its random choices come from its own generator."""
 
     def __init__(self, world: World, random: Random) -> None:
         self.world = world
@@ -19,20 +19,22 @@ class Fault(ABC):
 
     @abstractmethod
     def begin(self) -> tuple[str, float]:
-        """Inject it: what it is, in words, and for how many seconds. Raises NotPossibleNow."""
+        """Inject the fault, and return its description and its duration in seconds. Raises
+        NotPossibleNow."""
 
     @abstractmethod
     def heal(self) -> bool:
-        """End it; False if that takes longer, then it is called again."""
+        """Heal the fault. Return False if healing is still in progress, to be called again
+        later."""
 
     def choose(self, *roles: str) -> str:
-        """A node that nothing is done to. Raises NotPossibleNow."""
+        """Return a random running node that no other fault holds. Raises NotPossibleNow."""
         free = self.world.free(*roles)
         if not free:
             raise NotPossibleNow(f"no {' or '.join(roles) or 'node'} is free")
         return self.random.choice(free)
 
     def hold(self, *names: str) -> None:
-        """Nobody else may touch these."""
+        """Reserve these processes, so that no other fault touches them."""
         for name in names:
             self.world.hold(name, type(self).__name__)

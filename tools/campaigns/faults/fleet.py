@@ -1,4 +1,4 @@
-"""The client processes: started, paused, killed and started again; their notes in one folder."""
+"""Starts, pauses, kills and restarts the client processes, whose notes share one folder."""
 
 import os
 import signal
@@ -24,7 +24,7 @@ class _Runner:
 
 @dataclass
 class Fleet:
-    """All clients, by name. Processes are made by the thread that makes this."""
+    """All clients, by name. The thread that creates the fleet also starts its processes."""
 
     folder: Path
     servers: str
@@ -32,15 +32,15 @@ class Fleet:
 
     @property
     def notes(self) -> list[Path]:
-        """What they noted so far."""
+        """The notes files that the clients have written so far."""
         return sorted((self.folder / "notes").glob("*.notes"))
 
     def names(self, *roles: str) -> list[str]:
-        """The clients of some roles."""
+        """Return the names of the clients with these roles."""
         return [name for name, one in self._clients.items() if one.role in roles]
 
     def pids(self) -> Iterator[tuple[int, str]]:
-        """Those that run."""
+        """Yield the process id and name of each running client."""
         for name, one in list(self._clients.items()):
             if one.process is not None and one.process.is_running and one.process.pid is not None:
                 yield one.process.pid, name
@@ -52,8 +52,8 @@ class Fleet:
         self.restart(name)
 
     def wait_noted(self, role: str) -> None:
-        """Wait until every client of a role has noted something: on a busy machine its process
-        takes its time. Raises TimeoutError."""
+        """Wait until every client of a role has written a note, since processes start slowly on a
+        busy machine. Raises TimeoutError."""
         deadline_s = time.monotonic() + _NOTED_S
         for name in self.names(role):
             while not any(
@@ -64,7 +64,7 @@ class Fleet:
                 time.sleep(0.05)
 
     def restart(self, name: str) -> None:
-        """Start a client that ended, as another one: it knows nothing of what it did."""
+        """Start a new process for a client, with a new identity and no memory of earlier runs."""
         one = self._clients[name]
         one.starts += 1
         command = [sys.executable, "-m", "tools.campaigns.faults.client", one.role]
@@ -74,13 +74,13 @@ class Fleet:
         one.process.start()
 
     def replace(self, name: str, **options: str) -> None:
-        """Kill a client and start it with other options; those not named stay."""
+        """Kill a client and restart it with these options changed."""
         self.kill(name)
         self._clients[name].options = {**self._clients[name].options, **options}
         self.restart(name)
 
     def obituary(self, name: str) -> str:
-        """How a client ended that should not have."""
+        """Describe a client's unexpected exit."""
         process = self._clients[name].process
         last = [] if process is None else process.log_tail(1)
         return f"{name} exited with code {self.exit_code(name)}: {' '.join(last)}"
@@ -91,7 +91,7 @@ class Fleet:
         return process is not None and process.is_running
 
     def exit_code(self, name: str) -> int | None:
-        """Of its last process; None while it runs."""
+        """Return the exit code of the client's last process, or None while it is running."""
         process = self._clients[name].process
         return None if process is None else process.exit_code
 
@@ -102,21 +102,22 @@ class Fleet:
             os.kill(process.pid, number)
 
     def rejoin(self, name: str) -> None:
-        """Let a member leave its group and join it again; one that has just been started cannot
-        be told so yet: it would die."""
+        """Make a member leave and rejoin its group. Skip a member that has not installed its signal
+        handler yet, because the signal would kill it."""
         process = self._clients[name].process
         pid = None if process is None else process.pid
         if pid is not None and catches(pid, signal.SIGUSR1):
             self.signal(name, signal.SIGUSR1)
 
     def kill(self, name: str) -> None:
-        """End a client at once."""
+        """Kill a client."""
         process = self._clients[name].process
         if process is not None:
             process.kill()
 
     def end(self, role: str, timeout_s: float = _END_S) -> list[str]:
-        """Let all clients of a role end in order; the names of those that had to be killed."""
+        """Stop all clients of a role gracefully, and return the names of any that had to be
+        killed."""
         names = self.names(role)
         for name in names:
             self.signal(name, signal.SIGTERM)
@@ -130,7 +131,7 @@ class Fleet:
         return stuck
 
     def kill_all(self) -> None:
-        """End everybody at once."""
+        """Kill all clients."""
         for name in self._clients:
             self.kill(name)
 

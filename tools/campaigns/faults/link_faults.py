@@ -1,39 +1,39 @@
-"""Faults of links: partitions, slowness, resets, flipped bits (F4 to F7)."""
+"""Network faults: partitions, slow links, connection resets and flipped bits (F4 to F7)."""
 
 from tools.campaigns.faults.fault import Fault, NotPossibleNow
 from tools.campaigns.faults.links import Link, LinkRule
 
 _CUT = LinkRule(cut=True)
-# What a record of ours begins with: a checksum of ours covers what follows.
+# Every record value starts with this, so Millstream's checksums cover the bytes that follow.
 _IN_RECORDS = b"writer-"
 
 
 class _Rules(Fault):
-    """A fault that is rules of links."""
+    """A fault that consists of link rules."""
 
     def heal(self) -> bool:
-        """Drop them."""
+        """Remove the rules."""
         self.world.drop_rules(self)
         return True
 
     def leader(self) -> str:
-        """Who leads some partition. Raises NotPossibleNow."""
+        """Return the leader of a random partition. Raises NotPossibleNow."""
         leader = self.world.leader(self.world.any_key(self.random))
         if leader is None:
             raise NotPossibleNow("the partition has no leader")
         return leader
 
     def both(self, some: list[str], others: list[str], rule: LinkRule) -> dict[Link, LinkRule]:
-        """The rule on all links between the two, both ways."""
+        """Return the rule for all links between two sets of processes, in both directions."""
         links = [(one, other) for one in some for other in others if one != other]
         return {link: rule for one, other in links for link in ((one, other), (other, one))}
 
 
 class Partition(_Rules):
-    """F4: links cut, in seven shapes."""
+    """F4: network partitions of various shapes."""
 
     def begin(self) -> tuple[str, float]:
-        """For 1 to 25 s."""
+        """Cut the links for 1 to 25 s."""
         shapes = (
             self._isolated,
             self._isolated_from_nodes,
@@ -71,7 +71,7 @@ class Partition(_Rules):
         return f"{', '.join(few)} from the others", self.both(few, rest, _CUT)
 
     def _ring(self) -> tuple[str, dict[Link, LinkRule]]:
-        # Everybody sees somebody, nobody sees everybody.
+        # Every node can reach some of the other nodes, but no node can reach all of them.
         nodes = self._nodes()
         self.random.shuffle(nodes)
         far = len(nodes) // 2
@@ -104,11 +104,11 @@ class Partition(_Rules):
 
 
 class IsolateLeader(_Rules):
-    """F4, and nothing else meanwhile: a leader is cut from all nodes, but not from clients. How
-    long can nobody write to what it led?"""
+    """F4, with no other fault active: cuts a leader off from all nodes, but not from clients. This
+    measures how long its partitions reject writes."""
 
     def begin(self) -> tuple[str, float]:
-        """For longer than a request may take."""
+        """Isolate the leader for longer than the request timeout."""
         if not self.world.well:
             raise NotPossibleNow("the cluster is not healthy, or another fault is active")
         leader = self.leader()
@@ -118,10 +118,10 @@ class IsolateLeader(_Rules):
 
 
 class Slowness(_Rules):
-    """F5: delay, jitter, little bandwidth, stalls."""
+    """F5: delay, jitter or low bandwidth."""
 
     def begin(self) -> tuple[str, float]:
-        """For 3 to 20 s, on the links of one node or of all."""
+        """Slow down the links of one node, or of all nodes, for 3 to 20 s."""
         rule, text = self.random.choice(
             [
                 (LinkRule(delay_ms=75, jitter_ms=75), "100 ± 50 ms"),
@@ -139,10 +139,10 @@ class Slowness(_Rules):
 
 
 class Stall(_Rules):
-    """F5: everything of a node stands still for short times."""
+    """F5: all links of a node stall briefly."""
 
     def begin(self) -> tuple[str, float]:
-        """0.2 to 4 s."""
+        """Stall the links for 0.2 to 4 s."""
         name = self.choose()
         everybody = [*self.world.nodes(), *self.world.clients()]
         self.world.set_rules(self, self.both([name], everybody, _CUT))
@@ -153,7 +153,7 @@ class Resets(Fault):
     """F6: connections broken in the middle of a frame."""
 
     def begin(self) -> tuple[str, float]:
-        """All connections from and to one node, once."""
+        """Reset all connections from and to one node, once."""
         name = self.choose()
         others = [*self.world.nodes(), *self.world.clients()]
         broken = 0
@@ -164,15 +164,16 @@ class Resets(Fault):
         return f"{broken} connections of {name} reset", 0.0
 
     def heal(self) -> bool:
-        """They were opened again by their owners."""
+        """Do nothing, because the processes reconnect automatically."""
         return True
 
 
 class FlippedBits(_Rules):
-    """F7: single bits of records turned on their way."""
+    """F7: flips single bits of records in transit."""
 
     def begin(self) -> tuple[str, float]:
-        """For 3 to 15 s on all links of a broker, or from all clients to it."""
+        """Corrupt a broker's traffic with clients, and sometimes with other brokers, for 3 to 15
+        s."""
         broker = self.choose("broker")
         others = self.world.clients()
         if self.random.random() < 0.6:
@@ -183,7 +184,7 @@ class FlippedBits(_Rules):
         return f"bits of records flipped at {broker}", self.random.uniform(3, 15)
 
     def heal(self) -> bool:
-        """Stop it, and count what was spoilt."""
+        """Stop corrupting traffic, and count the corrupted chunks."""
         spoilt = self.world.links.chunks_corrupted - self._before
         self.world.counts["chunks-corrupted"] += spoilt
         return super().heal()

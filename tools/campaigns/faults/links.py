@@ -1,9 +1,8 @@
-"""A TCP proxy before every node, with a rule per directed link.
+"""A TCP proxy in front of every node, with a rule for each directed link.
 
-Nodes know one another by the proxies' addresses only. Which link a connection belongs to is told by
-the process at its other end: so production code needs no hook, and a restarted process is known
-again.
-"""
+Nodes know each other only by the proxies' addresses. A proxy identifies a connection's link by the
+process at its other end. Production code therefore needs no hook, and a restarted process is
+recognized automatically."""
 
 import asyncio
 import contextlib
@@ -19,9 +18,9 @@ from tools.campaigns.faults.connection_owner import owner_of_connection
 LOOPBACK = "127.0.0.1"
 CLIENT = "client"
 _CHUNK_BYTES = 64 * 1024
-# How soon a proxy notices that its node ended, or started.
+# How often the proxies check whether their nodes have exited or started.
 _WATCH_S = 0.02
-# How much a stalled direction holds back before it reads no more.
+# How many chunks a stalled direction buffers before it stops reading.
 _HELD_CHUNKS_MAX = 64
 
 Link = tuple[str, str]
@@ -29,18 +28,19 @@ Link = tuple[str, str]
 
 @dataclass(frozen=True, slots=True)
 class LinkRule:
-    """What happens to bytes on their way from one node to another."""
+    """The faults that apply to the bytes sent from one node to another."""
 
-    # Nothing passes; it is neither lost nor answered, as on a network without a route.
+    # Hold back all bytes without dropping or rejecting them, as on a network without a route.
     cut: bool = False
     delay_ms: float = 0.0
     jitter_ms: float = 0.0
-    # 0: without limit.
+    # 0 means unlimited.
     bytes_per_second: int = 0
-    # How often a chunk has one bit turned …
+    # The probability that a chunk has one bit flipped.
     corruption: float = 0.0
-    # … within the bytes that follow this, if it is in the chunk; empty: anywhere. Without TLS only
-    # what a checksum of ours covers may be spoilt: TCP's own caught the rest already.
+    # Flip the bit just after this marker, and only in chunks that contain it. If it is empty, flip
+    # any bit. Without TLS, only bytes that Millstream's checksums cover may be corrupted, because
+    # everything else relies on TCP's checksum.
     corrupted_after: bytes = b""
 
 
@@ -48,7 +48,7 @@ _CLEAR = LinkRule()
 
 
 class _Direction:
-    """One direction of one connection: reads, holds for as long as its rule says, writes."""
+    """One direction of one connection. It forwards bytes after the delay that its rule sets."""
 
     def __init__(
         self,
@@ -95,17 +95,18 @@ class _Direction:
 
 
 class LinkProxies:
-    """The proxies of all nodes, in a thread of their own; every method may be called from any."""
+    """The proxies of all nodes. They run on their own thread, and any thread may control them."""
 
     def __init__(self, random: Random, pids: Callable[[], Mapping[int, str]]) -> None:
-        """``pids`` gives the node of each process that runs now; others are clients."""
+        """``pids`` returns the name of each running process by its id. All others count as
+        clients."""
         self.random = random
         self.chunks_corrupted = 0
         self._pids = pids
         self._rules: dict[Link, LinkRule] = {}
         self._changed = asyncio.Event()
         self._connections: dict[asyncio.Task[None], Link] = {}
-        # Node → what starts its proxy; and the proxies that listen.
+        # For each node, a function that starts its proxy, and the proxy if it is listening.
         self._doors: dict[str, Callable[[], Coroutine[Any, Any, asyncio.Server]]] = {}
         self._servers: dict[str, asyncio.Server] = {}
         self._loop = asyncio.new_event_loop()
@@ -116,8 +117,8 @@ class LinkProxies:
     # From any thread
 
     def add(self, node: str, front_port: int, host: str, port: int) -> None:
-        """Stand before a node: connections to the front port go to host:port. While the node does
-        not run they are refused, as they would be without a proxy."""
+        """Add a proxy that forwards ``front_port`` to a node's ``host:port``. While the node is
+        down, connections are refused, as they would be without a proxy."""
 
         async def accepted(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             await self._relay(node, (host, port), reader, writer)
@@ -134,15 +135,15 @@ class LinkProxies:
         self._call(self._set_rules(dict(rules)))
 
     def clear(self) -> None:
-        """Let everything pass."""
+        """Remove all rules."""
         self._call(self._set_rules(dict.fromkeys(self._rules, _CLEAR)))
 
     def reset(self, source: str, destination: str) -> int:
-        """Break the connections that one node opened to another; how many there were."""
+        """Reset the connections that one node opened to another, and return their number."""
         return int(self._call(self._reset((source, destination))))
 
     def close(self) -> None:
-        """End everything."""
+        """Close all connections and stop the proxies."""
         self._call(self._close())
         self._loop.call_soon_threadsafe(self._loop.stop)
         self._thread.join()
@@ -158,16 +159,16 @@ class LinkProxies:
         return self._rules.get(link, _CLEAR)
 
     async def rules_changed(self) -> None:
-        """Wait for the next change."""
+        """Wait until the rules change."""
         await self._changed.wait()
 
     async def rules_unchanged(self, seconds: float) -> None:
-        """Wait for so long, but not beyond the next change."""
+        """Wait for ``seconds``, or until the rules change."""
         with contextlib.suppress(TimeoutError):
             await asyncio.wait_for(self.rules_changed(), seconds)
 
     def corrupted(self, data: bytes, after: bytes) -> bytes:
-        """The bytes with one bit turned; unchanged if they do not hold ``after``."""
+        """Return the data with one bit flipped, or unchanged if it does not contain ``after``."""
         begin = data.find(after) + len(after)
         if begin < len(after) or begin == len(data):
             return data
@@ -231,7 +232,8 @@ class LinkProxies:
                         one.close()
 
     def _source_of(self, writer: asyncio.StreamWriter) -> str:
-        # Seen from the other process, whose local address is the peer's here.
+        # These are named from the other process's point of view, so its local address is the peer
+        # address here.
         local = writer.get_extra_info("peername")
         remote = writer.get_extra_info("sockname")
         pid = owner_of_connection(local, remote, list(self._pids()))

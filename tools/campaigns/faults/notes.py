@@ -1,24 +1,23 @@
-"""The lines in which a client process notes what it does and sees, and the history they make.
+"""The notes in which each client process logs its operations, and how they become one history.
 
-Every line begins with a letter and the monotonic time in nanoseconds, which is one clock for all
-processes of a machine: so the notes of all clients merge into one real-time order. A line is
-written before a send begins and after its answer came, so the order is never better than the truth.
+Every line begins with a letter and the monotonic time in nanoseconds. All processes on a machine
+share that clock, so the notes of all clients merge into one real-time order. A line is written
+before a send begins and another after its response arrives, so the history never implies an order
+that did not really hold::
 
-::
-
-    s TIME TOPIC PARTITION FIRST COUNT   sends records FIRST … FIRST+COUNT-1 of its own numbering
-    a TIME NUMBER OFFSET DURABILITY      acknowledged (offset -1: not told)
-    f TIME NUMBER CODE                   failed, definitely
-    i TIME NUMBER CODE                   unknown
-    p TIME TOPIC PARTITION OFFSET=VALUE… was given records
-    o TIME TOPIC PARTITION               owns the partition now
-    l TIME TOPIC PARTITION               owns it no more
-    n TIME TOPIC/PARTITION=OFFSET…       begins to read anew, these from there
-    g TIME GROUP                         is a member of it
-    d TIME                               ends in order, having had the time to read everything
-    c TIME BEGUN TOPIC PARTITION OFFSET  committed a position (BEGUN: when it asked)
-    e TIME BEGUN TOPIC PARTITION OFFSET  was told an end offset
-    x TIME CODE                          was told an error by a call that is no send
+      s TIME TOPIC PARTITION FIRST COUNT   sends its records numbered FIRST … FIRST+COUNT-1
+      a TIME NUMBER OFFSET DURABILITY      the record was acknowledged (offset -1: not reported)
+      f TIME NUMBER CODE                   the send failed definitely
+      i TIME NUMBER CODE                   the outcome of the send is indeterminate
+      p TIME TOPIC PARTITION OFFSET=VALUE… received records
+      o TIME TOPIC PARTITION               now owns the partition
+      l TIME TOPIC PARTITION               no longer owns the partition
+      n TIME TOPIC/PARTITION=OFFSET…       starts reading these partitions at these offsets
+      g TIME GROUP                         is a member of the group
+      d TIME                               exits gracefully, after enough time to read everything
+      c TIME BEGUN TOPIC PARTITION OFFSET  committed an offset (BEGUN: when the call began)
+      e TIME BEGUN TOPIC PARTITION OFFSET  received an end offset
+      x TIME CODE                          a call other than a send failed
 """
 
 import os
@@ -34,28 +33,28 @@ from tests.checker.history import Key as CheckedKey
 
 Key = tuple[str, int]
 
-#: Only what is idempotent promises "once".
+# Markers in client names. Only idempotent producers guarantee that there are no duplicates.
 IDEMPOTENT = "i"
 PLAIN = "p"
 
 
 class Notes:
-    """The file of one client; what is flushed survives its kill -9."""
+    """The notes file of one client. Flushed lines survive a kill -9 of the client."""
 
     def __init__(self, path: Path) -> None:
         self._file = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND)
         self._lines: list[str] = []
 
     def note(self, letter: str, *words: object) -> None:
-        """Add a line, stamped now."""
+        """Add a line with the current time."""
         self.note_at(letter, time.monotonic_ns(), *words)
 
     def note_at(self, letter: str, at_ns: int, *words: object) -> None:
-        """Add a line stamped with a time that was taken before."""
+        """Add a line with an earlier time."""
         self._lines.append(" ".join((letter, str(at_ns), *map(str, words))) + "\n")
 
     def flush(self) -> None:
-        """Hand all lines to the kernel."""
+        """Write all buffered lines to the file."""
         if self._lines:
             data, self._lines = "".join(self._lines).encode(), []
             os.write(self._file, data)
@@ -63,21 +62,22 @@ class Notes:
 
 @dataclass
 class Reading:
-    """The history of all clients, and what it does not hold."""
+    """The merged history of all clients, and the errors that are not part of it."""
 
     history: History = field(default_factory=History)
-    # Errors that calls other than sends were told.
+    # The errors of calls other than sends.
     errors: Counter[str] = field(default_factory=Counter)
 
 
 def client_of(path: Path) -> str:
-    """Name and number of start of the client whose notes these are: ``writer-1.3.i``."""
+    """Return the name of the client incarnation that wrote a notes file, such as
+    ``writer-1.3.i``."""
     return path.name.removesuffix(".notes")
 
 
 def read_notes(paths: Iterable[Path], cuts: Mapping[str, float] | None = None) -> Reading:
-    """Merge the notes of all clients. ``cuts``: topic → monotonic seconds from which on it is not
-    looked at."""
+    """Merge the notes of all clients. ``cuts`` maps a topic to the monotonic time, in seconds, from
+    which its events are ignored."""
     events = sorted(_events(paths), key=lambda event: event[0])
     reading = Reading()
     merging = _Merging(reading, cuts or {})
@@ -92,7 +92,7 @@ def _events(paths: Iterable[Path]) -> Iterator[tuple[int, str, str, Any]]:
         client = client_of(path)
         with open(path, encoding="ascii") as lines:
             for line in lines:
-                if not line.endswith("\n"):  # cut off by the end of its process
+                if not line.endswith("\n"):  # The process was killed in the middle of this line.
                     continue
                 letter, at_ns, *words = line.split()
                 if letter in ("c", "e"):
@@ -116,11 +116,12 @@ class _Merging:
         self._cuts = cuts
         self._history = reading.history
         self._open: dict[tuple[str, str], Send] = {}
-        # (client, key) → [line at which it began to own, line of the last records it was given]
+        # By client and partition: the history lines at which the client's ownership began, and at
+        # which it last received records.
         self._owned: dict[tuple[str, Key], list[int]] = {}
 
     def take(self, at_ns: int, letter: str, client: str, words: Any) -> None:
-        """One event."""
+        """Add one event to the history."""
         at_s = at_ns / 1e9
         if letter == "s":
             self._send(at_s, client, words)
@@ -144,7 +145,7 @@ class _Merging:
             self._reading.errors[words[0]] += 1
 
     def close(self) -> None:
-        """Whoever owned something to the end did so until it was given its last records."""
+        """End each remaining ownership at the last records that the owner received."""
         for (client, key), (begin, last) in self._owned.items():
             if last:
                 self._history.owns(client, key, begin, last)

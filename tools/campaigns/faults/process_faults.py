@@ -1,4 +1,4 @@
-"""Faults of processes: killed, told to end, paused, out of descriptors (F1, F2, F3, F9, F12)."""
+"""Process faults: kills, shutdowns, pauses and resource limits (F1, F2, F3, F9, F12)."""
 
 import os
 import resource
@@ -19,7 +19,7 @@ class Kill(Fault):
     """F1: kill -9 of one node, a leader, the controller, a minority or everything."""
 
     def begin(self) -> tuple[str, float]:
-        """Restart after 0 to 20 s."""
+        """Kill the nodes for 0 to 20 s."""
         kinds = ("one", "leader", "leader", "leader", "controller", "minority", "brokers", "all")
         kind = self.random.choice(kinds)
         self._names = self._chosen(kind)
@@ -29,7 +29,7 @@ class Kill(Fault):
         longest_s = 20.0
         if kind in ("brokers", "all"):
             self._loss = self.world.kill_together(f"{kind} killed", self._names)
-            # They come back soon: nobody serves meanwhile.
+            # Restart them soon, because no broker is serving in the meantime.
             longest_s = 4.0
         else:
             for name in self._names:
@@ -55,7 +55,7 @@ class Kill(Fault):
         return self.world.any_key(self.random)
 
     def heal(self) -> bool:
-        """Start them again."""
+        """Restart the nodes."""
         if self._loss is not None:
             self._loss.restarted_ns = time.monotonic_ns()
         for name in self._names:
@@ -65,10 +65,11 @@ class Kill(Fault):
 
 
 class KillAll(Fault):
-    """F1, and nothing else meanwhile: how long nobody can write after a cold start of all."""
+    """F1, with no other fault active: kills all nodes, to measure how long writes are unavailable
+    after a cold start."""
 
     def begin(self) -> tuple[str, float]:
-        """Restart at once."""
+        """Kill all nodes, to be restarted immediately."""
         if not self.world.well:
             raise NotPossibleNow("the cluster is not healthy, or another fault is active")
         self._names = self.world.nodes()
@@ -77,7 +78,7 @@ class KillAll(Fault):
         return "kill -9 of all", 0.0
 
     def heal(self) -> bool:
-        """Start them, and wait until all are ready."""
+        """Restart the nodes, and return whether all are ready."""
         if self._loss.restarted_ns is None:
             self._loss.restarted_ns = time.monotonic_ns()
         for name in self._names:
@@ -90,10 +91,11 @@ class KillAll(Fault):
 
 
 class KillLeader(Fault):
-    """F1, and nothing else meanwhile: how long nobody can write to what a killed broker led."""
+    """F1, with no other fault active: kills a leader, to measure how long its partitions are
+    unavailable for writes."""
 
     def begin(self) -> tuple[str, float]:
-        """Restart after 3 s."""
+        """Kill the leader for 3 s."""
         world = self.world
         leader = world.leader(world.any_key(self.random))
         if leader is None or not world.well:
@@ -104,7 +106,7 @@ class KillLeader(Fault):
         return f"kill -9 of a leader: {leader}", 3.0
 
     def heal(self) -> bool:
-        """Start it, and wait until it is ready."""
+        """Restart the broker, and return whether it is ready."""
         self.world.restart(self._name)
         if not self.world.is_ready(self._name):
             return False
@@ -116,7 +118,7 @@ class Rolling(Fault):
     """F2: SIGTERM to the nodes of a role, one after the other."""
 
     def begin(self) -> tuple[str, float]:
-        """The next one only when the one before is ready."""
+        """Choose the nodes. ``heal`` restarts each one only after the previous one is ready."""
         role = self.random.choice(_ROLES)
         self._left = self.world.free(role)
         if not self._left:
@@ -128,7 +130,7 @@ class Rolling(Fault):
         return f"SIGTERM, one after the other: {', '.join(self._left)}", 0.0
 
     def heal(self) -> bool:
-        """Goes on to the next node, if the present one is back."""
+        """Advance the rolling restart, and return whether it has finished."""
         world = self.world
         if self._now:
             if not world.cluster.is_running(self._now) and self._ending:
@@ -151,7 +153,7 @@ class Pause(Fault):
     """F3: SIGSTOP for 0.1 to 20 s."""
 
     def begin(self) -> tuple[str, float]:
-        """Any node; leaders of partitions more often than chance has it."""
+        """Pause a random node, with a bias towards partition leaders."""
         leader = self.world.leader(self.world.any_key(self.random))
         wanted = leader if self.random.random() < 0.5 else None
         self._name = wanted if wanted in self.world.free() and wanted else self.choose()
@@ -167,12 +169,12 @@ class Pause(Fault):
 
 
 class _Limit(Fault):
-    """A limit of the kernel on a process that runs."""
+    """A fault that lowers a resource limit of a running broker."""
 
     kind = _OPEN_FILES
 
     def begin(self) -> tuple[str, float]:
-        """Set it."""
+        """Lower the limit."""
         self._name = self.choose("broker")
         if not self.world.is_ready(self._name):
             raise NotPossibleNow(f"{self._name} is still starting")
@@ -185,20 +187,20 @@ class _Limit(Fault):
 
     @abstractmethod
     def limit(self, pid: int) -> int:
-        """What is allowed from now on."""
+        """Return the new limit."""
 
     def heal(self) -> bool:
-        """Take it back; a broker that took its folder offline is started again."""
+        """Restore the limit, and restart the broker if its log directory is offline."""
         if self.world.cluster.is_running(self._name):
             resource.prlimit(self._pid, self.kind, self._before)
         return self.world.mend(self._name)
 
 
 class OpenFiles(_Limit):
-    """F9: EMFILE, by a limit just at what is open."""
+    """F9: causes EMFILE with a limit just above the open file descriptors."""
 
     def limit(self, pid: int) -> int:
-        """Two more than are open."""
+        """Return the highest open descriptor plus two."""
         numbers = [int(name) for name in os.listdir(f"/proc/{pid}/fd")]
         return max(numbers) + 2
 
@@ -209,7 +211,7 @@ class FileSize(_Limit):
     kind = _FILE_SIZE
 
     def limit(self, pid: int) -> int:
-        """A little more than the largest open segment of the most busy topic."""
+        """Return slightly more than the size of the largest open segment of the busiest topic."""
         ids = self.world.ids
         sizes = [0]
         for number in os.listdir(f"/proc/{pid}/fd"):

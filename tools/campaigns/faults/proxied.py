@@ -1,4 +1,4 @@
-"""A local cluster in which everything that nodes and clients say goes through proxies."""
+"""A local cluster in which all traffic of nodes and clients goes through proxies."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import replace
@@ -14,7 +14,7 @@ from tools.campaigns.faults.links import LOOPBACK, LinkProxies
 
 
 class ProxiedCluster:
-    """A context manager; ``cluster`` is the processes, ``links`` what lies between them."""
+    """A context manager. ``cluster`` controls the processes, and ``links`` controls the proxies."""
 
     def __init__(
         self,
@@ -28,8 +28,8 @@ class ProxiedCluster:
         data_folder: Callable[[NodePlan], Path | None] = lambda node: None,
         clients: Callable[[], Mapping[int, str]] = dict,
     ) -> None:
-        """``data_folder`` says where a node keeps its data, None: where it always does;
-        ``clients`` gives the names of client processes whose links have rules of their own."""
+        """``data_folder`` returns a node's data folder, or None for the default. ``clients``
+        returns the names of the client processes whose links can have their own rules."""
         reserved = ReservedPorts()
         plan = plan_cluster(
             folder,
@@ -40,8 +40,8 @@ class ProxiedCluster:
             coordinators=coordinators,
             config=config,
         )
-        # All of 127.0.0.0/8 is this machine: each node listens on an address of its own behind
-        # the one that it is known by.
+        # All of 127.0.0.0/8 is loopback. Each node listens on its own address there, and advertises
+        # the address of its proxy.
         nodes = tuple(
             replace(
                 node,

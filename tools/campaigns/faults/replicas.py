@@ -1,4 +1,4 @@
-"""Compares the files of the replicas of a partition, byte for byte, below the smallest end."""
+"""Compares the replicas of a partition byte for byte, up to the lowest log end offset."""
 
 import struct
 from collections.abc import Iterator, Mapping
@@ -7,7 +7,8 @@ from pathlib import Path
 from millstream.record import iterate_frames, parse_header
 from millstream.record.batch import BROKER_BYTES
 
-# Each replica's own: header_crc (tag and four bytes) and the synced end (tag and eight).
+# The fields that differ between replicas: header_crc (a tag and four bytes) and the synced end
+# offset (a tag and eight bytes).
 _OWN_BYTES = 1 + 4 + 1 + 8
 assert _OWN_BYTES < BROKER_BYTES
 
@@ -20,8 +21,8 @@ class ReplicaFiles:
         self.folder = folders[0] if folders else None
 
     def batches(self) -> Iterator[tuple[int, int, bytes]]:
-        """(base offset, next offset, bytes without what is the replica's own) of each batch.
-        Raises ValueError on a batch that cannot be read."""
+        """Yield the base offset, the next offset and the bytes of each batch, without the fields
+        that differ between replicas. Raises ValueError for an unreadable batch."""
         if self.folder is None:
             return
         for path in sorted(self.folder.glob("*.log")):
@@ -35,8 +36,9 @@ class ReplicaFiles:
 def compare(
     data_folders: Mapping[str, Path], topic_id: bytes, partition: int, acknowledged_end: int
 ) -> tuple[int, list[str]]:
-    """(bytes compared, what differs) of a partition over all brokers. ``acknowledged_end``: the
-    offset after the last acknowledged record, which every replica must reach."""
+    """Compare all replicas of a partition, and return the number of bytes compared and the problems
+    found. Every replica must reach ``acknowledged_end``, the offset after the last acknowledged
+    record."""
     problems: list[str] = []
     logs: dict[str, list[tuple[int, int, bytes]]] = {}
     for broker, folder in data_folders.items():

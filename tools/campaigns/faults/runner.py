@@ -1,4 +1,4 @@
-"""Runs a campaign: starts the cluster, injects and heals by the schedule, ends it, judges."""
+"""Runs a fault campaign: starts the cluster, injects and heals faults, and checks the results."""
 
 import contextlib
 import time
@@ -18,7 +18,7 @@ from tools.campaigns.faults.world import World
 
 _TICK_S = 0.05
 _ACTIVE_MAX = 3
-# Once all is healed, how long a fault may take to be over.
+# How long the remaining faults may take to heal at the end of the run.
 _HEAL_S = 120.0
 _FINAL_S = 330.0
 _GROUP_S = 60.0
@@ -27,17 +27,17 @@ _PROGRESS_S = 30.0
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """What to do."""
+    """The parameters of a run."""
 
     seed: int
     seconds: float
-    # The schedule is drawn from all that are wanted, so that it is the same on every machine;
-    # those that do not work here are left out then.
+    # The schedule is drawn from all wanted classes, so that it is the same on every machine. Faults
+    # that do not work on this machine are skipped when they are due.
     classes: tuple[str, ...]
     skipped: frozenset[str]
     rate: int
     disks: bool
-    # What is done to the notes before they are judged: a checker that finds nothing must find it.
+    # How to falsify the history before it is checked, to prove that the checker finds anomalies.
     tamper: str = ""
     edn: Path | None = None
 
@@ -59,7 +59,7 @@ class Campaign:
     say: Callable[[str], None]
     injected: Counter[str] = field(default_factory=Counter)
     impossible: Counter[str] = field(default_factory=Counter)
-    # When nothing was wrong any more, monotonic seconds.
+    # The monotonic time at which the cluster had fully recovered, in seconds.
     healed_s: float = float("inf")
     _active: list[_Active] = field(default_factory=list)
 
@@ -68,7 +68,7 @@ class Campaign:
         self.world = World(self.folder, Random(plan.seed), plan.rate, plan.disks)
 
     def run(self) -> Verdict:
-        """Everything; Ctrl-C ends the faults early, not the judgement."""
+        """Run the campaign. Ctrl-C stops the faults early, but the results are still checked."""
         world = self.world
         try:
             world.start()
@@ -142,7 +142,7 @@ class Campaign:
             self.world.tend()
             time.sleep(_TICK_S)
 
-    # The end
+    # Ending the run
 
     def _settle(self) -> tuple[float, list[str]]:
         world = self.world
@@ -164,7 +164,7 @@ class Campaign:
     def _end_clients(self) -> list[str]:
         fleet = self.world.fleet
         problems = []
-        # A writer waits for all of its answers, as long as it is patient.
+        # A writer waits for all outstanding responses, up to its delivery timeout.
         stuck = fleet.end("writer", 150)
         problems += self._wait_for_group()
         stuck += fleet.end("member") + fleet.end("reader")
@@ -180,7 +180,8 @@ class Campaign:
         return problems
 
     def _wait_for_group(self) -> list[str]:
-        """Nobody writes any more: the group must get to the end, or it lags for good."""
+        """Wait for the group to catch up now that the writers have stopped, and return any
+        problem."""
         deadline_s = time.monotonic() + _GROUP_S
         while True:
             try:

@@ -1,8 +1,7 @@
-"""When which class of faults is injected, drawn from a seed. Pure.
+"""Draws the schedule of faults from a seed. This module does no I/O.
 
-Quiet at first; then periods, each with a random subset of the classes or, for a quarter of them,
-with none; within a period a fault about every five seconds.
-"""
+A quiet start is followed by periods that each use a random subset of the fault classes. A quarter
+of the periods have no faults. The others have a fault about every five seconds."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -17,18 +16,18 @@ _CLASSES_AT_ONCE = (1, 2, 3, 4)
 
 @dataclass(frozen=True, slots=True)
 class Planned:
-    """One fault to come."""
+    """One scheduled fault."""
 
-    # Seconds after the begin.
+    # Seconds after the start of the run.
     at_s: float
     name: str
-    # Of the fault's own choices.
+    # The seed for the fault's own random choices.
     seed: int
 
 
 def draw(seed: int, seconds: float, classes: Sequence[str]) -> list[Planned]:
-    """The schedule of a campaign. Every class comes again and again: subsets are drawn as from a
-    pack of cards that is shuffled anew when it is used up."""
+    """Return the schedule of a campaign. Classes are dealt from a deck that is reshuffled when it
+    runs out, so that every class recurs."""
     random = Random(seed)
     planned: list[Planned] = []
     pack: list[str] = []
@@ -42,7 +41,7 @@ def draw(seed: int, seconds: float, classes: Sequence[str]) -> list[Planned]:
                     pack = random.sample(list(classes), len(classes))
                 chosen.append(pack.pop())
             at_s = begin_s + random.uniform(0, BETWEEN_S[0])
-            # Each at least once, as far as the period is long enough.
+            # Inject each chosen class at least once, if the period is long enough.
             turns = list(chosen)
             while at_s < end_s:
                 name = turns.pop(0) if turns else random.choice(chosen)

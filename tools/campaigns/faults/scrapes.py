@@ -1,4 +1,4 @@
-"""What nodes say of themselves on their admin ports, which no fault on a link reaches."""
+"""Reads the nodes' state from their admin ports, which link faults do not affect."""
 
 import http.client
 import re
@@ -34,8 +34,8 @@ class Lead:
 
 
 def leads(brokers: Iterable[NodePlan]) -> dict[Key, Lead]:
-    """The partitions that somebody leads; a broker that does not answer counts as leading none.
-    Where two say that they lead, the one with more in sync is believed."""
+    """Return the partitions that have a leader. A broker that does not respond counts as leading
+    none. If two brokers claim a partition, the one that reports the larger ISR wins."""
     found: dict[Key, Lead] = {}
     for broker in brokers:
         text = _metrics(broker)
@@ -61,7 +61,7 @@ def controller(metadata: Iterable[NodePlan]) -> str | None:
 
 
 def is_offline(broker: NodePlan) -> bool:
-    """True if it says that its folder failed for good."""
+    """Return whether the broker reports that its log directory is offline."""
     return _OFFLINE.search(_metrics(broker)) is not None
 
 

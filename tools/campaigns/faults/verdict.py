@@ -1,4 +1,5 @@
-"""What a campaign showed: anomalies, gaps, throughput; and whether it counts."""
+"""Evaluates a fault campaign: its anomalies, unavailability and throughput, and whether it is
+void."""
 
 from bisect import bisect_left
 from collections import Counter, defaultdict
@@ -18,7 +19,8 @@ from tools.campaigns.faults.world import FSYNC, LEADER_ONLY, LeaderLoss, World
 if TYPE_CHECKING:
     from tools.campaigns.faults.runner import Campaign
 
-# What a leader alone acknowledged is safe once its followers have it; no fault may come so near.
+# A record acknowledged with acks=1 is safe only after it is replicated. Its loss is excused if a
+# fault was active within this many seconds.
 _ALONE_S = 20.0
 _LOST = ("lost-write", "unseen")
 _REORDERED = (
@@ -29,7 +31,7 @@ _REORDERED = (
     "int-nonmonotonic-poll",
 )
 _SHOWN = 20
-# Of what the writers offer, over the whole run.
+# The minimum share of the offered records that must be acknowledged over the whole run.
 _HELD_MIN = 0.1
 
 
@@ -46,7 +48,8 @@ class Verdict:
     shown: list[str] = field(default_factory=list)
     # Reasons besides anomalies for which the run failed.
     problems: list[str] = field(default_factory=list)
-    # By what happened to the leader: "killed", "isolated", each also "… among others".
+    # By what happened to the leader, such as "killed" or "isolated". The suffix "among others"
+    # means that other faults were active too.
     gaps: dict[str, "Gaps"] = field(default_factory=dict)
     lag_ms: dict[str, float] = field(default_factory=dict)
     lost_places: Counter[str] = field(default_factory=Counter)
@@ -57,17 +60,17 @@ class Verdict:
 
     @property
     def lost(self) -> int:
-        """Acknowledged, and not there."""
+        """The number of acknowledged records that are missing."""
         return sum(self.anomalies[name] for name in _LOST)
 
     @property
     def reordered(self) -> int:
-        """Out of order, for writers or readers."""
+        """The number of ordering anomalies that writers or readers saw."""
         return sum(self.anomalies[name] for name in _REORDERED)
 
 
 def reach_verdict(campaign: "Campaign", seconds: float) -> Verdict:
-    """Judge the notes of all clients and the files of the stopped brokers."""
+    """Check the notes of all clients and the files of the stopped brokers."""
     world, plan = campaign.world, campaign.plan
     campaign.say("judging")
     reading = read_notes(world.fleet.notes, world.retired)
@@ -75,7 +78,8 @@ def reach_verdict(campaign: "Campaign", seconds: float) -> Verdict:
         tamper(reading.history, plan.tamper)
     if plan.edn is not None:
         with open(plan.edn, "w", encoding="ascii") as file:
-            # What promises less would be taken for lost by a judge who knows no excuse.
+            # Export only the fsync topic. An external checker would report the losses that weaker
+            # guarantees allow.
             lines = export(reading.history, lambda key: key[0] == FSYNC)  # type: ignore[index]
             file.writelines(f"{line}\n" for line in lines)
     verdict = Verdict(seconds, errors=reading.errors)
@@ -86,7 +90,7 @@ def reach_verdict(campaign: "Campaign", seconds: float) -> Verdict:
         _take(verdict, anomaly, world)
     verdict.lost_places = lost_places(reading.history, anomalies)
     lags = realtime_lags(reading.history, lambda send: _is_replicated(send) and not excuse(send))
-    # Who begins at the beginning, when all is over, lags by the whole run at first.
+    # The final reader starts from the beginning after the run, so its lag is meaningless.
     lags = [lag for lag in lags if not str(lag.process).startswith("final")]
     verdict.lag_ms = summarize_lags(lags, campaign.healed_s)
     _compare_replicas(verdict, world, reading.history)
@@ -110,7 +114,7 @@ def _is_replicated(send: Send) -> bool:
 
 
 class _Excuse:
-    """Which acknowledged sends may be lost by what their acknowledgement promised."""
+    """Decides whether the guarantee of an acknowledged send allows it to be lost."""
 
     def __init__(self, world: World) -> None:
         self._kept = world.ids.keys() | world.recreations_read
@@ -142,7 +146,7 @@ def _merged(spans: Iterable[tuple[float, float]]) -> tuple[list[float], list[flo
 
 def _take(verdict: Verdict, anomaly: Anomaly, world: World) -> None:
     topic = anomaly.key[0] if isinstance(anomaly.key, tuple) else None
-    # Nobody reads a retired topic to its end.
+    # A retired topic is never read to its end.
     if topic in world.retired and anomaly.name == "unseen":
         return
     verdict.anomalies[anomaly.name] += 1
@@ -159,7 +163,7 @@ def _compare_replicas(verdict: Verdict, world: World, history: History) -> None:
     folders = world.data_folders()
     for topic, count in world.topics.items():
         for number in range(count):
-            # Only what promises so must still be there.
+            # Only the fsync topic guarantees that every acknowledged record survives.
             end = ends[topic, number] if topic == FSYNC else 0
             compared, problems = compare(folders, world.ids[topic], number, end)
             verdict.bytes_compared += compared
@@ -190,18 +194,18 @@ def _measure_gaps(verdict: Verdict, world: World, history: History) -> None:
 
 @dataclass
 class Gaps:
-    """For how long nobody could write, after losses of one kind."""
+    """How long partitions were unavailable for writes after one kind of leader loss."""
 
-    # Kills, or whatever it was; each may have hit several partitions.
+    # The number of kills or isolations. Each may have affected several partitions.
     losses: int = 0
     milliseconds: list[float] = field(default_factory=list)
-    # The same from when the nodes were started again, where nobody else could take over.
+    # The gaps measured from the restart, for losses that left no node to fail over to.
     since_restart: list[float] = field(default_factory=list)
-    # Partitions of which no send that began later was acknowledged any more.
+    # The number of partitions that never acknowledged a later send.
     never: int = 0
 
     def figures(self) -> dict[str, Any]:
-        """For the result line."""
+        """Return the figures for the result line."""
         figures = {"kills": self.losses, "never": self.never, **summary(self.milliseconds)}
         if self.since_restart:
             figures["since_restart"] = summary(self.since_restart)
@@ -211,8 +215,8 @@ class Gaps:
 def gaps(
     losses: Iterable[LeaderLoss], sends: Mapping[Key, Sequence[tuple[float, float]]]
 ) -> dict[str, Gaps]:
-    """From the loss of a leader to the next acknowledgement of a send that began after it, by
-    kind. ``sends``: (begun, acknowledged) in seconds, in the order of their begins."""
+    """Return, by kind of loss, the times from the loss of a leader to the first acknowledgement of
+    a send that began after it. ``sends`` holds (began, acknowledged) pairs in seconds, sorted."""
     found: dict[str, Gaps] = defaultdict(Gaps)
     for loss in losses:
         keys = [key for key in loss.keys if key[0] == FSYNC]
@@ -234,8 +238,8 @@ def gaps(
 
 
 def summarize_lags(lags: Iterable[Lag], healed_s: float) -> dict[str, float]:
-    """For how long readers had not read what was there, milliseconds: over the whole run, once
-    all was healed, and when they ended."""
+    """Return the readers' maximum lag in milliseconds: over the whole run, after all faults were
+    healed, and when the readers exited."""
     lags = list(lags)
     kinds = {
         "max": [lag.seconds for lag in lags],
@@ -246,8 +250,8 @@ def summarize_lags(lags: Iterable[Lag], healed_s: float) -> dict[str, float]:
 
 
 def void_reasons(acknowledged: int, seconds: float, offered: float, injected: int) -> list[str]:
-    """Why a run shows nothing, if so: the faults met an idle cluster, or there were none.
-    ``offered``: records per second."""
+    """Return the reasons why a run proves nothing: it had no faults, or the cluster was almost
+    idle. ``offered`` is in records per second."""
     reasons = [] if injected else ["no fault was injected"]
     held = acknowledged / max(seconds, 0.001)
     if held < _HELD_MIN * offered:
@@ -256,8 +260,8 @@ def void_reasons(acknowledged: int, seconds: float, offered: float, injected: in
 
 
 def tamper(history: History, kind: str) -> None:
-    """Falsify what was read, to see that it is found: "lost" (a record that was acknowledged was
-    given to nobody), "duplicated" (it stands twice). Raises ValueError."""
+    """Falsify the history to test the checker. "lost" removes an acknowledged record from all
+    reads, and "duplicated" makes it appear twice. Raises ValueError for any other kind."""
     send = next(
         send
         for send in history.sends

@@ -1,7 +1,6 @@
-"""The cluster under faults: its processes, links, disks and clients, and what is done to them now.
+"""The cluster under test: its processes, links, disks and clients, and the active faults.
 
-One thread uses it. A node is held by at most one fault of processes or disks at a time.
-"""
+Only one thread uses it. At most one process or disk fault holds a node at a time."""
 
 import contextlib
 import os
@@ -25,7 +24,7 @@ from tools.campaigns.faults.links import CLIENT, LOOPBACK, Link, LinkRule
 from tools.campaigns.faults.notes import Key
 from tools.campaigns.faults.proxied import ProxiedCluster
 
-#: Topics in the modes whose promises differ; of page-cache mode there are several in turn.
+# One topic for each durability guarantee. The page-cache topic is replaced during a run.
 FSYNC, PAGE_CACHE, LEADER_ONLY = "facts", "notes", "hints"
 _PARTITIONS = {FSYNC: 4, PAGE_CACHE: 2, LEADER_ONLY: 2}
 _PAGE_CACHE_WRITER, _READER = "writer-3", "reader-1"
@@ -42,13 +41,14 @@ CONFIG = {"log.segment.bytes": str(4 << 20), "leader.imbalance.check.interval.se
 
 @dataclass(slots=True)
 class LeaderLoss:
-    """When the leaders of partitions were killed or cut off, and whether nothing else was wrong."""
+    """A moment when partition leaders were killed or isolated, and whether it was the only
+    fault."""
 
     kind: str
     at_ns: int
     keys: tuple[Key, ...]
     alone: bool
-    # Of losses that nobody can make up for: when the nodes were started again.
+    # When the nodes were restarted, for losses that left no node to fail over to.
     restarted_ns: int | None = None
 
 
@@ -61,28 +61,29 @@ class World:
     rate: int
     disks_allowed: bool
     disks: dict[str, Disk] = field(default_factory=dict)
-    # Node → what holds it.
+    # For each held process, the fault that holds it.
     held: dict[str, str] = field(default_factory=dict)
     leader_losses: list[LeaderLoss] = field(default_factory=list)
-    # (begin, end) of every fault, monotonic seconds; for promises that hold without faults only.
+    # The start and end of every fault in monotonic seconds, for guarantees that hold only without
+    # faults.
     disturbed: list[tuple[float, float]] = field(default_factory=list)
     ended_alone: Counter[str] = field(default_factory=Counter)
-    # Clients that no fault ended: the SDK let an error through that is none of its own.
+    # Clients that crashed without a fault, because the SDK raised an unexpected exception type.
     crashed_clients: list[str] = field(default_factory=list)
     counts: Counter[str] = field(default_factory=Counter)
-    # Topic in use → partitions.
+    # The partition count of each topic in use.
     topics: dict[str, int] = field(default_factory=dict)
     page_cache: str = f"{PAGE_CACHE}-1"
-    # Page-cache topic → when so many memories lost their power that it may lose records,
-    # monotonic seconds: until then it is held to its promise, and from then on another one is used.
+    # For each retired page-cache topic, the monotonic time of the power loss that allowed it to
+    # lose records. Its guarantee is checked up to that time, and a new topic is used afterwards.
     retired: dict[str, float] = field(default_factory=dict)
-    # Held by whoever makes a topic again, until it has read that one.
+    # Held while a topic is recreated, until the new topic has been read.
     recreating: threading.Lock = field(default_factory=threading.Lock)
-    # Topics made again under their name of which everything was read.
+    # The recreated topics that were read to the end.
     recreations_read: set[str] = field(default_factory=set)
     # Topic → its id.
     ids: dict[str, bytes] = field(default_factory=dict)
-    # No fault goes on for its own sake any more.
+    # Set when the run is ending, so that faults heal as soon as they can.
     ending: bool = False
     _rules: dict[object, Mapping[Link, LinkRule]] = field(default_factory=dict)
     _linked: set[Link] = field(default_factory=set)
@@ -105,7 +106,7 @@ class World:
         self.cluster = self.proxied.cluster
         self.links = self.proxied.links
         self.fleet = Fleet(self.folder, self.cluster.bootstrap_servers)
-        # Asks the cluster what may take long, beside the thread that injects.
+        # Runs slow admin requests, so that they do not block the thread that injects faults.
         self.operator = ThreadPoolExecutor(2, thread_name_prefix="operator")
 
     def _data_folder(self, node: NodePlan) -> Path | None:
@@ -115,10 +116,10 @@ class World:
         self.disks[node.name] = Disk(self.folder / f"{node.name}.disk", folder, _DISK_MEGABYTES)
         return folder / "data"
 
-    # Beginning and end
+    # Starting and stopping
 
     def start(self) -> None:
-        """Start the nodes, make the topics, start the clients."""
+        """Start the nodes, create the topics, and start the clients."""
         self.proxied.__enter__()
         for topic in (FSYNC, self.page_cache, LEADER_ONLY):
             self._create(topic)
@@ -142,7 +143,7 @@ class World:
 
     @property
     def topic_list(self) -> str:
-        """The topics in use, as clients take them."""
+        """The topics in use, in the format of the clients' ``topics`` option."""
         return ",".join(f"{topic}/{count}" for topic, count in self.topics.items())
 
     def _create(self, topic: str) -> None:
@@ -156,7 +157,8 @@ class World:
         self.topics[topic] = count
 
     def retire_page_cache(self) -> None:
-        """From now on the page-cache topic may lose records; another one is made and used."""
+        """Allow the page-cache topic to lose records from now on, and start creating its
+        replacement."""
         if self.page_cache not in self.retired:
             self.retired[self.page_cache] = time.monotonic()
             self._replacing = self.operator.submit(self._replace_page_cache)
@@ -168,8 +170,8 @@ class World:
                 self._create(topic)
 
     def replaced_page_cache(self) -> bool:
-        """True if the page-cache topic in use still holds to its promise; lets clients use a new
-        one once it is there."""
+        """Return whether the page-cache topic in use still has its guarantee. If a replacement has
+        become ready, switch the clients to it first."""
         if self._replacing is None:
             return True
         if not self._replacing.done():
@@ -184,7 +186,7 @@ class World:
         return True
 
     def stop(self) -> None:
-        """End everything."""
+        """Stop all processes and unmount the disks."""
         self._stopping.set()
         self.operator.shutdown(cancel_futures=True)
         self.fleet.kill_all()
@@ -195,12 +197,12 @@ class World:
     # Nodes
 
     def nodes(self, *roles: str) -> list[str]:
-        """The nodes of some roles, of all if none is named."""
+        """Return the nodes with these roles, or all nodes if no role is given."""
         plan = self.cluster.plan
         return [node.name for node in plan.nodes if not roles or node.role in roles]
 
     def free(self, *roles: str) -> list[str]:
-        """Those that run and that nothing is done to."""
+        """Return the running nodes that no fault holds."""
         return [
             name
             for name in self.nodes(*roles)
@@ -208,11 +210,11 @@ class World:
         ]
 
     def hold(self, name: str, why: str) -> None:
-        """Nobody else may touch the process or the disk of this node."""
+        """Reserve a node, so that no other fault touches its process or its disk."""
         self.held[name] = why
 
     def release(self, name: str) -> None:
-        """Let it be tended again."""
+        """Release a node, so that other faults may use it and ``tend`` restarts it if it exits."""
         self.held.pop(name, None)
 
     def pid(self, name: str) -> int:
@@ -227,19 +229,19 @@ class World:
             os.kill(self.pid(name), number)
 
     def kill(self, name: str) -> None:
-        """kill -9. Notes what it led."""
+        """Kill a node with kill -9, and note the partitions that it led."""
         self.note_loss("killed", name)
         self.cluster.kill(name)
 
     def kill_together(self, kind: str, names: Collection[str]) -> LeaderLoss:
-        """kill -9 of all of them at once: nobody is left to take over what they led."""
+        """Kill several nodes at once, leaving no node for their partitions to fail over to."""
         loss = self.note_loss(kind, *names)
         for name in names:
             self.cluster.kill(name)
         return loss
 
     def note_loss(self, kind: str, *names: str) -> LeaderLoss:
-        """Nodes are about to be lost: note what they lead."""
+        """Note the partitions that these nodes lead, just before the nodes are lost."""
         led = tuple(key for key, lead in self.leads().items() if lead.leader in names)
         alone = not self._rules and not self.held.keys() - set(names)
         loss = LeaderLoss(kind, time.monotonic_ns(), led, alone)
@@ -249,11 +251,11 @@ class World:
 
     @property
     def well(self) -> bool:
-        """True if nothing is done to anybody, and everything is as it should be."""
+        """Whether no fault is active and the cluster is fully healthy."""
         return not (self.held or self._rules or self._unsettled())
 
     def end(self, names: list[str]) -> None:
-        """Let nodes end in order, and wait until they did. Raises TimeoutError."""
+        """Shut down nodes gracefully, and wait until they have exited. Raises TimeoutError."""
         for name in names:
             self.signal(name, signal.SIGTERM)
         deadline_s = time.monotonic() + _END_S
@@ -280,8 +282,8 @@ class World:
         return self.cluster.is_running(name) and is_ready(LOOPBACK, admin_port)
 
     def mend(self, name: str) -> bool:
-        """Let a node go whose disk works again; what took its folder offline for good is started
-        again, as an operator would. False until that is done."""
+        """Release a node whose disk works again. If its log directory went offline, restart the
+        node first, as an operator would. Return False until this is done."""
         if self.cluster.is_running(name):
             if name in self._ending:
                 return False
@@ -297,18 +299,18 @@ class World:
         return True
 
     def leads(self) -> dict[Key, scrapes.Lead]:
-        """Who leads what."""
+        """Return the leader and the ISR size of each partition in use."""
         found = scrapes.leads(self.cluster.plan.with_role("broker"))
         return {key: lead for key, lead in found.items() if key[0] in self.topics}
 
     def is_covered(self) -> bool:
-        """True if every partition has two copies in sync at least."""
+        """Return whether every partition has at least two in-sync replicas."""
         leads = self.leads()
         keys = [(topic, number) for topic, count in self.topics.items() for number in range(count)]
         return all(key in leads and leads[key].in_sync >= 2 for key in keys)
 
     def leader(self, key: Key) -> str | None:
-        """Who leads a partition."""
+        """Return the leader of a partition."""
         lead = self.leads().get(key)
         return None if lead is None else lead.leader
 
@@ -317,13 +319,13 @@ class World:
         return scrapes.controller(self.cluster.plan.with_role("metadata"))
 
     def any_key(self, random: Random) -> Key:
-        """One of the partitions."""
+        """Return a random partition."""
         return random.choice(
             [(topic, n) for topic, count in self.topics.items() for n in range(count)]
         )
 
     def tend(self) -> None:
-        """Start again whatever ended by itself, as a supervisor would; it is counted."""
+        """Restart and count the processes that exited unexpectedly, as a supervisor would."""
         self.replaced_page_cache()
         for name in self.fleet.names("writer", "reader", "member"):
             if name not in self.held and not self.fleet.is_running(name):
@@ -343,16 +345,17 @@ class World:
     # Links
 
     def clients(self) -> list[str]:
-        """The clients that run, and whoever else speaks to nodes."""
+        """Return the running clients, and the name that stands for all other client connections."""
         return [*(name for _, name in self.fleet.pids()), CLIENT]
 
     def set_rules(self, owner: object, rules: Mapping[Link, LinkRule]) -> None:
-        """Add the rules of a fault; where faults meet on a link, the last one wins."""
+        """Add the rules of a fault. If several faults set a rule for one link, the last one
+        wins."""
         self._rules[owner] = rules
         self._apply_rules()
 
     def drop_rules(self, owner: object) -> None:
-        """Take back the rules of a fault."""
+        """Remove the rules of a fault."""
         self._rules.pop(owner, None)
         self._apply_rules()
 
@@ -364,11 +367,11 @@ class World:
         if merged:
             self.links.set_rules(merged)
 
-    # The end of all faults
+    # Recovery after the last fault
 
     def settle(self, say: Callable[[str], None]) -> float:
-        """Wait until every node is ready, and every partition led with all its replicas in sync;
-        the seconds that it took. Raises TimeoutError."""
+        """Wait until every node is ready and every partition has a leader and a full ISR. Return
+        the seconds that this took. Raises TimeoutError."""
         begin_s = time.monotonic()
         told_s = begin_s
         while missing := self._unsettled():

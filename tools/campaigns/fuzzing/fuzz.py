@@ -1,12 +1,10 @@
-"""``make fuzz``: whatever a peer sends, the gRPC transport, the readers of Kafka's protocol and the
-batch codecs refuse it or make sense of it.
+"""``make fuzz``: checks that the gRPC transport, the Kafka request parsers and the batch codecs
+either parse or reject any input.
 
-A fuzzer that knows which lines an input reached changes what good peers send, for each check of
-``fuzzed`` in turn. Variables: MINUTES for all of them together, INPUT (a file that failed: run it
-again, without the fuzzer).
+A coverage-guided fuzzer mutates valid inputs for each check in ``fuzzed``. MINUTES is the total
+time for all checks. INPUT names the file of a failing input, to run it again without the fuzzer.
 
-An input that fails ends its check, and is kept in a file. The exit code tells whether one did.
-"""
+A failing input stops its check, is saved to a file, and makes the exit code 1."""
 
 import os
 import re
@@ -22,7 +20,7 @@ from tools.campaigns.fuzzing.fuzzed import CHECKS
 from tools.figures import ROOT, integer, print_result, progress
 
 _INPUT_BYTES_MAX = 8 * 1024
-# An input that takes longer, or more memory, has failed.
+# An input that needs more time or memory than this counts as a failure.
 _INPUT_S = 60
 _MEGABYTES = 1_000
 _INPUTS = re.compile(r"number_of_executed_units: (\d+)")
@@ -31,7 +29,8 @@ _SHOWN = 2_000
 
 
 def fuzz(name: str, folder: Path, seconds: int) -> tuple[int, str | None]:
-    """How many inputs a check was given, and the file with the one that failed."""
+    """Fuzz one check. Return the number of inputs tried, and the file of the failing input, if
+    any."""
     inputs = folder / name
     inputs.mkdir()
     (inputs / "seed").write_bytes(SEEDS[name])
@@ -52,7 +51,8 @@ def fuzz(name: str, folder: Path, seconds: int) -> tuple[int, str | None]:
     )
     count, failed = _INPUTS.search(done.stderr), _FAILED.search(done.stderr)
     if failed is not None:
-        # What was raised is there; an input that took too long has only the fuzzer's last words.
+        # An exception is printed to stdout. A timeout appears only at the end of the fuzzer's
+        # stderr.
         progress(done.stdout.strip() or done.stderr[-_SHOWN:])
     elif done.returncode or count is None:
         raise SystemExit(f"the fuzzer failed:\n{done.stderr[-_SHOWN:]}")
@@ -60,7 +60,7 @@ def fuzz(name: str, folder: Path, seconds: int) -> tuple[int, str | None]:
 
 
 def run_again(path: Path) -> int:
-    """Run one input; its file is named after its check. Raises what the check raises."""
+    """Run one input with the check that its file name starts with. Exceptions propagate."""
     CHECKS[path.name.partition("-")[0]](path.read_bytes())
     progress("this input does not fail")
     return 0

@@ -1,4 +1,4 @@
-"""What the fuzzer of ``make fuzz`` begins with: an input for each check that a good peer sends."""
+"""The seed corpus of ``make fuzz``: one valid input for each check."""
 
 import gzip
 

@@ -1,8 +1,7 @@
-"""What ``make fuzz`` feeds with bytes, and what must hold whatever they are.
+"""The targets of ``make fuzz``, and the properties that must hold for any input.
 
-A check raises when an exception that is not documented leaves a parser, when more waits in memory
-than was sent, or when a call outlives its connection. Connections run in virtual time.
-"""
+A check fails if a parser raises an undocumented exception, if more bytes are buffered than were
+sent, or if a call outlives its connection. Connections run in virtual time."""
 
 import asyncio
 import itertools
@@ -41,15 +40,15 @@ from millstream.transport.windows import HeldBytes
 from tests.simulation.world.loop import SimLoop
 from tools.campaigns.fuzzing import fuzzed_kafka
 
-# Small, so that inputs of some kilobytes reach them.
+# The limits are small, so that inputs of a few kilobytes reach them.
 _LIMITS = Limits(message_bytes_max=6_000, stream_window=2_000, connection_bytes=8_000)
 _HELD_BYTES_MAX = 10_000
-# The last one waits for a wider window.
+# The last request has to wait for a larger flow-control window.
 _REQUESTS = (b"1", b"2", bytes(2 * FIRST_WINDOW))
 _STREAMS_MAX = 5
 _PIECE_BYTES_MIN, _PIECE_BYTES_MAX = 50, 2_000
 _PAUSE_S = 0.01
-# All time-outs of the transport are shorter.
+# Longer than any timeout of the transport.
 _LONG_S = 1_000.0
 
 
@@ -57,7 +56,7 @@ _LONG_S = 1_000.0
 
 
 class _Wire(asyncio.Transport):
-    """Hands bytes to a connection as asyncio does, and forgets what the connection writes."""
+    """A transport that passes bytes to a connection as asyncio does, and discards its output."""
 
     def __init__(self, connection: Connection) -> None:
         super().__init__({"peername": ("127.0.0.1", 1)})
@@ -96,7 +95,7 @@ class _Wire(asyncio.Transport):
     abort = close
 
     def deliver(self, data: bytes) -> None:
-        """As if read from a socket."""
+        """Deliver data as if it had been read from a socket."""
         while data and not self._closing:
             buffer = self._connection.get_buffer(-1)
             size = min(len(buffer), len(data))
@@ -109,7 +108,7 @@ class _Wire(asyncio.Transport):
 async def _talk(connection: Connection, held: HeldBytes, data: bytes) -> None:
     wire = _Wire(connection)
     connection.connection_made(wire)
-    # Any size, but always the same one for the same bytes.
+    # The size of the pieces is arbitrary, but deterministic for each input.
     size = _PIECE_BYTES_MIN + zlib.crc32(data) % _PIECE_BYTES_MAX
     for begin in range(0, len(data), size):
         wire.deliver(data[begin : begin + size])
@@ -137,7 +136,7 @@ def check_server(data: bytes) -> None:
 
     async def serve() -> None:
         held = HeldBytes(_HELD_BYTES_MAX)
-        # Time passes whenever it is read, so the server often falls behind.
+        # The clock advances on every read, so the server is often overloaded.
         budget = TimeBudget(itertools.count(step=0.001).__next__, lambda: 0.0)
         connection = ServerConnection(
             _LIMITS,
@@ -219,7 +218,7 @@ def _run(talk: Any) -> None:
 
 
 def check_fields(data: bytes) -> None:
-    """``FieldDecoder``, and what reads its fields."""
+    """Check ``FieldDecoder`` and the functions that parse its fields."""
     with suppress(ConnectionFault):
         fields = FieldDecoder().decode(data)
         metadata_of(fields)
@@ -229,7 +228,8 @@ def check_fields(data: bytes) -> None:
 
 
 def check_batches(data: bytes) -> None:
-    """The codec of record batches, as consumers use it, but for checksums: no fuzzer hits them."""
+    """Decode record batches as consumers do, but skip the checksums, which a fuzzer cannot
+    guess."""
     with suppress(
         CorruptBatchError, CorruptRecordsError, DecompressionError, UnsupportedCodecError
     ):

@@ -9,13 +9,13 @@ import sys
 
 import atheris
 
-# What is imported here tells the fuzzer which ways an input went.
+# Instrument these imports, so that the fuzzer can measure their coverage.
 with atheris.instrument_imports(
     include=["millstream.transport", "millstream.record", "millstream_server", "hpack"]
 ):
     from tools.campaigns.fuzzing.fuzzed import CHECKS
 
 if __name__ == "__main__":
-    logging.disable(logging.CRITICAL)  # the transport has much to say about what it is sent here
+    logging.disable(logging.CRITICAL)  # The transport would log every invalid input.
     atheris.Setup([sys.argv[0], *sys.argv[2:]], CHECKS[sys.argv[1]])
     atheris.Fuzz()

@@ -1,10 +1,12 @@
-"""``make kafka-failover``: ``kill -9`` of leaders and coordinators under Kafka's clients.
+"""``make kafka-failover``: kills leaders and coordinators while Kafka clients are running.
 
-ROUNDS times for each client, the leader of a partition is killed, and then the group's coordinator.
-Prints what was lost, duplicated or out of order, which makes the exit code 1, and the longest times
-without an acknowledgement, a record or a commit, in milliseconds. ONLY chooses clients; LIBRDKAFKA
-gives confluent-kafka further settings, as ``key=value key=value``.
-"""
+For each client, ROUNDS times, a partition's leader and then the group's coordinator are killed with
+``kill -9``. The exit code is 1 if any record failed, or was lost, duplicated or reordered. The
+result also shows the longest times without an acknowledgement, a record or a commit, in
+milliseconds.
+
+ONLY selects the clients. LIBRDKAFKA passes additional settings to confluent-kafka, as ``key=value
+key=value``."""
 
 import logging
 import os
@@ -27,7 +29,7 @@ from tools.figures import integer, print_result, progress
 
 _REPLICAS = 3
 _LIMIT_S = 90
-# Of traffic before and after each kill.
+# How long traffic must flow before and after each kill.
 _FLOW_S = 2
 _FAULTS = ("failed", "lost", "duplicated", "out_of_order")
 
@@ -44,7 +46,7 @@ class Run:
         self._gaps: dict[str, list[float]] = defaultdict(list)
 
     def measure(self, rounds: int, settings: dict[str, str]) -> dict[str, Any]:
-        """Raises TimeoutError if the traffic does not come back."""
+        """Run the rounds and return the results. Raises TimeoutError if traffic does not resume."""
         name, traffic = self._name, self._traffic
         self._admin.create_topics(
             [NewTopic(name, PARTITIONS, _REPLICAS, {"min.insync.replicas": 2})]
@@ -68,7 +70,7 @@ class Run:
     def _kill(self, role: str, find: Callable[[], int]) -> None:
         self._until(self._all_in_sync)
         self._let_flow()
-        # Gaps depend on when in the period of a client's timers the kill comes.
+        # The gap depends on the timing of the kill relative to the client's timers.
         time.sleep(random.random())
         victim = self._cluster.node_by_id(find()).name
         killed_s = time.monotonic()
@@ -112,7 +114,7 @@ class Run:
 
 
 def main() -> int:
-    # What it says about lost connections is expected.
+    # aiokafka's messages about lost connections are expected.
     logging.getLogger("aiokafka").setLevel(logging.CRITICAL)
     rounds = integer("ROUNDS", 5)
     settings = dict(pair.split("=", 1) for pair in os.environ.get("LIBRDKAFKA", "").split())

@@ -1,8 +1,8 @@
 """``make kafka-spark``: Spark Structured Streaming reads one topic and writes another.
 
-The job runs twice, the second time from its checkpoint, and every record must arrive once. Spark is
-half a gigabyte; PROGRAMS is a folder that keeps it for the next time.
-"""
+The job runs twice, the second time from its checkpoint, and every record must arrive exactly once.
+Spark is a download of half a gigabyte, and PROGRAMS names a folder in which to keep it for the next
+run."""
 
 import os
 import subprocess
@@ -19,7 +19,7 @@ from tools.benchmarks.peers.install import NotInstalledError, program, run
 from tools.figures import ROOT, print_result, progress
 
 _VERSION = "4.3.0"
-# Spark's connector, and what it needs beside Spark.
+# Spark's Kafka connector, and its dependencies that Spark does not include.
 _JARS = (
     f"org.apache.spark:spark-sql-kafka-0-10_2.13:{_VERSION}",
     f"org.apache.spark:spark-token-provider-kafka-0-10_2.13:{_VERSION}",

@@ -1,8 +1,8 @@
-"""Numbered records through Kafka's clients: a producer, and a member that commits all the time.
+"""Sends numbered records through Kafka clients: a producer, and a group member that commits
+continuously.
 
-The clients have their default settings, but that producers are idempotent, and members begin at the
-earliest offset and commit by hand.
-"""
+The clients use their default settings, except that producers are idempotent, and members start at
+the earliest offset and commit manually."""
 
 import asyncio
 import itertools
@@ -26,14 +26,15 @@ _FLUSH_S = 60
 
 
 class Traffic:
-    """What the clients of one topic were told, and when. The group has the topic's name."""
+    """The results that the clients of one topic received, and their times. The group has the same
+    name as the topic."""
 
     def __init__(self, bootstrap: str, topic: str) -> None:
         self.bootstrap = bootstrap
         self.topic = topic
         self.stop_sending = threading.Event()
         self.stop_reading = threading.Event()
-        # Partition and offset by number, and the other way round.
+        # The partition and offset of each acknowledged number, and the number read at each offset.
         self.acknowledged: dict[int, tuple[int, int]] = {}
         self.read: dict[tuple[int, int], int] = {}
         self.positions: dict[int, int] = {}
@@ -46,7 +47,7 @@ class Traffic:
         }
 
     def to_send(self) -> Iterator[tuple[int, bytes]]:
-        """Partitions and values."""
+        """Yield the partition and value of each record to send."""
         while not self.stop_sending.is_set():
             self._sent += 1
             yield self._sent % PARTITIONS, b"%d" % self._sent
@@ -65,7 +66,8 @@ class Traffic:
         self._times_s["commit", 0].append(time.monotonic())
 
     def flows_after(self, time_s: float) -> bool:
-        """True if every partition was written and read since then, and a commit was made."""
+        """Return whether every partition was written and read, and a commit succeeded, after
+        ``time_s``."""
         return all(times and times[-1] > time_s for times in self._times_s.values())
 
     def gaps_ms(self, since_s: float) -> dict[str, float]:
@@ -78,11 +80,12 @@ class Traffic:
         return gaps
 
     def lost(self) -> int:
-        """Records that were not read where they were acknowledged."""
+        """Return the number of records that were not read at their acknowledged offset."""
         return sum(self.read.get(place) != number for number, place in self.acknowledged.items())
 
     def counts(self) -> dict[str, int]:
-        """When the clients have ended. A duplicate is stored twice, a redelivery read twice."""
+        """Return the totals after the clients have stopped. A duplicate is a record that was stored
+        twice, and a redelivery is one that was read twice."""
         stored = [(partition, number) for (partition, _), number in sorted(self.read.items())]
         return {
             "acknowledged": len(self.acknowledged),
@@ -183,7 +186,8 @@ def _aiokafka_read(traffic: Traffic, _: dict[str, str]) -> None:
     asyncio.run(read())
 
 
-# What sends and what reads. Both get the traffic, and further settings for librdkafka.
+# Each client's producer and consumer functions. Both take the traffic and additional librdkafka
+# settings.
 CLIENTS = {
     "confluent-kafka": (_confluent_send, partial(_confluent_read, "classic")),
     "confluent-kafka-848": (_confluent_send, partial(_confluent_read, "consumer")),

@@ -1,1 +1,1 @@
-"""``make overload``: nodes under ten times the load that they can take."""
+"""``make overload``: runs nodes at ten times their maximum load."""

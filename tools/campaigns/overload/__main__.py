@@ -1,17 +1,17 @@
-"""``make overload``: nodes under ten times the load that they can take.
+"""``make overload``: runs nodes at ten times their maximum load.
 
-For each workload (ONLY) and each size of cluster (NODES), new nodes are started. SENDERS senders
-first send as fast as the nodes respond, which gives the peak. Then ten times as many senders each
-offer the rate that a sender reached at the peak, for SECONDS. A light client sends ten requests a
-second of the same kind meanwhile, and two group members keep their sessions. The peak is measured
-again afterwards, and throughput is compared with the mean of both measurements.
+New nodes are started for each workload (ONLY) and each cluster size (NODES). First, SENDERS senders
+send as fast as the nodes respond, which gives the peak throughput. Then ten times as many senders
+run for SECONDS, each offering the rate that one sender reached at the peak. Meanwhile a light
+client sends ten requests per second of the same kind, and two group members must keep their
+sessions. The peak is measured again afterwards, and throughput is compared with the mean of both
+measurements.
 
 librdkafka would absorb any rate in large batches, so it has no peak. It runs as 100 producers with
-200 lines a second each.
+200 lines per second each.
 
-The exit code is 1 if a promise is broken. With JUDGE=safety, throughput, memory and latency are
-printed but not judged, since they need a machine that does nothing else.
-"""
+The exit code is 1 if a guarantee is violated. With JUDGE=safety, throughput, memory and latency are
+printed but not checked, since they need an otherwise idle machine."""
 
 import math
 import multiprocessing
@@ -47,7 +47,7 @@ _NEVER = (
 def _run_together(
     nodes: Observed, processes: Executor, *phases: Phase
 ) -> tuple[list[tuple[Tally, float]], float]:
-    """Return the results of the phases, and the most memory that a node had meanwhile."""
+    """Run the phases concurrently. Return their results and the peak memory of any node."""
     running = [processes.submit(run_phase, phase) for phase in phases]
     megabytes = nodes.megabytes()
     while not all(one.done() for one in running):
@@ -100,7 +100,7 @@ def measure(nodes: Observed, processes: Executor, name: str, senders: int, secon
 
 def broken_promises(row: dict[str, Any], *, timing: bool) -> list[str]:
     broken = [f"{name} is {row[name]}" for name in _NEVER if row[name]]
-    # An overloaded node may decline to begin a call, which is safe to retry.
+    # An overloaded node may reject a call before starting it, which is safe to retry.
     broken += [f"a client got {error}" for error in row["errors"] if error != "UNAVAILABLE"]
     if not row["reached_per_s"]:
         broken.append("no request was served")

@@ -66,8 +66,8 @@ async def produce(sender: Sender) -> None:
 async def _unary(
     sender: Sender, new_stub, call: Callable[..., Awaitable[object]], *, stores: bool = True
 ) -> None:
-    """``depth`` callers share a connection. Each has its own numbered lines, and retries a line
-    that failed, so a call that failed but was stored shows as a duplicate."""
+    """Run ``depth`` callers on one connection. Each sends its own numbered lines and retries failed
+    ones, so a call that failed but was stored shows up as a duplicate."""
 
     async def caller(stub, source: str) -> None:
         for number in itertools.count():
@@ -110,7 +110,7 @@ async def export(sender: Sender) -> None:
 
 
 async def fetch(sender: Sender) -> None:
-    """A new Fetch stream for the same few records, again and again."""
+    """Fetch the same few records repeatedly, each time on a new stream."""
     position = pb.FetchPosition(topic_id=sender.target.read_topic_id, stop_offset=1)
     position.partition = sender.target.read_partition
     request = pb.FetchRequest(positions=[position], credit_bytes=1 << 20)

@@ -1,5 +1,5 @@
-"""Workloads for the Kafka port. Requests are encoded by hand, because the load must cost this
-machine much less than it costs the nodes."""
+"""Workloads for the Kafka port. Requests are encoded directly, because generating the load must
+cost much less CPU than serving it."""
 
 import asyncio
 import socket
@@ -14,7 +14,8 @@ from confluent_kafka import Producer
 from tests.fakes.kafka_batches import Sent, kafka_batch
 from tools.campaigns.overload.sender import LINE_BYTES, READ_TOPIC, TOPIC, Sender, line
 
-# As between two hosts. Over loopback Linux would buffer megabytes, which takes long to fill.
+# A typical size between two hosts. Over loopback, Linux would buffer megabytes, which take a long
+# time to fill.
 _SEND_BUFFER_BYTES = 64 * 1024
 _BURST = 100
 _CHECKSUM = slice(17, 21)
@@ -48,8 +49,8 @@ async def _response(reader: asyncio.StreamReader) -> bytes:
 async def _pipeline(
     sender: Sender, encode: Callable[[int], bytes], error_at: int | None, source: str | None = None
 ) -> None:
-    """Send without waiting for responses. After a disconnect, send the unanswered requests again,
-    as librdkafka does, but without joining them into larger batches."""
+    """Send without waiting for responses. After a disconnect, resend the requests that were in
+    flight, as librdkafka does, but without merging them into larger batches."""
     answered = 0
     sent_s: deque[float] = deque()
     room = asyncio.Event()
@@ -124,7 +125,8 @@ async def connections(sender: Sender) -> None:
         began_s = time.monotonic()
         reader, writer = await _connect(sender)
         try:
-            # A reset leaves no port in TIME_WAIT, of which this machine would run out.
+            # Close with a reset, which avoids TIME_WAIT. Otherwise the machine would run out of
+            # ports.
             no_linger = struct.pack("ii", 1, 0)
             writer.get_extra_info("socket").setsockopt(
                 socket.SOL_SOCKET, socket.SO_LINGER, no_linger

@@ -1,4 +1,4 @@
-"""The nodes under load, with two group members beside them, and the evidence that they leave."""
+"""Runs the nodes under load and two group members, and collects their metrics, logs and records."""
 
 import re
 import threading
@@ -18,7 +18,7 @@ from tools.embedded_node import EmbeddedNode
 from tools.figures import rss_megabytes
 
 _LINE = re.compile(rb"<(\S+) (\d+)>")
-# The shortest that clients commonly use. The default would hide a delay of half a minute.
+# The shortest session timeout in common use. The default would hide a delay of half a minute.
 _SESSION_MS = 6_000
 _GROUPS = ("python-member", "kafka-member")
 _EVENTS = {
@@ -63,7 +63,7 @@ class Observed:
         return max(rss_megabytes(node.pid) for node in self._nodes)
 
     def events(self) -> Counter[str]:
-        """The counts so far, of all nodes together."""
+        """Return the event counts so far, summed over all nodes."""
         counts = Counter(dict.fromkeys(_EVENTS.values(), 0))
         for node in self._nodes:
             for sample in samples(node.admin_port):
@@ -73,7 +73,8 @@ class Observed:
         return counts
 
     def audit(self, acknowledged: Counter[str]) -> dict[str, int]:
-        """Compare the stored lines with the number that each source had acknowledged."""
+        """Count lost, duplicated and reordered lines, given each source's number of acknowledged
+        lines."""
         seen: dict[str, set[int]] = {source: set() for source in acknowledged}
         newest: dict[str, int] = {}
         duplicated = reordered = 0
@@ -139,7 +140,7 @@ class Observed:
 
 @contextmanager
 def observed(folder: Path, count: int) -> Iterator[Observed]:
-    """Start so many nodes with default settings."""
+    """Start ``count`` nodes with default settings."""
     with ExitStack() as stack:
         reserved = stack.enter_context(closing(ReservedPorts()))
         ports = reserved.take_all([0] * count)
@@ -153,7 +154,7 @@ def observed(folder: Path, count: int) -> Iterator[Observed]:
             EmbeddedNode(folder / f"node-{number}", port=port, node_id=number, **settings)
             for number, port in enumerate(ports, 1)
         ]
-        # The threads must stay, because Linux ends a node with the thread that started it.
+        # Keep the threads alive, because Linux kills a node when the thread that started it exits.
         threads = stack.enter_context(ThreadPoolExecutor())
         for node in nodes:
             stack.callback(node.kill)

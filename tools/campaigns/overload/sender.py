@@ -1,4 +1,4 @@
-"""One program of the load: when its requests are due, and what became of them."""
+"""One sender of the load: when its requests are due, and their results."""
 
 import asyncio
 import math
@@ -47,7 +47,8 @@ class Sender:
     def __init__(
         self, name: str, target: Target, tally: Tally, rate: float, depth: int, *, timed=False
     ) -> None:
-        """``depth`` is the most requests in flight. ``timed``: note every latency."""
+        """``depth`` is the maximum number of requests in flight. ``timed`` records every
+        latency."""
         self.name, self.target, self.tally, self.depth = name, target, tally, depth
         self._rate, self._timed = rate, timed
         self._began_s = time.monotonic()
@@ -64,7 +65,7 @@ class Sender:
         return most
 
     def succeeded(self, sent_s: float, source: str | None) -> None:
-        """``source``: of the line that the request stored, if it stored one."""
+        """Count a successful request. If it stored a line, ``source`` is that line's source."""
         self.tally.answered += 1
         if source is not None:
             self.tally.acknowledged[source] += 1

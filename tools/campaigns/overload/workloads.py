@@ -1,4 +1,4 @@
-"""The ways into a node that are put under load, and a phase of one of them."""
+"""The workloads, one for each way of accessing a node, and how to run one phase of a workload."""
 
 import asyncio
 import time
@@ -15,8 +15,8 @@ from tools.campaigns.overload.sender import Sender, Tally, Target
 @dataclass(frozen=True)
 class Workload:
     run: Callable[[Sender], Awaitable[None]]
-    # The requests that a sender has in flight: the values that are tried in search of the peak,
-    # and the limit under overload.
+    # Requests in flight per sender: the values tried to find the peak, and the limit under
+    # overload.
     peak_depths: tuple[int, ...]
     depth: int
 
@@ -41,7 +41,8 @@ WORKLOADS = {
 
 @dataclass(frozen=True)
 class Phase:
-    """``rate`` is in requests a second of each sender; ``name`` makes their lines unique."""
+    """One phase of a workload. ``rate`` is in requests per second per sender, and ``name`` makes
+    the senders' lines unique."""
 
     workload: str
     name: str
@@ -54,9 +55,9 @@ class Phase:
 
 
 def run_phase(phase: Phase) -> tuple[Tally, float]:
-    """Return the results, and the responses a second."""
+    """Run a phase, and return its results and the responses per second."""
     raise_descriptor_limit()
-    # With thousands of calls in flight, the collector would take processor time from the nodes.
+    # With thousands of calls in flight, garbage collection would take CPU time from the nodes.
     collect_garbage_rarely()
     with asyncio.Runner(loop_factory=new_event_loop) as runner:
         return runner.run(_run(phase))

@@ -1,9 +1,8 @@
-"""``make raft-bench``: what the metadata quorum does on this machine, three voters as processes.
+"""``make raft-bench``: benchmarks a metadata quorum of three voter processes.
 
-Idle CPU; latency and rate of commits; the gap in a writer's commits when the leader is killed,
-ROUNDS times; and, with an image of PARTITIONS, how long snapshots, their loading and a follower's
-catching up take, and how long the raft thread was kept from its ticks meanwhile.
-"""
+It measures idle CPU, commit latency and throughput, and the gap in commits when the leader is
+killed (ROUNDS times). With an image of PARTITIONS partitions, it also measures how long it takes to
+write a snapshot, load it and catch up a follower, and how long this stalls the Raft thread."""
 
 import asyncio
 import json
@@ -37,11 +36,11 @@ class Died(Exception):
 
 
 class Refused(Exception):
-    """The voter could not do it, or does not know whether it did."""
+    """The request failed on the voter, or its outcome is unknown."""
 
 
 class VoterProcess:
-    """A voter and the line to it."""
+    """A voter process, controlled through its stdin and stdout."""
 
     def __init__(self, folder: Path, node_id: int, addresses: list[str]) -> None:
         self.node_id = node_id
@@ -57,7 +56,7 @@ class VoterProcess:
         return self._process.pid
 
     async def start(self) -> None:
-        """Start it; it ends when this process does, since its stdin ends."""
+        """Start the voter. It exits with this process, because its stdin is then closed."""
         self._process = await asyncio.create_subprocess_exec(
             sys.executable,
             "-m",
@@ -69,11 +68,12 @@ class VoterProcess:
         )
 
     async def ask(self, what: str, **arguments: Any) -> dict[str, Any]:
-        """Do something there; its answer. Raises Died, or Refused with the service's error."""
+        """Call a method of the voter, and return its response. Raises Died, or Refused with the
+        service's error."""
         process = self._process
         if process is None or process.stdin is None or process.stdout is None:
             raise Died
-        async with self._asking:  # answers carry no number, so one question at a time
+        async with self._asking:  # Responses have no id, so only one request may be in flight.
             if process.returncode is not None or process.stdin.is_closing():
                 raise Died
             try:
@@ -105,18 +105,18 @@ class Quorum:
         self.voters = [VoterProcess(folder, node, self.addresses) for node in (1, 2, 3)]
 
     async def start(self) -> None:
-        """Start all."""
+        """Start all voters."""
         for voter in self.voters:
             await voter.start()
 
     async def stop(self) -> None:
-        """End all."""
+        """Kill all voters."""
         for voter in self.voters:
             await voter.kill()
         self._ports.close()
 
     async def leader(self) -> VoterProcess:
-        """The active controller, once there is one."""
+        """Wait for an active controller, and return it."""
         while True:
             for voter in self.voters:
                 if (await voter.ask("status"))["active"]:
@@ -124,7 +124,7 @@ class Quorum:
             await asyncio.sleep(0.02)
 
     async def at_leader(self, what: str, **arguments: Any) -> dict[str, Any]:
-        """Have something done by the leader, and again by the next one if it is deposed."""
+        """Call a method of the leader, and retry on the next leader if it is deposed."""
         while True:
             try:
                 return await (await self.leader()).ask(what, **arguments)
@@ -133,12 +133,12 @@ class Quorum:
                 progress(f"{what}: {refusal}")
 
     async def until_followed(self, restarted: VoterProcess) -> None:
-        """Wait until a restarted voter has applied what the leader had."""
+        """Wait until a restarted voter has caught up with the leader's current applied index."""
         wanted = (await (await self.leader()).ask("status"))["applied"]
         await _until(restarted, lambda status: status["applied"] >= wanted)
 
     async def until_equal(self) -> dict[str, Any]:
-        """Wait until every voter has applied the same; the leader's status."""
+        """Wait until all voters have the same applied index, and return the leader's status."""
         while True:
             leader = await (await self.leader()).ask("status")
             every = [await voter.ask("status") for voter in self.voters]
@@ -172,7 +172,7 @@ async def measure_idle(quorum: Quorum, seconds: int) -> dict[str, Any]:
 
 
 class Writer:
-    """Commits all the time at whoever leads, and knows when it succeeded."""
+    """Commits continuously on the current leader, and records the time of each commit."""
 
     def __init__(self, quorum: Quorum) -> None:
         self._quorum = quorum
@@ -195,14 +195,14 @@ class Writer:
                 self._committed.set()
 
     async def past(self, moment_s: float, count: int) -> None:
-        """Wait for commits after a moment."""
+        """Wait for ``count`` commits after ``moment_s``."""
         async with asyncio.timeout(30):
             while sum(time_s > moment_s for time_s in self.times_s[-count:]) < count:
                 self._committed.clear()
                 await self._committed.wait()
 
     async def stop(self) -> None:
-        """Write no more."""
+        """Stop writing."""
         self._stopping = True
         await self._task
 
@@ -259,21 +259,21 @@ class Watcher:
         self._task = asyncio.create_task(follower.run())
 
     async def reach(self, version: int) -> float:
-        """Milliseconds until the image has a version."""
+        """Wait until the image reaches a version, and return the milliseconds that this took."""
         began_s = time.monotonic()
         await self.followed.wait_for_version(version, 60_000)
         return round((time.monotonic() - began_s) * 1000, 1)
 
     async def stop(self) -> None:
-        """Follow no more."""
+        """Stop following the image."""
         self._task.cancel()
         await asyncio.gather(self._task, return_exceptions=True)
         await self._channels.close()
 
 
 async def measure_load(quorum: Quorum) -> tuple[dict[str, Any], dict[str, Any]]:
-    """A follower that is killed loads its own snapshot; and then, killed again and left so far
-    behind that the leader sends one, the leader's."""
+    """Measure how a restarted follower loads its own snapshot, and then how it installs the
+    leader's snapshot after falling too far behind."""
     leader = await quorum.leader()
     follower = next(voter for voter in quorum.voters if voter is not leader)
     await follower.kill()
@@ -293,7 +293,7 @@ async def measure_load(quorum: Quorum) -> tuple[dict[str, Any], dict[str, Any]]:
 
 
 async def measure_image(quorum: Quorum, partitions: int) -> dict[str, Any]:
-    """Snapshot, load, catching up and fencing with so many partitions."""
+    """Measure snapshots, loading, catching up and fencing for an image of this many partitions."""
     topics = max(1, partitions // _PARTITIONS_PER_TOPIC)
     filled = await quorum.at_leader(
         "fill", brokers=_BROKERS, topics=topics, partitions=min(partitions, _PARTITIONS_PER_TOPIC)
@@ -303,7 +303,7 @@ async def measure_image(quorum: Quorum, partitions: int) -> dict[str, Any]:
     watcher = Watcher(quorum)
     caught_up_ms = await watcher.reach(filled["version"])
     for voter in quorum.voters:
-        await voter.ask("status")  # forgets the stalls so far
+        await voter.ask("status")  # Resets the maximum stall.
     fenced = await quorum.at_leader("fence", broker=_FENCED)
     told_ms = await watcher.reach(fenced["version"])
     unfenced = await quorum.at_leader("unfence", broker=_FENCED)
@@ -332,7 +332,7 @@ async def measure_image(quorum: Quorum, partitions: int) -> dict[str, Any]:
 
 
 async def measure_commits(quorum: Quorum) -> list[dict[str, Any]]:
-    """Commits of some numbers of callers."""
+    """Measure commits with different numbers of concurrent callers."""
     figures = []
     for window, count in _WINDOWS:
         figures.append(await quorum.at_leader("measure", window=window, count=count))
@@ -341,7 +341,7 @@ async def measure_commits(quorum: Quorum) -> list[dict[str, Any]]:
 
 
 async def run(rounds: int, seconds: int, partitions: int) -> dict[str, Any]:
-    """Everything, each part on the same three folders one after another."""
+    """Run all measurements in sequence on the same three voters."""
     with tempfile.TemporaryDirectory(prefix="millstream-raft-bench-") as folder:
         quorum = Quorum(Path(folder))
         try:

@@ -1,10 +1,10 @@
-"""``make raft-crash``: power loss at every operation that voters make on their folders.
+"""``make raft-crash``: simulates power loss at every file operation of the voters.
 
-A round plays one script (formatting, elections, appends, conflicting entries, snapshots, their
-transfer, restarts) without a crash, which gives the list of operations of each voter; then once for
-each of them, with a crash in it. ROUNDS scripts differ by their seed, from SEED on, and in turn by
-what the crash does to what was not synced.
-"""
+A round first runs one script without a crash, to list each voter's file operations. The script
+covers formatting, elections, appends, conflicting entries, snapshots, snapshot transfers and
+restarts. The round then runs the script once per operation, with a crash during that operation. The
+ROUNDS rounds use consecutive seeds starting at SEED, and cycle through the ways in which a crash
+can affect unsynced data."""
 
 import logging
 import sys
@@ -34,16 +34,16 @@ class Tally:
     lost: int = 0
     recovery_crashes: int = 0
     violations: Counter[str] = field(default_factory=Counter)
-    #: The first point of each violation: seed, loss, voter, operation.
+    # For each violation, its first occurrence: the seed, the loss, the voter and the operation.
     examples: dict[str, str] = field(default_factory=dict)
 
 
 def script(world: CrashWorld) -> Iterator[None]:
-    """The life of a cluster, in steps between which a crashed voter may come back."""
+    """Run a cluster through its script. A crashed voter may restart at any ``yield``."""
     chance = world.chance
     one, two, three = chance.sample(VOTERS, 3)
     held = world.cluster.network.held
-    held.add((one, three))  # so that it lags, and does not know the term
+    held.add((one, three))  # Voter three lags and misses the new term.
     yield world.campaign(one)
     yield world.put(chance.randint(2, 5)), world.step()
     yield world.heal(), world.step()
@@ -65,7 +65,7 @@ def script(world: CrashWorld) -> Iterator[None]:
 
 
 def conflict(world: CrashWorld, one: int, two: int) -> Iterator[None]:
-    """The leader writes entries that nobody gets, and another one is elected."""
+    """Make the leader write entries that no follower receives, and then elect another leader."""
     links = {(one, other) for other in VOTERS if other != one}
     world.cluster.network.held.update(links)
     yield world.put(world.chance.randint(2, 5), one), world.tick(one), world.tick(one)
@@ -86,11 +86,11 @@ def contest(world: CrashWorld, one: int, two: int, three: int) -> Iterator[None]
 
 
 def come_back(world: CrashWorld) -> None:
-    """Start the voter that crashed, and ask of it what it must not give if it forgot something."""
+    """Restart the crashed voter, and provoke the violations that forgotten state would cause."""
     node = world.crashed
     world.start(node)
     others = [other for other in VOTERS if other != node and other not in world.down]
-    for rival in others:  # in the term of a vote that it may have given
+    for rival in others:  # Request a vote in a term in which the voter may already have voted.
         if world.cluster[rival].term < world.cluster[node].term and node not in world.down:
             world.cluster[rival].core.campaign()
             world.tick(rival)
@@ -98,7 +98,8 @@ def come_back(world: CrashWorld) -> None:
             world.deliver(node, rival)
     world.step(3)
     leaders = [other for other in others if other not in world.down and world.cluster[other].leads]
-    if leaders and world.fate.random() < 0.5:  # without whom the other two have to do
+    # Force the other two voters to form a majority without the leader.
+    if leaders and world.fate.random() < 0.5:
         world.isolate(leaders[0])
         for other in VOTERS:
             if other != leaders[0]:
@@ -109,7 +110,7 @@ def come_back(world: CrashWorld) -> None:
 
 
 def play(world: CrashWorld) -> CrashWorld:
-    """The whole script, then peace."""
+    """Run the whole script, and then let the cluster recover."""
     wait, back = world.fate.randrange(3), False
     try:
         for _ in script(world):
@@ -129,7 +130,7 @@ def play(world: CrashWorld) -> CrashWorld:
             for node in VOTERS:
                 world.start(node)
     except (RaftDirectoryError, NodeStopped):
-        pass  # is on the list of violations
+        pass  # The error is already recorded as a violation.
     return world
 
 
@@ -185,7 +186,7 @@ def play_round(
 
 def main() -> int:
     rounds, seed = integer("ROUNDS", 1), integer("SEED", 1)
-    logging.disable(logging.ERROR)  # the library prints the crashes that pass through it
+    logging.disable(logging.ERROR)  # The Raft library would log every simulated crash.
     begin, tally = time.monotonic(), Tally()
     for number in range(rounds):
         loss = LOSSES[number % len(LOSSES)]

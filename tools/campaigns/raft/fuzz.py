@@ -1,14 +1,19 @@
-"""``make raft-fuzz``: random schedules on the real Raft core; nothing acknowledged may be lost.
+"""``make raft-fuzz``: runs random schedules on the real Raft core, and checks that no acknowledged
+entry is lost.
 
-Variables: SEEDS, or MINUTES (as many seeds as that gives; an interrupt ends it early, with its
-result; FIRST_SEED = the result's last seed + 1 goes on), FIRST_SEED, NODES (3 or 5; unset, the seed
-decides), DROP (a rule to switch off, by its name in ``millstream_raft/rules.py``; ``all``: one
-after the other, each until it was found needed a few times), STOCK=1 (the library without the
-layer; no power loss there, since it syncs nothing).
+Variables:
 
-The exit code tells whether what must be found was found: nothing; with DROP anything, with
-DROP=all for each rule; with STOCK each of the faults S1, S2, S6, and S3 if five voters played.
-"""
+- SEEDS or MINUTES: how long to run. An interrupt stops the run early and prints its result.
+- FIRST_SEED: the first seed. To continue a run, set it to that run's last seed plus one.
+- NODES: 3 or 5. By default, the seed decides.
+- DROP: the name of a rule in ``millstream_raft/rules.py`` to disable. ``all`` disables each rule in
+  turn, until a few schedules have failed without it.
+- STOCK=1: runs the Raft library without Millstream's safety layer. There is no power loss in this
+  mode, since the library never syncs.
+
+The exit code is 0 if the run finds what it should. A normal run must find no violation. With DROP,
+it must find a violation for each disabled rule. With STOCK, it must find each of the library's
+faults S1, S2 and S6, and also S3 if any schedule had five voters."""
 
 import logging
 import os
@@ -29,16 +34,16 @@ from tests.fakes.raft_witness import STALE_ACK, TRUNCATED, UNVERIFIED, WIPED_AT_
 from tools.figures import integer, print_result, progress
 
 _PROGRESS_EVERY_S = 30
-#: With DROP=all, what is missing without a rule need not be found more often.
+# With DROP=all, move on to the next rule after this many failing schedules.
 _ENOUGH = 5
 
 
 @dataclass
 class Finds:
-    """What some schedules found."""
+    """The violations that a series of schedules found."""
 
     schedules: int = 0
-    #: By name of a violation: which of the schedules found it, counted from 1.
+    # For each violation, the numbers of the schedules that found it, counted from 1.
     found: dict[str, list[int]] = field(default_factory=lambda: defaultdict(list))
 
     def add(self, names: list[str]) -> None:
@@ -48,11 +53,11 @@ class Finds:
             self.found[name].append(self.schedules)
 
     def places(self) -> list[int]:
-        """Which of the schedules found anything, counted from 1."""
+        """Return the numbers of the schedules that found any violation, counted from 1."""
         return sorted({place for places in self.found.values() for place in places})
 
     def result(self) -> dict[str, Any]:
-        """For the result line."""
+        """Return the figures for the result line."""
         return {
             "schedules": self.schedules,
             "violations": {name: len(places) for name, places in sorted(self.found.items())},
@@ -63,7 +68,7 @@ class Finds:
 
 
 def median_gap(places: list[int]) -> float:
-    """How many schedules it took from one find to the next, and to the first."""
+    """Return the median number of schedules needed to find the next violation."""
     gaps = [place - before for before, place in zip([0, *places], places, strict=False)]
     return statistics.median(gaps)
 
@@ -80,7 +85,7 @@ class Campaign:
         self.last_seed: int | None = None
 
     def play(self, seeds: Iterator[int]) -> None:
-        """Play these seeds. An interrupt ends it."""
+        """Run these seeds, or stop early at an interrupt."""
         said = time.monotonic()
         try:
             for seed in seeds:
@@ -92,7 +97,7 @@ class Campaign:
             progress("interrupted")
 
     def play_seed(self, seed: int) -> None:
-        """Play one."""
+        """Run the schedule of one seed."""
         schedule = self._make(seed)
         names: list[str] = []
         try:
@@ -108,7 +113,8 @@ class Campaign:
 
 
 def maker(stock: bool, nodes: int, drop: str) -> Callable[[int], Schedule]:
-    """What makes the schedule of a seed. Raises SystemExit for an unknown rule."""
+    """Return a function that creates the schedule for a seed. Raises SystemExit for an unknown
+    rule."""
     if stock:
         return lambda seed: stock_schedule(seed, nodes or voters_of(seed))
     if drop and drop not in Rule.__members__:
@@ -119,7 +125,7 @@ def maker(stock: bool, nodes: int, drop: str) -> Callable[[int], Schedule]:
 
 
 def seeds_from(first: int, seeds: int, minutes: int) -> Iterator[int]:
-    """So many seeds, or as many as minutes give."""
+    """Yield seeds for ``minutes`` if that is set, and otherwise yield ``seeds`` seeds."""
     end = time.monotonic() + minutes * 60
     for played, seed in enumerate(numbers(first)):
         if time.monotonic() > end if minutes else played == seeds:
@@ -128,7 +134,7 @@ def seeds_from(first: int, seeds: int, minutes: int) -> Iterator[int]:
 
 
 def looked_for(stock: bool, drop: str, campaign: Campaign) -> bool:
-    """True if what must be found was found."""
+    """Return whether the campaign found the violations that its mode expects."""
     if stock:
         names = {TRUNCATED, UNVERIFIED, WIPED_AT_START}
         return names | ({STALE_ACK} if 5 in campaign.by_nodes else set()) <= set(campaign.all.found)
@@ -136,7 +142,7 @@ def looked_for(stock: bool, drop: str, campaign: Campaign) -> bool:
 
 
 def until_enough(finds: Finds, seeds: Iterator[int]) -> Iterator[int]:
-    """These seeds, as long as more finds are wanted."""
+    """Yield seeds until enough schedules have found a violation."""
     for seed in seeds:
         if len(finds.places()) >= _ENOUGH:
             return
@@ -144,7 +150,7 @@ def until_enough(finds: Finds, seeds: Iterator[int]) -> Iterator[int]:
 
 
 def drop_each(first: int, nodes: int, seeds: int, minutes: int) -> int:
-    """A campaign without each of the rules; prints one line for all."""
+    """Run one campaign per rule with that rule disabled, and print one combined result line."""
     rules: dict[str, dict[str, Any]] = {}
     begin = time.monotonic()
     for rule in Rule:
@@ -168,7 +174,7 @@ def drop_each(first: int, nodes: int, seeds: int, minutes: int) -> int:
 def main() -> int:
     first, nodes = integer("FIRST_SEED", 1), integer("NODES", 0)
     stock, drop = bool(integer("STOCK", 0)), os.environ.get("DROP", "")
-    logging.disable(logging.CRITICAL)  # the library has much to say about what is done to it here
+    logging.disable(logging.CRITICAL)  # The Raft library would log every injected fault.
     seeds, minutes = integer("SEEDS", 300), integer("MINUTES", 0)
     if drop == "all":
         return drop_each(first, nodes, seeds, minutes)

@@ -1,13 +1,16 @@
-"""``make raft-kill``: kill -9, pauses and damaged folders of the metadata quorum, under load.
+"""``make raft-kill``: kills, pauses and corrupts the voters of the metadata quorum under load.
 
-Clients write and read the public metadata API the whole time. Afterwards every acknowledged write
-must be there, the history of every register must be linearizable, and no request may have taken
-effect twice. Leaders are killed most, then any voter, then all voters at once; at times the leader
-is stopped until another one is elected, or for longer than it may lead without an answer, and asked
-for what it cannot know. Then one voter after the other is started with a damaged file: it must
-refuse with a clear sentence, stop with one when the leader tells what it lost, or come back with
-the right data. In the end two voters are damaged at once.
-"""
+Clients write and read through the public metadata API throughout. Afterwards, every acknowledged
+write must be present, the history of every register must be linearizable, and no request may have
+taken effect twice.
+
+Most rounds kill the leader. Others kill a random voter, or all voters at once. Some rounds pause
+the leader, either until a new leader is elected or for longer than a leader may go without hearing
+from a majority, and then ask it for state that it cannot know.
+
+Next, single voters are restarted with a corrupt file. Each must refuse to start with a clear
+message, stop with a clear message when the leader reveals that it lost entries, or recover with the
+correct data. Finally, two voters are corrupted at once."""
 
 import asyncio
 import random
@@ -42,11 +45,11 @@ LEADER, VOTER, ALL, PAUSE, BRIEF = "leader", "voter", "all", "pause", "brief pau
 _WEIGHTS = {LEADER: 65, VOTER: 10, ALL: 10, PAUSE: 8, BRIEF: 7}
 _ROUNDS_PER_GENERATION = 5
 _CLIENTS = 6
-# Processes of the histories that read everything at the end.
+# The process numbers, in the histories, of the clients that read everything at the end.
 _LAST_READERS = 1000
-# The process that asks a paused leader.
+# The process number of the client that queries a paused leader.
 _PAUSED_READER = 500
-# Enough for what is on its way over loopback.
+# Long enough for messages in flight over loopback to arrive.
 _SENT_S = 0.03
 _RECOVERY_S = 60.0
 _BESIDE_SHOWN = 3000
@@ -54,16 +57,16 @@ _BESIDE_SHOWN = 3000
 
 @dataclass
 class Tally:
-    """What was done to the quorum, and what it cost."""
+    """The faults that were injected into the quorum, and their effects."""
 
     rounds: Counter[str] = field(default_factory=Counter)
     kills: int = 0
-    # Longest time without an acknowledged write in each round, by what was done.
+    # By kind of round, the longest time without an acknowledged write in each round.
     gaps_ms: dict[str, list[float]] = field(default_factory=lambda: defaultdict(list))
-    # What voters did about damage: by file and kind of it, of one voter or of two at once.
+    # How voters reacted to each kind of corruption, when it hit one voter or two at once.
     fates: dict[str, Counter[Fate]] = field(default_factory=lambda: defaultdict(Counter))
     fates_of_two: dict[str, Counter[Fate]] = field(default_factory=lambda: defaultdict(Counter))
-    # Barriers and barrier reads that waited at a paused leader and that it answered.
+    # The barriers and linearizable reads that a paused leader responded to after it resumed.
     answered_paused: int = 0
     wrong: list[str] = field(default_factory=list)
     lost: list[str] = field(default_factory=list)
@@ -72,12 +75,12 @@ class Tally:
 
     @property
     def broken(self) -> list[str]:
-        """Every promise that was broken."""
+        """All violated guarantees."""
         return [*self.lost, *self.violations, *self.wrong]
 
 
 class Campaign:
-    """One run on one cluster, which it starts and ends."""
+    """One run on one cluster, which the campaign starts and stops."""
 
     def __init__(
         self,
@@ -85,7 +88,7 @@ class Campaign:
         seed: int,
         command: Callable[[NodePlan], list[str]] = serve_command,
     ) -> None:
-        """``command`` starts a node."""
+        """``command`` returns the command line that starts a node."""
         self.quorum = Quorum(folder, command)
         self.record = Record()
         self.tally = Tally()
@@ -100,8 +103,8 @@ class Campaign:
         damages: Sequence[Damage],
         damages_of_two: Sequence[Damage] = (),
     ) -> None:
-        """Do it all; ``tally`` and ``record`` hold the outcome. Raises what shows that the quorum
-        did not come back: TimeoutError, RuntimeError."""
+        """Run the campaign, and leave the results in ``tally`` and ``record``. Raises TimeoutError
+        or RuntimeError if the quorum does not recover."""
         await asyncio.to_thread(self.quorum.start)
         try:
             await self._begin_load()
@@ -174,10 +177,12 @@ class Campaign:
         self._fail_early()
 
     async def _pause(self, leader: str, at_least_s: float) -> None:
-        """Stop the leader until the others have elected another one; so long at least. Longer
-        than it may lead without an answer, it must find by its own clock that it leads no more.
-        Otherwise it believes that it leads, and finds what was asked of it meanwhile beside the
-        first words of the new leader."""
+        """Pause the leader until the others have elected a new one, and for at least
+        ``at_least_s``.
+
+        After a long pause, the old leader's own clock must tell it that it no longer leads. After a
+        brief pause, it still believes that it leads, and it receives the queued requests together
+        with the new leader's first messages."""
         address = self.quorum.cluster.node(leader).address
         paused = PausedLeader(address, self._client(_PAUSED_READER, [address]))
         await paused.connect()
@@ -185,7 +190,8 @@ class Campaign:
         begin = time.monotonic()
         await asyncio.sleep(at_least_s)
         await self._until_probed(begin + _SENT_S)
-        # That one may have begun before the pause, and be known to the paused leader; not the next.
+        # The paused leader may know of that write, which may have begun before the pause. It cannot
+        # know of the next one.
         await self._until_probed(time.monotonic())
         known = Known(self.record.probed_value, self.record.probed_version)
         await paused.ask(self.record.probe_name)
@@ -207,8 +213,8 @@ class Campaign:
         self._fail_early()
 
     async def _damage_two(self, damage: Damage) -> None:
-        """Nobody writes any more, and what was written is old enough for every voter to have noted
-        that it is synced: nothing may be lost, though only one voter may still hold it."""
+        """Corrupt two voters at once. The writes have stopped, and every voter has recorded that
+        they are synced, so none may be lost even if only one voter still has them."""
         quorum = self.quorum
         await asyncio.to_thread(quorum.wait_caught_up)
         victims = self._chance.sample(quorum.voters, 2)
@@ -242,7 +248,7 @@ class Campaign:
                 task.result()
 
     async def _read_at_the_end(self) -> None:
-        """Every node tells everything; all must tell the same."""
+        """Read all state from every node, and check that the nodes agree."""
         told: list[dict[str, bytes]] = []
         for number, address in enumerate(self.quorum.addresses):
             reader = self._client(_LAST_READERS + number, [address])
@@ -276,8 +282,8 @@ class Campaign:
 
 
 def lost_writes(operations: Sequence[Operation]) -> set[Operation]:
-    """Acknowledged writes that came after the write whose value was read at the very end, without
-    any doubt: a check that needs no search."""
+    """Return the acknowledged writes that definitely followed the write whose value the final read
+    returned. Unlike the linearizability check, this needs no search."""
     by_value = {one.action.value: one for one in operations if not isinstance(one.action, Read)}
     lost: set[Operation] = set()
     for read in operations:
@@ -299,13 +305,13 @@ def lost_writes(operations: Sequence[Operation]) -> set[Operation]:
 
 
 def schedule(count: int, chance: random.Random) -> list[str]:
-    """Kinds of rounds by chance; the first ones show every kind."""
+    """Return random kinds of rounds. The first rounds cover every kind once."""
     kinds = [LEADER, ALL, PAUSE, BRIEF, VOTER][:count]
     return kinds + chance.choices([*_WEIGHTS], [*_WEIGHTS.values()], k=count - len(kinds))
 
 
 def percentile(values: Sequence[float], share: float) -> float:
-    """The value below which that share lies; 0 for none."""
+    """Return the value below which ``share`` of the values lie, or 0 if there are none."""
     ordered = sorted(values)
     return ordered[min(len(ordered) - 1, int(share * len(ordered)))] if ordered else 0.0
 
@@ -329,7 +335,7 @@ def result_of(campaign: Campaign) -> dict[str, Any]:
         "answered_by_paused_leaders": tally.answered_paused,
         "damage": coverage(tally.fates),
         "damage_of_two_at_once": coverage(tally.fates_of_two),
-        # After a kill of the leader alone; the others beside it.
+        # "gap_ms" covers only the rounds that killed just the leader.
         "gap_ms": spread(tally.gaps_ms[LEADER]),
         "gap_ms_paused_leader": spread(tally.gaps_ms[PAUSE] + tally.gaps_ms[BRIEF]),
         "gap_ms_whole_quorum": spread(tally.gaps_ms[ALL]),
@@ -337,7 +343,7 @@ def result_of(campaign: Campaign) -> dict[str, Any]:
 
 
 def coverage(fates: Mapping[str, Counter[Fate]]) -> dict[str, dict[str, int]]:
-    """How often voters did what, by file and kind of damage."""
+    """Return the count of each voter reaction, by file and kind of corruption."""
     return {
         damage: {fate.value: count for fate, count in counts.items()}
         for damage, counts in fates.items()
@@ -345,7 +351,7 @@ def coverage(fates: Mapping[str, Counter[Fate]]) -> dict[str, dict[str, int]]:
 
 
 def spread(values: Sequence[float]) -> dict[str, int]:
-    """How values are spread, rounded."""
+    """Return the p50, the p99 and the maximum, rounded."""
     shares = {"p50": 0.5, "p99": 0.99, "max": 1.0}
     return {name: round(percentile(values, share)) for name, share in shares.items()}
 

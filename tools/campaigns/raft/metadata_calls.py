@@ -1,4 +1,4 @@
-"""Calls of the public metadata API with a request id, retried at one node after the other."""
+"""Calls the public metadata API with request ids, and retries on each node in turn."""
 
 import asyncio
 import contextlib
@@ -18,20 +18,20 @@ from millstream.v1 import metadata_service_pb2_grpc as pb_grpc
 _CALL_TIMEOUT_S = 3.0
 _RETRY_PAUSE_S = 0.05
 _PATIENCE_S = 20.0
-# A node that is killed must be found again soon after it is back.
+# Reconnect quickly after a killed node has restarted.
 _OPTIONS = (
     ("grpc.initial_reconnect_backoff_ms", 50),
     ("grpc.min_reconnect_backoff_ms", 50),
     ("grpc.max_reconnect_backoff_ms", 300),
     ("grpc.enable_retries", 0),
-    # A client keeps its own connections, as if it were a process.
+    # Each client has its own connections, as if it were a separate process.
     ("grpc.use_local_subchannel_pool", 1),
 )
-# Refusals that a later try may not meet.
+# Errors after which a retry may succeed.
 _TRY_AGAIN = frozenset(
     {"THROTTLED", "NOT_CONTROLLER", "NODE_SHUTTING_DOWN", "VERSION_CONFLICT", "UNAVAILABLE"}
 )
-# What a node says, or a client about it, that is out of touch with the others for a while.
+# The errors that occur while a node is temporarily cut off from the others.
 _COMES_BACK = frozenset({"UNAVAILABLE", "TIMED_OUT"})
 LINEARIZABLE = pb.ReadConsistency(linearizable=True)
 
@@ -40,24 +40,25 @@ Method = Callable[[Any, float], Awaitable[Any]]
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """How a write ended: an answer, a refusal that nothing preceded, or doubt."""
+    """The outcome of a write: a response, a definite rejection, or neither if it is
+    indeterminate."""
 
     answer: Any = None
     refusal: MillstreamError | None = None
-    # Tries that were sent.
+    # The number of attempts.
     tries: int = 1
 
     @property
     def is_unknown(self) -> bool:
-        """It may have taken effect, or may do so still."""
+        """Whether the write may have taken effect, or may still do so."""
         return self.answer is None and self.refusal is None
 
 
 class MetadataCalls:
-    """One client: its connections, its request session, its way around the nodes."""
+    """One client, with its connections, its request session and its retry logic."""
 
     def __init__(self, addresses: Sequence[str], chance: random.Random) -> None:
-        """The first address is the one that the client likes best."""
+        """The first address is the client's preferred node."""
         self._channels = [grpc.aio.insecure_channel(one, options=_OPTIONS) for one in addresses]
         self._stubs = [pb_grpc.MetadataServiceStub(channel) for channel in self._channels]
         self._chance = chance
@@ -69,7 +70,7 @@ class MetadataCalls:
         await asyncio.gather(*(channel.close() for channel in self._channels))
 
     def next_request_id(self) -> pb.RequestId:
-        """An id that was never used; needs ``open_session``."""
+        """Return a new request id. Call ``open_session`` first."""
         self._sequence += 1
         return pb.RequestId(session_id=self._session_id, sequence=self._sequence)
 
@@ -85,15 +86,15 @@ class MetadataCalls:
                 await asyncio.sleep(_RETRY_PAUSE_S)
 
     async def read(self, method: str, request: Any, timeout_s: float = _CALL_TIMEOUT_S) -> Any:
-        """One try at the client's own node. Raises MillstreamError."""
+        """Make one attempt on the preferred node. Raises MillstreamError."""
         try:
             return await getattr(self._stubs[0], method)(request, timeout=timeout_s)
         except grpc.aio.AioRpcError as error:
             raise from_status(error) from None
 
     async def read_patiently(self, method: str, request: Any) -> Any:
-        """Tries at the client's own node, until it is in touch with the others or time is up.
-        Raises MillstreamError."""
+        """Retry on the preferred node until it can reach the quorum or the time is up. Raises
+        MillstreamError."""
         end = time.monotonic() + _PATIENCE_S
         while True:
             try:
@@ -106,16 +107,20 @@ class MetadataCalls:
     async def write(
         self, method: str, request: Any, deadline_s: float, *, patience: float = 1.0
     ) -> Outcome:
-        """Try with the same request, and so the same request id, at one node after the other,
-        until one says yes or no, or time is up. After a doubt the client goes on with the
-        probability ``patience``. A no after a doubt is none: the earlier try may be under way."""
+        """Send the same request, with the same request id, to each node in turn until one accepts
+        or rejects it or the time is up.
+
+        After an indeterminate error, the client retries with probability ``patience``. A later
+        rejection leaves the outcome indeterminate, because the earlier attempt may still be in
+        flight."""
         doubt, tries = False, 0
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(deadline_s):
                 while True:
                     stub = self._stubs[tries % len(self._stubs)]
                     tries += 1
-                    sent_doubt, doubt = doubt, True  # while the answer is awaited
+                    # The outcome is unknown until the response arrives.
+                    sent_doubt, doubt = doubt, True
                     try:
                         answer = await getattr(stub, method)(request, timeout=_CALL_TIMEOUT_S)
                         return Outcome(answer, tries=tries)

@@ -1,8 +1,8 @@
-"""Clients that write and read the metadata, and write down what they did.
+"""Clients that write and read metadata, and record their operations in histories.
 
-Registers: the configuration of a topic (``AlterConfigs``), and whether a topic exists and which
-(``CreateTopic`` and ``DeleteTopic`` by id, which are compare-and-sets). Every value is unique.
-"""
+There are two kinds of register. One is a topic's configuration (``AlterConfigs``). The other is
+which topic, if any, has a given name (``CreateTopic`` and ``DeleteTopic`` by id, which act as
+compare-and-set operations). Every value is unique."""
 
 import asyncio
 import itertools
@@ -38,37 +38,39 @@ _REPEATED = 0.2
 
 @dataclass
 class Record:
-    """What all clients did."""
+    """The operations of all clients, and their results."""
 
     histories: dict[str, list[Operation]] = field(default_factory=lambda: defaultdict(list))
-    # Topics created and never deleted, whose creation was acknowledged; and those deleted.
+    # The topics whose creation was acknowledged and that were never deleted, and the deleted
+    # topics.
     kept: set[str] = field(default_factory=set)
     deleted: set[str] = field(default_factory=set)
     # Ids of topics by the value that they were created with.
     topic_ids: dict[Value, bytes] = field(default_factory=dict)
     acknowledged: int = 0
-    # Acknowledged at a second or later try of the same request id.
+    # Writes that were acknowledged on a retry with the same request id.
     retried: int = 0
-    # Sent again after the answer was there.
+    # Requests that were deliberately sent again after their response had arrived.
     repeated: int = 0
     unknown: int = 0
     reads: int = 0
-    # Repeats that were answered otherwise, and other answers that cannot be.
+    # Duplicate requests that received a different response, and other impossible responses.
     wrong: list[str] = field(default_factory=list)
-    # Moments of acknowledged writes of the probe, seconds.
+    # The times of the probe's acknowledged writes, in seconds.
     probe_s: list[float] = field(default_factory=list)
-    # The last value that they wrote, larger than those before, and the version that holds it.
+    # The probe's latest value, which always increases, and the image version that contains it.
     probed_value: int = 0
     probed_version: int = 0
-    # Set at each of them.
+    # Set whenever a write of the probe is acknowledged.
     probed: asyncio.Event = field(default_factory=asyncio.Event)
-    # Which registers are in use: a long history of one is costly to judge.
+    # Selects the registers in use. They are replaced regularly, because long histories are
+    # expensive to check.
     generation: int = 0
     values: "itertools.count[int]" = field(default_factory=lambda: itertools.count(_FIRST_VALUE))
 
     @property
     def probed_s(self) -> float:
-        """The last of those moments; 0 before the first."""
+        """The time of the probe's last acknowledged write, or 0 before the first."""
         return self.probe_s[-1] if self.probe_s else 0.0
 
     def note(self, key: str, operation: Operation) -> None:
@@ -90,12 +92,12 @@ class Record:
         return f"probe-{self.generation}"
 
     def life(self, number: int) -> str:
-        """Name of a topic that comes and goes."""
+        """Return the name of a topic that is repeatedly created and deleted."""
         return f"life-{self.generation}-{number}"
 
 
 class MetadataClient:
-    """One process of the histories: does one thing at a time."""
+    """One process in the histories. It runs one operation at a time."""
 
     def __init__(
         self, process: int, addresses: Sequence[str], record: Record, chance: random.Random
@@ -106,7 +108,7 @@ class MetadataClient:
         self.calls = MetadataCalls(addresses, chance)
 
     async def run(self, stop: asyncio.Event) -> None:
-        """Write and read by chance until told to stop."""
+        """Run random writes and reads until told to stop."""
         await self.calls.open_session(_SESSION_DEADLINE_S)
         acts: list[tuple[int, Callable[[], object]]] = [
             (40, self.set_register),
@@ -121,7 +123,8 @@ class MetadataClient:
             await asyncio.sleep(self._chance.uniform(0, 0.05))
 
     async def probe(self, stop: asyncio.Event) -> None:
-        """Write to a register of its own, one after another, and note when each was answered."""
+        """Write continuously to a dedicated register, and record when each write is
+        acknowledged."""
         await self.calls.open_session(_SESSION_DEADLINE_S)
         while not stop.is_set():
             value, outcome = await self._set(self._record.probe_name, patience=1.0)
@@ -133,7 +136,7 @@ class MetadataClient:
             await asyncio.sleep(0.01)
 
     async def open_generation(self) -> None:
-        """Create the topics of the next generation and let all clients turn to them. Raises
+        """Create the topics of the next generation, and switch all clients to them. Raises
         RuntimeError."""
         record = self._record
         await self.calls.open_session(_SESSION_DEADLINE_S)
@@ -144,17 +147,17 @@ class MetadataClient:
         record.generation += 1
 
     async def read_all(self) -> None:
-        """Read every register of every generation once, at this client's own node, though it loses
-        touch with the others meanwhile. Raises MillstreamError."""
+        """Read every register of every generation once from this client's preferred node, retrying
+        while the node cannot reach the quorum. Raises MillstreamError."""
         for name in [one for one in self._record.histories if not one.startswith("kept")]:
             await self._read(name, self.calls.read_patiently)
 
     async def set_register(self) -> None:
-        """Write to some register, and write down what came of it."""
+        """Write to a random register, and record the outcome."""
         await self._set(self._record.register(self._chance.randrange(REGISTERS)), _PATIENCE)
 
     async def topics(self) -> dict[str, bytes]:
-        """All topics by name, each as the client's own node describes it. Raises
+        """Return all topics by name, as the client's preferred node describes them. Raises
         MillstreamError."""
         found: dict[str, bytes] = {}
         request = pb.ListTopicsRequest(consistency=LINEARIZABLE)
@@ -183,7 +186,8 @@ class MetadataClient:
         if not known or self._chance.random() < 0.5:
             await self._create(name, next(self._record.values))
             return
-        # Mostly the newest, at times one that may be gone, which must not delete its successor.
+        # Usually delete the newest topic. Sometimes use an id that may already be deleted, which
+        # must not delete the topic's successor.
         value = known[-1] if self._chance.random() < 0.8 else self._chance.choice(known)
         request = pb.DeleteTopicRequest(topic_id=self._record.topic_ids[value])
         await self._write(name, CompareAndSet(value, None), "DeleteTopic", request, _PATIENCE)
@@ -239,8 +243,8 @@ class MetadataClient:
         return outcome
 
     async def _repeat(self, method: str, request: object, first: Outcome) -> None:
-        """Send a request again whose answer is there: it must have no effect and the same answer.
-        That it has no effect is judged by the histories."""
+        """Resend a request that has already received its response. The duplicate must receive the
+        same response. The history check verifies that it has no effect."""
         await asyncio.sleep(self._chance.uniform(0, 0.3))
         again = await self.calls.write(method, request, _DEADLINE_S, patience=1.0)
         if again.refusal is not None and again.refusal.code != "UNSPECIFIED":
@@ -263,12 +267,12 @@ class MetadataClient:
         try:
             await self.read(name, timeout_s=3.0)
         except MillstreamError:
-            # A read that failed tells nothing; wait, as the node may be down.
+            # A failed read reveals nothing. Pause, since the node may be down.
             await asyncio.sleep(0.1)
 
     async def read(self, name: str, timeout_s: float) -> Value:
-        """Read a register at this client's own node, in one try, and write down what it said.
-        Raises MillstreamError."""
+        """Read a register from the preferred node in one attempt, and record the result. Raises
+        MillstreamError."""
         return await self._read(name, partial(self.calls.read, timeout_s=timeout_s))
 
     async def _read(self, name: str, reading: Callable[[str, Any], Awaitable[Any]]) -> Value:

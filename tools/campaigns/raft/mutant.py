@@ -1,8 +1,9 @@
-"""A node with a planted fault: what a campaign must find, or it would find nothing.
+"""Runs a node with a planted bug, to prove that the campaign can detect it.
 
-Usage: python -m tools.campaigns.raft.mutant FAULT serve … The faults are such as no test of a
-single part would notice. The rest of the command line is the same as for ``millstream``.
-"""
+Usage: python -m tools.campaigns.raft.mutant FAULT serve …
+
+The rest of the command line is the same as for ``millstream``. No test of a single component would
+detect these bugs."""
 
 import sys
 import time
@@ -19,8 +20,8 @@ from millstream_server.node import settings
 
 
 def answer_reads_without_a_majority() -> None:
-    """A leader believes that it still leads, and asks nobody; for longer than it would by its own
-    clock, for it must still believe that when a pause is over."""
+    """Make a leader serve reads without confirming its leadership with a majority. Also extend its
+    step-down timeout, so that it still believes that it leads after a pause."""
     real_config = settings.raft_config
     settings.raft_config = lambda config: replace(
         real_config(config), leader_fallback_ms=_BELIEVES_MS
@@ -36,8 +37,8 @@ def answer_reads_without_a_majority() -> None:
 
 
 def write_the_journal_late() -> None:
-    """What is acknowledged is written when the first of it is half a second old: the voters hold
-    the same back, for they get it at the same time."""
+    """Write acknowledged entries only when the oldest is half a second old. All voters receive
+    entries at about the same time, so they all hold back the same ones."""
     real = Journal.sync
     began: WeakKeyDictionary[Journal, float] = WeakKeyDictionary()
 
@@ -59,7 +60,7 @@ _FAULTS = {
 
 
 def mutant_command(fault: Callable[[], None]) -> Callable[[NodePlan], list[str]]:
-    """Starts nodes with a fault, for a ``LocalCluster``."""
+    """Return a ``LocalCluster`` command that starts nodes with a planted bug."""
 
     def command(node: NodePlan) -> list[str]:
         python, _, _, *arguments = serve_command(node)

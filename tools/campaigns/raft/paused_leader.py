@@ -1,4 +1,4 @@
-"""Asks a leader that is stopped, so that it finds the questions when it goes on."""
+"""Sends requests to a paused leader, which receives them when it resumes."""
 
 import asyncio
 from collections.abc import Sequence
@@ -13,20 +13,20 @@ from tools.campaigns.raft.metadata_clients import MetadataClient
 
 CALL_S = 20.0
 _QUESTIONS = 20
-#: Enough for what is on its way over loopback.
+# Long enough for messages in flight over loopback to arrive.
 _SENT_S = 0.03
 
 
 @dataclass(frozen=True, slots=True)
 class Known:
-    """What others were told before the questions: the last write of the probe."""
+    """The probe's last write that was acknowledged before the requests were sent."""
 
     value: int
     version: int
 
 
 class PausedLeader:
-    """The questions to one leader, with connections that were open before it stopped."""
+    """The requests to one leader, over connections that were opened before it was paused."""
 
     def __init__(self, address: str, client: MetadataClient) -> None:
         """``client`` talks to that address only."""
@@ -37,12 +37,12 @@ class PausedLeader:
         self._written: asyncio.Task[None] | None = None
 
     async def connect(self) -> None:
-        """To be called while it runs."""
+        """Open the connections. Call this before the leader is paused."""
         await self._client.calls.open_session(CALL_S)
         await self._controller.ReadBarrier(controller.ReadBarrierRequest(), timeout=CALL_S)
 
     async def ask(self, register: str) -> None:
-        """Barriers and barrier reads, and a write; returns when all of it has been sent."""
+        """Send barriers, linearizable reads and one write, without waiting for the responses."""
         loop = asyncio.get_running_loop()
         for _ in range(_QUESTIONS):
             self._asked.append(loop.create_task(self._barrier()))
@@ -51,8 +51,8 @@ class PausedLeader:
         await asyncio.sleep(_SENT_S)
 
     async def answers(self, known: Known) -> tuple[int, list[str]]:
-        """How many questions were answered, and which of the answers were of an older state than
-        others knew before. That of the write is in the histories."""
+        """Return the number of responses, and a message for each response that is older than
+        ``known``. The outcome of the write is checked through the histories."""
         told = await asyncio.gather(*self._asked, return_exceptions=True)
         if self._written is not None:
             await self._written

@@ -1,4 +1,4 @@
-"""Damage to the folders of voters of a real quorum, and what they do about it."""
+"""Corrupts files of the voters in a real quorum, and observes how the voters react."""
 
 import os
 import random
@@ -33,20 +33,20 @@ def flip_bit(path: Path, chance: random.Random) -> None:
 
 
 def truncate(path: Path, chance: random.Random) -> None:
-    """Cut a file anywhere."""
+    """Truncate a file at a random position."""
     os.truncate(path, chance.randrange(path.stat().st_size))
 
 
 @dataclass(frozen=True, slots=True)
 class Damage:
-    """What is done to one file of a voter between its kill and its start."""
+    """The corruption of one file of a voter, applied between its kill and its restart."""
 
     file: str
     change: Change
 
     @property
     def kind(self) -> str:
-        """Of change."""
+        """The name of the change."""
         return self.change.__name__
 
     def __str__(self) -> str:
@@ -69,34 +69,34 @@ DAMAGES = (
 
 
 class Fate(Enum):
-    """What a voter did about damage."""
+    """How a voter reacted to corruption."""
 
-    #: It did not start, and said why.
+    # The voter refused to start, and logged the reason.
     REFUSED = "refused"
-    #: It started, learned from the leader that it had lost entries, and stopped, saying so.
+    # The voter started, learned from the leader that it had lost entries, logged this and stopped.
     TOLD = "told"
-    #: It started, and holds everything: nothing that it had acknowledged was damaged, or nobody
-    #: could know, and the others had it.
+    # The voter started and has all entries. Either no acknowledged data was corrupted, or the loss
+    # was undetectable and the other voters had the data.
     RECOVERED = "recovered"
 
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """Of one voter."""
+    """One voter's reaction, and the message that it logged."""
 
     fate: Fate
     sentence: str = ""
 
 
 class VoterDamage:
-    """Damages voters of a quorum. Its methods block."""
+    """Corrupts voters of a quorum. Its methods block."""
 
     def __init__(self, quorum: Quorum) -> None:
         self._quorum = quorum
 
     def wait_noted(self, timeout_s: float = READY_TIMEOUT_S) -> None:
-        """Wait until every voter has noted outside of its journal that what is in it now is
-        synced: from then on, to cut it off is damage that can be seen. Raises TimeoutError."""
+        """Wait until every voter has recorded, outside its journal, that the journal's current
+        content is synced. From then on, a truncated journal is detectable. Raises TimeoutError."""
         deadline = time.monotonic() + timeout_s
         for node in self._quorum.voters:
             vote = node.folder / "data/metadata/vote"
@@ -109,9 +109,11 @@ class VoterDamage:
                 time.sleep(POLL_S)
 
     def inflict(self, damages: Mapping[str, Damage], chance: random.Random) -> dict[str, Outcome]:
-        """Kill voters, damage a file of each and start them again; what each did. Afterwards all
-        run: those that refused with their folders as they were at the kill. Raises RuntimeError
-        if one ended without a clear sentence, TimeoutError if one neither starts nor ends."""
+        """Kill voters, corrupt one file of each, restart them, and return how each reacted.
+
+        Afterwards all voters are running. A voter that refused to start gets its folder back as it
+        was at the kill. Raises RuntimeError if a voter exits without a clear message, and
+        TimeoutError if one neither starts nor exits."""
         nodes = [self._quorum.cluster.node(name) for name in damages]
         self._quorum.kill(*damages)
         said_before = {}
@@ -156,7 +158,7 @@ class VoterDamage:
         self._quorum.restart(node.name)
 
     def _starts(self, node: NodePlan) -> bool:
-        """True once the voter talks to the others, False if it ended."""
+        """Return True once the voter is running, or False if it exits."""
         deadline = time.monotonic() + READY_TIMEOUT_S
         while self._quorum.cluster.is_running(node.name):
             if _describe(node) is not None or is_ready("127.0.0.1", node.admin_port):
@@ -167,7 +169,8 @@ class VoterDamage:
         return False
 
     def _stays(self, node: NodePlan) -> bool:
-        # The port serves before the folder is read, which takes milliseconds; then it has a term.
+        # The port opens a few milliseconds before the folder has been read, so wait until the voter
+        # reports log entries.
         deadline = time.monotonic() + READY_TIMEOUT_S
         while self._quorum.cluster.is_running(node.name):
             answer = _describe(node)
@@ -179,7 +182,8 @@ class VoterDamage:
         return False
 
     def _follow(self, node: NodePlan, said_before: int) -> Outcome:
-        """Wait until a voter that started holds what the leader had when it did."""
+        """Wait until a restarted voter has caught up with the current commit index, or has
+        exited."""
         goal = max(
             answer.quorum.commit_index
             for answer in map(_describe, self._quorum.voters)
@@ -210,7 +214,8 @@ def _describe(node: NodePlan) -> controller.DescribeQuorumResponse | None:
 
 
 def _sentence(node: NodePlan, said_before: int, needed: str) -> str:
-    """The line of the log in which a voter said why it ended. Raises RuntimeError."""
+    """Return the log line that explains why a voter exited. Raises RuntimeError if there is
+    none."""
     said = node.log_path.read_bytes()[said_before:].decode(errors="replace")
     before, _, _ = said.partition(needed)
     sentence = next((line for line in said.splitlines() if needed in line), "")

@@ -1,4 +1,4 @@
-"""A real cluster with three metadata nodes, and what can be done to them."""
+"""A real cluster with three metadata nodes that can be killed, paused and restarted."""
 
 import os
 import signal
@@ -27,7 +27,7 @@ class Quorum:
     def __init__(
         self, folder: Path, command: Callable[[NodePlan], list[str]] = serve_command
     ) -> None:
-        """``command`` starts a node."""
+        """``command`` returns the command line that starts a node."""
         config = {"raft.snapshot.entries": SNAPSHOT_ENTRIES, "log.level": "info"}
         ports = ReservedPorts()
         plan = plan_cluster(
@@ -47,7 +47,7 @@ class Quorum:
 
     @property
     def addresses(self) -> list[str]:
-        """Where the public metadata API is served: every node does."""
+        """The addresses of all nodes. Every node serves the public metadata API."""
         return [node.address for node in self.cluster.plan.nodes]
 
     def start(self) -> None:
@@ -55,7 +55,7 @@ class Quorum:
         self.cluster.start()
 
     def stop(self) -> None:
-        """End everything at once."""
+        """Kill all nodes."""
         self._channel.close()
         self.cluster.kill_all()
 
@@ -112,8 +112,8 @@ class Quorum:
         self._signal(name, signal.SIGCONT)
 
     def wait_snapshots(self, timeout_s: float = READY_TIMEOUT_S) -> None:
-        """Wait until every voter wrote a snapshot, or nothing of compaction was exercised.
-        Raises TimeoutError."""
+        """Wait until every voter has written a snapshot, which proves that the run exercised log
+        compaction. Raises TimeoutError."""
         deadline = time.monotonic() + timeout_s
         files = [node.folder / "data/metadata/snapshot" for node in self.voters]
         while not all(file.exists() for file in files):

@@ -1,18 +1,21 @@
-"""``make mutants``: bugs planted in production code, one at a time; the simulator must find each.
+"""``make mutants``: plants bugs in production code, one at a time. The simulator must find each.
 
 A mutant is a diff in ``tests/simulation/mutants``. It is applied to a copy of the packages, and
-``tools.campaigns.simulation.sim`` runs on the copy until a rule breaks: then it is *caught*. It
-*counts* only if the quiet schedules pass with it, for a bug that any test would see proves little.
-The unchanged code must pass the same seeds.
+``tools.campaigns.simulation.sim`` runs on the copy. The mutant is *caught* if the simulator reports
+a violation. It *counts* only if it passes the schedules without faults, because a bug that any test
+would detect proves little. The unchanged code must pass the same seeds.
 
-Each diff names the seed that showed its bug last. If that no longer shows it, because the code or
-the simulator has changed, as many others are tried as SEEDS says, and the one that does is to be
-noted in the diff.
+Each diff names the seed that last caught it. If that seed no longer does, because the code or the
+simulator has changed, other seeds are tried. Write the seed that catches it into the diff.
 
-Variables: SEEDS, FIRST_SEED (of the others), QUIET_SEEDS, JOBS (processes at a time), ONLY (a part
-of the names), RESUME (a file that keeps what was found, so that a campaign can be interrupted; what
-was missed, and diffs that changed, are tried again).
-"""
+Variables:
+
+- SEEDS and FIRST_SEED: the other seeds to try.
+- QUIET_SEEDS: the number of schedules without faults.
+- JOBS: the number of parallel processes.
+- ONLY: a substring of the names of the mutants to run.
+- RESUME: a file that stores the results, so that an interrupted campaign can continue. Missed
+  mutants and changed diffs are tried again."""
 
 import json
 import os
@@ -39,9 +42,9 @@ PACKAGES = (
     "metadata_raft/millstream_raft",
     "client_sdk/python/millstream",
 )
-# The cluster did not even start: that is no catch.
+# These violations mean that the cluster did not start, which does not count as a catch.
 _NO_CATCH = frozenset({"no-topics"})
-# Seconds that a seed may take at most on a busy machine.
+# The maximum time for one seed on a busy machine, in seconds.
 _SEED_S_MAX = 60
 
 
@@ -51,19 +54,19 @@ class Mutant:
 
     name: str
     path: Path
-    # What it does wrong.
+    # A description of the bug.
     bug: str
-    # The invariants that it breaks (docs/invariants.md), and rows of the table of known bugs.
+    # The invariants that it violates (docs/invariants.md).
     rules: str
     rows: str
-    # The schedule that shows it.
+    # The seed of the schedule that catches it.
     seed: int
-    # Its kind, as SCHEDULES of ``make sim`` names it; empty for the usual mix.
+    # The SCHEDULES value for ``make sim``, or empty for the usual mix.
     schedules: str
 
     @classmethod
     def read(cls, path: Path) -> "Mutant":
-        """From a diff with its header. Raises ValueError."""
+        """Read a mutant from a diff and its header. Raises ValueError."""
         head, mark, _ = path.read_text().partition("\n--- a/")
         parts = re.split(r"^(Bug|Rules|Rows|Schedules|Seed): ", head, flags=re.MULTILINE)[1:]
         fields = {key: " ".join(value.split()) for key, value in _pairs(parts)}
@@ -81,12 +84,12 @@ class Mutant:
 
     @property
     def digest(self) -> str:
-        """Changes with the diff."""
+        """A hash of the diff."""
         return sha256(self.path.read_bytes()).hexdigest()[:12]
 
 
 def _pairs(parts: Sequence[str]) -> Iterator[tuple[str, str]]:
-    """Pairs of what follows one another."""
+    """Return consecutive items as pairs."""
     return zip(parts[::2], parts[1::2], strict=True)
 
 
@@ -96,9 +99,9 @@ def all_mutants() -> list[Mutant]:
 
 
 def copy_packages(target: Path) -> None:
-    """Copy production code to where PYTHONPATH may point; ``a/`` paths of diffs hold there."""
+    """Copy the production packages to ``target``, keeping the paths that the diffs use."""
     for package in PACKAGES:
-        # With the bytecode, so that only the changed file is compiled again.
+        # Include the bytecode, so that only the changed file is recompiled.
         shutil.copytree(ROOT / package, target / package)
 
 
@@ -110,26 +113,26 @@ def apply(mutant: Mutant, target: Path) -> None:
 
 
 def python_path(target: Path) -> str:
-    """PYTHONPATH of a copy, so that it comes before what is installed."""
+    """Return a PYTHONPATH that makes a copy take precedence over the installed packages."""
     return os.pathsep.join(str((target / package).parent) for package in PACKAGES)
 
 
 @dataclass(slots=True)
 class Trial:
-    """What became of a mutant."""
+    """The result of testing one mutant."""
 
     name: str
     digest: str
-    # Names of what broke in quiet schedules: then the mutant does not count.
+    # The violations in schedules without faults. If there are any, the mutant does not count.
     quiet: list[str]
-    # The seed that shows it; None if none does.
+    # The seed that caught the mutant, or None.
     seed: int | None
-    # What was found then.
+    # The violations that this seed found.
     violations: list[str]
 
     @property
     def counts(self) -> bool:
-        """True if quiet schedules pass with it."""
+        """Whether the mutant passes the schedules without faults."""
         return not self.quiet
 
     @property
@@ -141,7 +144,7 @@ class Trial:
 def simulate(
     target: Path, seeds: int, first_seed: int, *, faults: bool, schedules: str = ""
 ) -> dict[str, Any]:
-    """Run the simulator on a copy until something breaks; its last line."""
+    """Run the simulator on a copy until the first violation, and return its result line."""
     environment = {
         **os.environ,
         "PYTHONPATH": python_path(target),
@@ -228,7 +231,7 @@ def _try_all(
 
 
 def main() -> int:
-    """Exit code 0 if every mutant was caught and the code as it is passes the same seeds."""
+    """Return 0 if every mutant was caught and the unchanged code passes the same seeds."""
     seeds, first_seed = integer("SEEDS", 30), integer("FIRST_SEED", 1)
     quiet_seeds = integer("QUIET_SEEDS", 3)
     resume = Path(os.environ["RESUME"]) if os.environ.get("RESUME") else None

@@ -1,13 +1,14 @@
-"""``make power-loss``: power is cut under producing clients; what was acknowledged is still there.
+"""``make power-loss``: simulates power loss while clients produce, and checks that acknowledged
+records survive.
 
-Plays seeded schedules with several cuts each, of all nodes or of one broker after the other, mixed
-with kills just before, on topics with one and three replicas in both modes. Acknowledged on disks
-survives everything; acknowledged in the memory of a quorum survives the loss of fewer brokers than
-must be in sync, and is judged record by record.
+Each seeded schedule cuts the power several times, to all nodes or to one broker after another,
+sometimes just after killing processes. The topics have one or three replicas and use both flush
+modes. A record acknowledged on disk must survive every power loss. A record acknowledged in the
+memory of a quorum must survive the loss of fewer than ``min.insync.replicas`` brokers, which is
+checked per record.
 
-Variables: CUTS (go on until the power was cut from all nodes so often, each time after something
-was acknowledged since the last), and those of ``simulated.py``.
-"""
+CUTS is the number of power cuts of all nodes to simulate. A cut counts only if a record was
+acknowledged since the previous one. The variables of ``simulated.py`` also apply."""
 
 import sys
 from dataclasses import asdict, dataclass, field
@@ -19,19 +20,19 @@ from tools.campaigns.simulation.simulated import play_on
 from tools.figures import integer, print_result
 
 _DISK, _MEMORY = "REPLICATED_DISK", "REPLICATED_MEMORY"
-# Fewer records before each cut than this, on average, and a run is void.
+# A run is void if it averages fewer acknowledged records per cut than this.
 _ACKNOWLEDGED_PER_CUT = 10
 
 
 @dataclass
 class Totals(simulated.Totals):
-    """With what became of the records."""
+    """The campaign's totals, with the numbers of records that survived or were lost."""
 
-    #: By durability, what ``Kept`` tells.
+    # The fields of ``Kept``, for each durability.
     kept: dict[str, dict[str, int]] = field(default_factory=dict)
 
     def add(self, report: Report) -> None:
-        """Take in a schedule."""
+        """Add the report of one schedule."""
         super().add(report)
         for durability, kept in report.kept.items():
             before = self.kept.get(durability, asdict(Kept()))
@@ -40,22 +41,22 @@ class Totals(simulated.Totals):
             }
 
     def of(self, durability: str) -> Kept:
-        """What became of the records of a durability."""
+        """Return the record counts for one durability."""
         return Kept(**self.kept.get(durability, {}))
 
     @property
     def cuts(self) -> int:
-        """Of all nodes, after something was acknowledged since the last one."""
+        """The power cuts of all nodes that followed a newly acknowledged record."""
         return self.counts.get("cuts_of_all_nodes", 0)
 
     @property
     def cuts_of_one(self) -> int:
-        """Of one broker, after something was acknowledged since the last one."""
+        """The power cuts of one broker that followed a newly acknowledged record."""
         return self.counts.get("cuts_of_one_broker", 0)
 
     @property
     def void(self) -> bool:
-        """True if too little happened to mean anything."""
+        """Whether the run had too few cuts or records to prove anything."""
         cuts = self.cuts + self.cuts_of_one
         wanted = max(1, cuts * _ACKNOWLEDGED_PER_CUT)
         return (
@@ -65,7 +66,7 @@ class Totals(simulated.Totals):
 
 
 def main() -> int:
-    """Exit code 0 if nothing was lost against a promise, and enough was at stake."""
+    """Return 0 if no guarantee was violated and the run was not void."""
     cuts = integer("CUTS", 100)
     totals = Totals.resumed()
     play_on(

@@ -1,9 +1,14 @@
-"""``make sim``: seeded schedules of faults on a whole simulated cluster; no rule may break.
+"""``make sim``: runs seeded fault schedules on a simulated cluster, and checks the invariants.
 
-Variables: SEEDS, REPLICAS (of the topics; unset: each seed draws 1 or 3), FAULTS=0 (quiet
-schedules), SCHEDULES (only ``groups``, ``kafka``, ``kafka-groups``, or one of ``world/scenes.py``),
-and those of ``simulated.py``. FIRST_SEED=<a failing one> SEEDS=1 plays it again.
-"""
+Variables, in addition to those of ``simulated.py``:
+
+- SEEDS: the number of schedules.
+- REPLICAS: the topics' replication factor. By default, each seed chooses 1 or 3.
+- FAULTS=0: runs the schedules without faults.
+- SCHEDULES: runs only ``groups``, ``kafka``, ``kafka-groups``, or one scene from
+  ``tests/simulation/world/scenes.py``.
+
+To replay a failing seed, set FIRST_SEED to it and SEEDS to 1."""
 
 import os
 import sys
@@ -23,7 +28,7 @@ from tools.campaigns.simulation import simulated
 from tools.campaigns.simulation.simulated import added, play_on
 from tools.figures import integer, print_result
 
-# Fewer schedules than this need not have seen every branch and every fault.
+# A run with at least this many schedules must cover every branch and every fault.
 _SEEDS_FOR_ALL = 200
 _KINDS = ("groups", "kafka", "kafka-groups")
 _COMPACTING = (0, 7, 8)
@@ -35,7 +40,7 @@ _WITH_KAFKA = (7, 13, 15, 16, 19)
 
 @dataclass
 class Totals(simulated.Totals):
-    """With what must not be missing."""
+    """The campaign's totals, with its coverage of faults and branches."""
 
     acknowledged: int = 0
     read: int = 0
@@ -44,7 +49,7 @@ class Totals(simulated.Totals):
     branches: dict[str, int] = field(default_factory=dict)
 
     def add(self, report: Report) -> None:
-        """Take in a schedule."""
+        """Add the report of one schedule."""
         super().add(report)
         self.acknowledged += report.acknowledged
         self.read += report.read
@@ -53,14 +58,14 @@ class Totals(simulated.Totals):
         self.branches = added(self.branches, report.branches)
 
     def missing(self) -> list[str]:
-        """Branches and faults that no schedule had."""
+        """Return the branches and faults that no schedule covered."""
         return [name for name in WANTED if not self.branches.get(name)] + [
             kind for kind in CLASSES if not self.faults.get(kind)
         ]
 
 
 def main() -> int:
-    """Exit code 0 if nothing broke and everything was exercised."""
+    """Return 0 if there was no violation and everything was covered."""
     seeds, faults = integer("SEEDS", 100), bool(integer("FAULTS", 1))
     kind = os.environ.get("SCHEDULES", "")
     if kind not in ("", *_KINDS, *SCENES):
@@ -92,9 +97,11 @@ def _schedules(kind: str, faults: bool, replicas: int) -> Callable[[int], Plan]:
 
 
 def _draw(seed: int) -> Plan:
-    """Of five schedules two move leaders and one cuts the power, again and again: what logs then
-    hold, and which disks, shows in few others. One of each kind in ten compacts logs, one schedule
-    in ten has groups, and one in ten is a scene. One in four has Kafka's clients."""
+    """Return the schedule for a seed in the usual mix.
+
+    Two in five schedules repeatedly move leaders and one in five repeatedly cuts the power, because
+    few other schedules reach the resulting log and disk states. In every ten schedules, one of each
+    kind compacts logs, one has groups, and one is a scene. One in four uses Kafka clients."""
     if seed % 20 in _WITH_SCENES:
         return draw_scene(list(SCENES)[seed // 10 % len(SCENES)], seed)
     plan = draw_group_plan(seed) if seed % 20 in _WITH_GROUPS else _draw_without_groups(seed)

@@ -1,10 +1,14 @@
-"""What campaigns of simulated schedules share: their totals, and to play seed after seed.
+"""The code that simulation campaigns share: their totals, and the loop that runs the seeds.
 
-Variables: MINUTES (go on until so many are over, whatever else), FIRST_SEED, JOBS (processes that
-play at a time), RESUME (a file that keeps the totals, so that a campaign can be interrupted and
-goes on with the next seed), SHRINK=0 (print failing schedules as they are),
-STOP=1 (end with the first failing one). Each failing seed is shrunk and told as a story on stderr.
-"""
+Each failing schedule is shrunk, and its events are printed to stderr. Variables:
+
+- MINUTES: runs for this long, and overrides any other limit.
+- FIRST_SEED: the first seed.
+- JOBS: the number of parallel processes.
+- RESUME: a file that stores the totals, so that an interrupted campaign continues with the next
+  seed.
+- SHRINK=0: prints failing schedules without shrinking them.
+- STOP=1: stops at the first failing schedule."""
 
 import json
 import os
@@ -27,7 +31,7 @@ from tests.simulation.world.shrink import shrink, tell
 from tools.figures import integer, progress
 
 _PROGRESS_EVERY = 25
-# Schedules under way for each process: some take ten times as long as others.
+# The schedules queued per process. Some take ten times as long as others.
 _AHEAD = 4
 
 
@@ -45,14 +49,14 @@ class Totals:
 
     @classmethod
     def resumed(cls) -> Self:
-        """Those of the file that RESUME names, if it is there; else none."""
+        """Load the totals from the RESUME file, or return empty totals if there is no such file."""
         path = _resume()
         if path is not None and path.exists():
             return cls(**json.loads(path.read_text()))
         return cls(integer("FIRST_SEED", 1))
 
     def add(self, report: Report) -> None:
-        """Take in a schedule."""
+        """Add the report of one schedule."""
         self.schedules += 1
         self.events += report.events
         self.counts = added(self.counts, report.counts)
@@ -62,7 +66,7 @@ class Totals:
 
     @property
     def broken(self) -> int:
-        """Violations in all."""
+        """The total number of violations."""
         return sum(self.violations.values())
 
 
@@ -77,8 +81,8 @@ def play_on(
     enough: Callable[[], bool],
     say: Callable[[], str],
 ) -> None:
-    """Play the schedules that ``draw`` makes of seeds until ``enough``, or until MINUTES are over.
-    An interrupt ends it early."""
+    """Run the schedule that ``draw`` returns for each seed, until ``enough`` returns True or
+    MINUTES have passed. An interrupt stops the run early."""
     minutes, resume = integer("MINUTES", 0), _resume()
     shrinks, stops = bool(integer("SHRINK", 1)), bool(integer("STOP", 0))
     begin, before_s = time.monotonic(), totals.seconds
@@ -107,7 +111,7 @@ def play_on(
 
 
 def _played(plans: Iterator[Plan], jobs: int) -> Iterator[tuple[Plan, Report]]:
-    """Plans and their reports, in order, played by so many processes beside one another."""
+    """Run the plans in ``jobs`` parallel processes, and yield each with its report, in order."""
     if jobs == 1:
         for plan in plans:
             yield plan, play(plan)
@@ -126,7 +130,7 @@ def _played(plans: Iterator[Plan], jobs: int) -> Iterator[tuple[Plan, Report]]:
 
 
 def _begin_player() -> None:
-    """An interrupt is for the parent; and whatever ends that one must end this process."""
+    """Set up a worker process to ignore interrupts, and to exit when its parent exits."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     parent = parent_process()
     assert parent is not None

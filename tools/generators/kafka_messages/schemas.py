@@ -9,8 +9,8 @@ from itertools import groupby
 from kio.index import load_request_schema, load_response_schema
 from kio.schema.index import api_key_map, schema_name_map
 
-# The newest version that is served of each request. The oldest is that of Kafka 4. A newer version
-# may mean something new, so it is named here once its handler knows that.
+# The newest supported version of each request. The oldest is the oldest that Kafka 4 supports. A
+# new version may change a request's meaning, so add it only once the handler supports it.
 NEWEST_VERSIONS = {
     "alter_configs": 2,
     "alter_partition_reassignments": 1,
@@ -101,7 +101,8 @@ def fields_of(structure):
 
 
 def runs_of(structure):
-    """The fields without a tag, in lists: neighbours of fixed width together, others alone."""
+    """Yield the untagged fields in lists. Adjacent fixed-width fields share a list, and every other
+    field has its own."""
     untagged = (field for field in fields_of(structure) if field.tag is None)
     for fixed, run in groupby(untagged, key=lambda field: field.fixed):
         fields = list(run)

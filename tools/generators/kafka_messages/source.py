@@ -1,7 +1,6 @@
-"""The source text of the module of one kind of request.
+"""Generates the source of the module for one kind of request.
 
-Each structure becomes one dataclass for all versions, and one function for each of its layouts.
-"""
+Each structure becomes one dataclass for all versions, and one function for each of its layouts."""
 
 import re
 import struct
@@ -98,7 +97,7 @@ class Module:
                 body += self._read(run[0], structure.__flexible__)
         if structure.__flexible__:
             body.append("at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1")
-        # Arguments by position cost half of those by name.
+        # Positional arguments cost half as much as keyword arguments.
         arguments = [
             name if name in names else default
             for name, (_, _, default) in self._classes[structure.__name__].items()

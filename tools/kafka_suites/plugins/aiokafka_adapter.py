@@ -1,4 +1,4 @@
-"""The fixture that aiokafka's tests get their broker from, and the choice of those that use it."""
+"""Provides the broker fixture for aiokafka's tests, and selects the tests that use it."""
 
 import asyncio
 

@@ -1,4 +1,4 @@
-"""The tests of confluent-kafka read BROKERS themselves, but import what would download Kafka."""
+"""Stubs the module that would download Kafka. confluent-kafka's tests read BROKERS themselves."""
 
 import sys
 from types import SimpleNamespace

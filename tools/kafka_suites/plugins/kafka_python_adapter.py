@@ -1,4 +1,4 @@
-"""Points the fixtures of kafka-python's tests at a broker that runs already."""
+"""Points the fixtures of kafka-python's tests at a broker that is already running."""
 
 import os
 import sys
@@ -11,8 +11,8 @@ os.environ["KAFKA_VERSION"] = "4.1.0"
 # Must exist, though nothing is started from it.
 os.environ["KAFKA_ROOT"] = str(Path.cwd())
 
-# The source package lacks the tests' ``__init__``, so that Python's own package ``test`` would be
-# found, and the module that starts and stops servers.
+# The source package lacks the tests' ``__init__``, so Python's own ``test`` package would be
+# imported instead. It also lacks the module that starts and stops servers.
 sys.modules["test"] = ModuleType("test")
 sys.modules["test"].__path__ = [str(Path("test").absolute())]
 sys.modules["test.service"] = Mock()

@@ -1,4 +1,4 @@
-"""Applies ``left_out.toml``, and keeps Python's sockets to the node under test."""
+"""Applies ``left_out.toml``, and lets Python's sockets connect only to the node under test."""
 
 import os
 import sys

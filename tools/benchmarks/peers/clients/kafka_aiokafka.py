@@ -12,7 +12,7 @@ from tools.benchmarks.peers.clients.kafka_topics import KafkaClient
 from tools.benchmarks.peers.log_lines import PARTITIONS, Load
 from tools.benchmarks.peers.paced import PacedRecords, send_paced
 
-# Its default of 16 KiB halves its rate.
+# aiokafka's default of 16 KiB halves its throughput.
 _BATCH_BYTES = 128 * 1024
 
 
@@ -50,7 +50,7 @@ class Client(KafkaClient):
             reading = None
             if records.are_received:
                 consumer = await stack.enter_async_context(self._consumer())
-                # The topic is empty: its start is its end.
+                # The topic is empty, so the earliest offset is also the latest.
                 consumer.assign(_partitions(topic))
                 for partition in _partitions(topic):
                     await consumer.position(partition)

@@ -33,7 +33,8 @@ class Client(KafkaClient):
         return producer
 
     def _used_producer(self, topic: str) -> Producer:
-        """Its first records wait for connections and its id, up to a second."""
+        """Return a warmed-up producer. The first records wait up to a second for connections and a
+        producer id."""
         producer = self._producer(topic, LINGER_MS)
         for partition in range(PARTITIONS):
             producer.produce(topic, b"", partition=partition)
@@ -46,11 +47,11 @@ class Client(KafkaClient):
                 "bootstrap.servers": self.connection["bootstrap"],
                 "group.id": "bench",
                 "enable.auto.commit": False,
-                # Its default of 1 s for a full queue would be most of the time of a run.
+                # With the default backoff of 1 s, waiting on a full queue would dominate the run.
                 "fetch.queue.backoff.ms": 10,
             }
         )
-        # Without knowing the leaders, it first waits for half a second.
+        # Load the metadata now. A consumer that does not know the leaders waits half a second.
         consumer.list_topics(topic, timeout=_TIMEOUT_S)
         return consumer
 
@@ -94,7 +95,7 @@ class Client(KafkaClient):
     def send_paced(self, topic: str, records: PacedRecords) -> None:
         def read(ready: threading.Event, over: threading.Event) -> None:
             consumer = self._consumer(topic)
-            # The topic is empty: its start is its end.
+            # The topic is empty, so the earliest offset is also the latest.
             consumer.assign(_partitions(topic, OFFSET_BEGINNING))
             consumer.poll(1)
             ready.set()

@@ -1,4 +1,4 @@
-"""Topics by Kafka's protocol, for both of its clients."""
+"""Topic administration over Kafka's protocol, shared by both Kafka clients."""
 
 import time
 

@@ -77,6 +77,6 @@ class Client(MillstreamClient):
 
 
 def _send_first(producer: Producer, topic: str) -> None:
-    """As for Kafka, connections are there when the time begins."""
+    """Open the connections before the measurement starts, as for the Kafka clients."""
     for partition in range(PARTITIONS):
         producer.send_and_wait(topic, b"", partition=partition)

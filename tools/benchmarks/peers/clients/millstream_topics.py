@@ -1,4 +1,4 @@
-"""Topics of Millstream, for both of its clients."""
+"""Topic administration, shared by both Millstream clients."""
 
 import time
 

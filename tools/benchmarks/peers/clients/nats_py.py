@@ -112,7 +112,7 @@ class Client(client.Client):
 
 
 async def _wait_until_in_sync(stream: JetStreamContext, name: str) -> None:
-    """Wait for a leader: without one, what is published is lost."""
+    """Wait for a leader and in-sync replicas. Messages published without a leader are lost."""
     while True:
         try:
             cluster = (await stream.stream_info(name)).cluster
@@ -138,7 +138,7 @@ async def _subscribe(
             cb=receive,
             ordered_consumer=True,
             deliver_policy=api.DeliverPolicy.ALL,
-            # More than any run has: the client drops messages beyond them.
+            # The client drops messages beyond these limits, so they exceed the size of any run.
             pending_msgs_limit=1 << 24,
             pending_bytes_limit=1 << 31,
         )

@@ -18,7 +18,7 @@ from tools.benchmarks.peers.servers.peer import NODES
 _TIMEOUT_S = 5
 _RETRY_S = 0.1
 _BATCH_RECORDS = 200
-# Records on their way at most.
+# The maximum number of records in flight.
 _WINDOW_RECORDS = 10_000
 # Frames with records that the servers may send ahead.
 _CREDIT = 50
@@ -29,10 +29,10 @@ class Client(client.Client):
     """``send``, ``send_batch`` and ``subscribe``."""
 
     async def _connect(self, kind: Callable[..., Any]) -> Any:
-        """A producer or consumer that is connected to any living node."""
+        """Return a producer or consumer that is connected to any live node."""
         error: Exception = OSError("no node responded")
         for port in self.connection["ports"]:
-            # Its own recovery waits for 2 to 9 s.
+            # Disable rstream's own recovery, which waits for 2 to 9 s.
             made = kind(
                 "127.0.0.1",
                 port,
@@ -124,7 +124,7 @@ class Client(client.Client):
 
     async def send_paced(self, topic: str, records: PacedRecords) -> None:
         streams = _streams(topic)
-        # One for each partition, so that the loss of a leader concerns the others little.
+        # Use one producer per partition, so that losing one leader barely affects the others.
         producers: list[Any] = [None] * PARTITIONS
         locks = [asyncio.Lock() for _ in producers]
 
@@ -147,7 +147,7 @@ class Client(client.Client):
 
 
 class _Window:
-    """How many records are sent and not confirmed."""
+    """Counts the records that were sent but are not confirmed yet."""
 
     def __init__(self) -> None:
         self.sent = 0
@@ -155,7 +155,7 @@ class _Window:
         self._progress = asyncio.Event()
 
     def confirmed(self, status: Any) -> None:
-        """Raises RuntimeError if the record was refused."""
+        """Count a confirmation. Raises RuntimeError if the record was rejected."""
         if not status.is_confirmed:
             raise RuntimeError(f"the record was rejected with code {status.response_code}")
         self._confirmed += 1

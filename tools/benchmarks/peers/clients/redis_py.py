@@ -36,7 +36,8 @@ class Client(client.Client):
         return redis.Redis(port=port, socket_timeout=_TIMEOUT_S)
 
     def create_topic(self, topic: str) -> None:
-        """Streams need not be made, but replicas must follow and Sentinels must know them."""
+        """Wait until the replicas are connected and known to the Sentinels. Redis creates streams
+        implicitly."""
         while (
             self._primary().info("replication")["connected_slaves"] < NODES - 1
             or len(self._sentinel().discover_slaves("bench")) < NODES - 1
@@ -91,7 +92,7 @@ class Client(client.Client):
         def send(ready: threading.Event, over: threading.Event) -> None:
             primary = self._primary()
             ready.set()
-            # As in a set of in-sync replicas, the one that died is not waited for.
+            # As with Kafka's ISR, a failed replica is no longer waited for.
             replicas = NODES - 1
             while not over.is_set():
                 numbers = _take_all(waiting)
@@ -117,11 +118,11 @@ class Client(client.Client):
             send_paced_blocking(records, waiting.put, time.sleep)
 
     def _execute(self, pipeline: Any, replicas: int) -> int:
-        """Send what is in a pipeline and wait for the replicas; how many of them have it. Raises
-        RedisError if it is none."""
+        """Execute a pipeline, wait for the replicas, and return how many have its records. Raises
+        RedisError if none has them."""
         if self.connection.get("sync"):
-            # A replica answers WAITAOF before it syncs what came with it, and says more only once a
-            # second. Waiting for its answer to WAIT first leaves it the time to sync.
+            # A replica responds to WAITAOF before it syncs the writes that arrived with it, and
+            # then reports only once per second. Sending WAIT first gives it time to sync.
             pipeline.execute_command("WAIT", replicas, _WAIT_MS)
             pipeline.execute_command("WAITAOF", 1, replicas, _WAIT_MS)
         else:
@@ -133,7 +134,7 @@ class Client(client.Client):
         return min(reached, NODES - 1)
 
     def _primary_again(self, before: Any) -> Any:
-        """The primary of now; the one before if the Sentinels know none."""
+        """Return the current primary, or the previous one if the Sentinels know of none."""
         try:
             return self._primary()
         except redis.RedisError:
@@ -145,7 +146,7 @@ def _streams(topic: str) -> list[str]:
 
 
 def _take_all(waiting: "queue.SimpleQueue[int]") -> list[int]:
-    """What is waiting, after at most a short time."""
+    """Wait briefly for an item, then return all queued items."""
     try:
         numbers = [waiting.get(timeout=0.1)]
     except queue.Empty:
@@ -156,13 +157,13 @@ def _take_all(waiting: "queue.SimpleQueue[int]") -> list[int]:
 
 
 def _read(primary: Any, topic: str) -> Iterator[list[bytes]]:
-    """The values of all streams from the start, as they come; now and then none."""
+    """Yield the values of all streams from the start, as they arrive. A list may be empty."""
     positions: dict[Any, Any] = dict.fromkeys(_streams(topic), "0")
     while True:
         answer = primary.xread(positions, count=_READ_RECORDS, block=100)
         values = []
         for name, entries in answer.items() if isinstance(answer, dict) else answer:
-            # The third version of the protocol wraps the entries once more.
+            # RESP3 wraps the entries in one more list.
             found = entries[0] if entries and isinstance(entries[0], list) else entries
             values += [fields[b"value"] for _, fields in found]
             positions[name.decode()] = found[-1][0]

@@ -1,1 +1,1 @@
-"""The servers of each system: how to get, start and end them."""
+"""Installs, starts and stops the servers of each system."""

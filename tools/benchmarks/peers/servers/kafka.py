@@ -1,4 +1,4 @@
-"""Kafka: three nodes that are broker and controller in one."""
+"""Kafka: three nodes, each both a broker and a controller."""
 
 import base64
 import uuid
@@ -34,7 +34,7 @@ class KafkaServers(Servers):
             maven = [program("mvn"), "--quiet", "--batch-mode", "--file", str(pom)]
             run([*maven, f"-Dkafka.version={_VERSION}", *goal, target])
         run([java, "-version"])
-        # What a kept folder has may be another version.
+        # A reused folder may contain a different version.
         (server,) = programs.glob("kafka_*.jar")
         return f"Kafka {server.stem.rpartition('-')[2]}"
 
@@ -42,7 +42,7 @@ class KafkaServers(Servers):
         (self.folder / "log4j2.properties").write_text(_LOGGING)
         brokers, controllers = self.ports(NODES), self.ports(NODES)
         voters = ",".join(f"{node}@127.0.0.1:{port}" for node, port in enumerate(controllers, 1))
-        # Must not begin with a dash, which would make it an option.
+        # The id must not begin with a dash, or it would be parsed as an option.
         cluster_id = "B" + base64.urlsafe_b64encode(uuid.uuid4().bytes).decode()[1:22]
         formatting = []
         for node, port in enumerate(brokers, 1):
@@ -72,7 +72,8 @@ class KafkaServers(Servers):
         return self.folder / f"{node}.properties"
 
     def _java(self, main: str, *arguments: str) -> list[str]:
-        """The options of Kafka's own start script, and a heap for three nodes on one machine."""
+        """Return a Java command with the options of Kafka's start script, and a heap small enough
+        for three nodes on one machine."""
         return [
             program("java"),
             "-server",

@@ -38,7 +38,7 @@ class MillstreamServers(Servers):
 
 
 class MillstreamKafkaServers(MillstreamServers):
-    """The same, for clients that speak Kafka's protocol."""
+    """Millstream's servers, for clients that use Kafka's protocol."""
 
     packages = KafkaServers.packages
 

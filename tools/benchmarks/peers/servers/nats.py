@@ -6,7 +6,7 @@ from pathlib import Path
 from tools.benchmarks.peers.install import program, run
 from tools.benchmarks.peers.servers.peer import NODES, Servers
 
-# Later ones need a newer Go than many machines have.
+# Later versions need a newer Go than many machines have.
 _VERSION = "2.14.3"
 
 
@@ -21,7 +21,7 @@ class NatsServers(Servers):
         if not server.exists():
             source = f"github.com/nats-io/nats-server/v2@v{_VERSION}"
             run([program("go"), "install", source], {**os.environ, "GOBIN": str(programs)})
-        # What a kept folder has may be another version.
+        # A reused folder may contain a different version.
         return f"NATS {run([str(server), '--version']).rpartition('v')[2].strip()}"
 
     def start(self) -> None:
@@ -30,7 +30,7 @@ class NatsServers(Servers):
         self.connection["urls"] = [f"nats://127.0.0.1:{port}" for port in self._clients]
 
     def sync_writes(self) -> None:
-        """Restart with empty folders, since only the servers' configuration says when they sync."""
+        """Restart with empty folders, because NATS sets the sync interval only per server."""
         for process in self._processes.values():
             process.kill()
         self._start("always")

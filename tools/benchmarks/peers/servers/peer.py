@@ -1,4 +1,4 @@
-"""What the servers of all systems have in common."""
+"""The base class for the servers of every system."""
 
 import socket
 import time
@@ -18,15 +18,14 @@ _LOG_LINES_SHOWN = 5
 
 
 class StartError(RuntimeError):
-    """A server ended or did not open its port in time. The message has the end of its log."""
+    """A server exited or did not open its port in time. The message includes the end of its log."""
 
 
 class Servers(ABC):
     """The servers of one system: processes on loopback, three of which hold the data.
 
-    ``programs`` is where ``install`` put them; ``folder`` is for their files. They are killed in
-    the end, not stopped: nobody needs their data.
-    """
+    ``programs`` is the folder that ``install`` filled, and ``folder`` holds the servers' files. The
+    servers are killed instead of being shut down, because their data is not needed afterwards."""
 
     # Packages of the client libraries, from PyPI.
     packages: Sequence[str] = ()
@@ -36,7 +35,7 @@ class Servers(ABC):
     def __init__(self, programs: Path, folder: Path) -> None:
         self.programs = programs
         self.folder = folder
-        # What clients need to know, as JSON.
+        # The connection settings for clients. They must be serializable as JSON.
         self.connection: dict[str, Any] = {}
         self._ports = ReservedPorts()
         self._processes: dict[str, NodeProcess] = {}
@@ -44,7 +43,7 @@ class Servers(ABC):
     @classmethod
     @abstractmethod
     def install(cls, programs: Path) -> str:
-        """Get the servers, unless the folder has them already; their version. Raises
+        """Install the servers unless the folder already has them, and return their version. Raises
         NotInstalledError."""
 
     @abstractmethod
@@ -52,15 +51,16 @@ class Servers(ABC):
         """Start all servers and wait until clients can connect. Raises StartError."""
 
     def sync_writes(self) -> None:
-        """From now on, acknowledge in new topics only what is on the disks of the replicas."""
+        """Make new topics acknowledge records only after the replicas have synced them to disk."""
         self.connection["sync"] = True
 
     def sessions(self) -> dict[str, int]:
-        """The processes by the names that clients have for them. Each leads a session."""
+        """Return the process ids by the names that clients use. Each process is a session
+        leader."""
         return {name: process.pid or 0 for name, process in self._processes.items()}
 
     def restart_ended(self) -> None:
-        """Start the servers again that were killed."""
+        """Restart the servers that were killed."""
         for process in self._processes.values():
             if not process.is_running:
                 process.start()
@@ -74,7 +74,7 @@ class Servers(ABC):
         self._ports.close()
 
     def ports(self, count: int) -> list[int]:
-        """Free ports, reserved until ``stop``."""
+        """Return free ports, which stay reserved until ``stop``."""
         return self._ports.take_all([0] * count)
 
     def launch(

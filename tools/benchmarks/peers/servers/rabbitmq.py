@@ -20,7 +20,7 @@ class RabbitmqServers(Servers):
         return f"RabbitMQ {conda_package('rabbitmq-server', programs)}"
 
     def start(self) -> None:
-        # Nodes find each other by a daemon, which gets a port of its own here.
+        # Nodes find each other through the epmd daemon, which gets its own port here.
         (names_port,) = self.ports(1)
         binaries = self.programs / "bin"
         epmd = [str(binaries / "epmd"), "-address", "127.0.0.1", "-port", str(names_port)]
@@ -65,7 +65,7 @@ class RabbitmqServers(Servers):
             "RABBITMQ_ENABLED_PLUGINS_FILE": str(self.folder / "plugins"),
             "RABBITMQ_PID_FILE": str(data / "pid"),
             "RABBITMQ_CONF_ENV_FILE": "/dev/null",
-            # No busy waiting, because nodes share processors here; links on loopback only.
+            # Disable busy waiting, because the nodes share CPUs. Bind cluster links to loopback.
             "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "+sbwt none +sbwtdcpu none +sbwtdio none"
             " -kernel inet_dist_use_interface {127,0,0,1}",
         }

@@ -5,7 +5,7 @@ from pathlib import Path
 from tools.benchmarks.peers.install import conda_package
 from tools.benchmarks.peers.servers.peer import NODES, Servers
 
-# Of the Sentinels. Their own default is 30 s.
+# The Sentinels' failure timeout. Its default is 30 s.
 _DOWN_AFTER_MS = 5000
 
 
