@@ -81,7 +81,8 @@ class EmbeddedNode:
     def start(self, timeout_s: float = 120.0) -> float:
         """Start the node, wait until it is ready, and return the seconds that this took.
 
-        Raises RuntimeError with the end of the node's log if it exits or is not ready in time."""
+        Raises RuntimeError with the end of the node's log if it exits or is not ready in time.
+        """
         begin = time.monotonic()
         self._process.start()
         while not is_ready("127.0.0.1", self.admin_port):

@@ -1,7 +1,8 @@
 """The client of the bare path (see ``bare_path``). It runs in its own process.
 
 ``python -m tools.benchmarks.bare_client WORKLOAD PARAMETERS`` prints one JSON row. Like
-``tools.benchmarks.client``, it measures from the first send to the last acknowledgement."""
+``tools.benchmarks.client``, it measures from the first send to the last acknowledgement.
+"""
 
 import asyncio
 import json

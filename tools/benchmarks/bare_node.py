@@ -4,9 +4,9 @@
 of all three processes from stdin, and serves until stdin is closed. The process knows nothing about
 records, so messages are raw bytes and positions are byte counts::
 
-      Produce     in: a batch                  out: how many of the stream's bytes are replicated
-      Replicate   in: the follower's position  out: batches, merged while the stream was busy
-      Fetch       in: how many bytes to rewind out: data, as soon as all three processes have it
+    Produce     in: a batch                  out: how many of the stream's bytes are replicated
+    Replicate   in: the follower's position  out: batches, merged while the stream was busy
+    Fetch       in: how many bytes to rewind out: data, as soon as all three processes have it
 """
 
 import asyncio

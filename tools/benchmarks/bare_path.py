@@ -9,7 +9,8 @@ It sends raw bytes on gRPC streams and keeps one file per partition and process.
 ``pwritev`` on the event loop (page_cache mode), or with ``fdatasync`` on one thread per process
 (fsync mode). It has no records, metadata, validation, CRCs, sequence numbers, elections, retention
 or metrics, and loses data at the first failure. It is therefore a lower bound, not a competitor:
-anything that Millstream needs beyond it is the cost of its guarantees and its inefficiencies."""
+anything that Millstream needs beyond it is the cost of its guarantees and its inefficiencies.
+"""
 
 import json
 import math

@@ -14,7 +14,8 @@ ratios are Millstream's median divided by the bare path's. If the machine is too
 of a latency row, Millstream's producer puts several records into a request (``request_bytes``) and
 the bare path's does not. Their CPU times per record are then not comparable.
 
-Rows of the Go SDK are compared with those of the Python SDK instead (``ratio_to_python_…``)."""
+Rows of the Go SDK are compared with those of the Python SDK instead (``ratio_to_python_…``).
+"""
 
 import itertools
 import os

@@ -2,7 +2,8 @@
 
 ``python -m tools.benchmarks.client WORKLOAD PARAMETERS`` takes the parameters as JSON and prints
 one JSON row. Rates are measured from the first send to the last acknowledgement, or from
-subscribing to the last record."""
+subscribing to the last record.
+"""
 
 import asyncio
 import json

@@ -1,7 +1,8 @@
 """Measures how fast consumers return records when the server is not the bottleneck.
 
 A separate process repeatedly serves the same encoded batches of 100-byte records. Run ``python -m
-tools.benchmarks.consume [records]``."""
+tools.benchmarks.consume [records]``.
+"""
 
 import asyncio
 import multiprocessing

@@ -1,6 +1,7 @@
 """A client with almost no overhead, which shows the upper limit for any SDK.
 
-It encodes its requests before the measurement starts, and only counts the bytes that it fetches."""
+It encodes its requests before the measurement starts, and only counts the bytes that it fetches.
+"""
 
 import asyncio
 import json

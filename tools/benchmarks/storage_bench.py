@@ -1,9 +1,10 @@
 """Measures how fast a log directory writes, and how long it takes to open after a kill.
 
-      python tools/benchmarks/storage_bench.py [--folder DIR] [--seconds 3] [--restart-mib 1024]
+    python tools/benchmarks/storage_bench.py [--folder DIR] [--seconds 3] [--restart-mib 1024]
 
 Prints one line per measurement, and then one JSON object with all figures. Writes to a temporary
-folder inside ``--folder``, and removes it at the end."""
+folder inside ``--folder``, and removes it at the end.
+"""
 
 import argparse
 import asyncio

@@ -1,7 +1,8 @@
 """``make bench-transport``: compares grpcio with Millstream's transport on one stream between two
 processes.
 
-Each message receives a small response. REPEAT sets the number of runs, and medians are printed."""
+Each message receives a small response. REPEAT sets the number of runs, and medians are printed.
+"""
 
 import asyncio
 import multiprocessing

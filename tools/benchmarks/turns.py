@@ -1,7 +1,8 @@
 """``python -m tools.benchmarks.turns``: the rows of ``make bench`` that compare Go with Python.
 
 The clients alternate after every run, so that changes in the machine's speed affect them equally.
-The minimal client in ``raw_client`` is also measured. Variables: RECORDS, SIZE (bytes), REPEAT."""
+The minimal client in ``raw_client`` is also measured. Variables: RECORDS, SIZE (bytes), REPEAT.
+"""
 
 import tempfile
 from pathlib import Path

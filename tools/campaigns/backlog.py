@@ -3,7 +3,8 @@
 Fills a topic with MEGABYTES of data. Then measures the latency of single records (RATE per second,
 for SECONDS) on another topic of the same brokers, alternately without and with READERS consumers
 that read the old records in a loop. These consumers run at the lowest priority, so that the result
-reflects the brokers' behavior and not the clients' competition for CPU."""
+reflects the brokers' behavior and not the clients' competition for CPU.
+"""
 
 import os
 import statistics

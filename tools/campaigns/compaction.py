@@ -3,7 +3,8 @@
 Each round writes MEGABYTES of records with KEYS distinct keys to a compacted topic. It measures the
 latency of single records (RATE per second, for SECONDS) on another topic of the same brokers,
 before and during compaction. ``mb_per_s_alone`` is the compaction throughput without other
-traffic."""
+traffic.
+"""
 
 import random
 import statistics

@@ -2,7 +2,8 @@
 
 A round counts only if a produce request was in flight at the ``kill -9``. After every restart, the
 log is read from its beginning. Every acknowledged record must appear exactly once, at the offset
-that was acknowledged. The same producer runs throughout, and retries automatically."""
+that was acknowledged. The same producer runs throughout, and retries automatically.
+"""
 
 import random
 import sys

@@ -5,7 +5,8 @@ clean shutdown. Meanwhile a writer produces records, and a reader reads all of t
 each round, every replica must rejoin the ISR and the corrupt logs must be repaired, without help
 from an operator. Only a corrupt identity file stops the broker from starting. The campaign then
 restores that file or moves the whole directory away. At the end, all acknowledged records are read
-back, and the replicas are compared byte for byte."""
+back, and the replicas are compared byte for byte.
+"""
 
 import collections
 import os

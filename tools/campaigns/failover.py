@@ -7,7 +7,8 @@ Each of these runs ROUNDS times, and KINDS selects a subset:
 - A broker is killed. The time runs until another broker reports it as fenced.
 - A coordinator is killed. The time runs until another coordinator serves all its shards, and until
   a group member can commit again.
-- The broker or the coordinator is killed together with the controller."""
+- The broker or the coordinator is killed together with the controller.
+"""
 
 import asyncio
 import os

@@ -8,7 +8,8 @@ each with three replicas. The table shows:
 - the time that one broker needs after kill -9 to rejoin every ISR;
 - the time until every leader has acknowledged a record after all brokers were killed together.
 
-For each role, the table shows the process that uses the most resources."""
+For each role, the table shows the process that uses the most resources.
+"""
 
 import os
 import sys

@@ -2,7 +2,8 @@
 size of the log.
 
 Fills a log with MEGABYTES of data, kills the node, and compares its startup time with that of a
-node killed with a small log. Prints both times."""
+node killed with a small log. Prints both times.
+"""
 
 import sys
 import tempfile

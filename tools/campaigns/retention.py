@@ -2,7 +2,8 @@
 
 First writes at full speed for SECONDS to a topic with a small ``retention.bytes``, and tracks the
 disk usage. Then fills another topic with MEGABYTES, lowers its ``retention.bytes``, and measures
-the time until the space is free, while appending single records."""
+the time until the space is free, while appending single records.
+"""
 
 import sys
 import tempfile

@@ -3,7 +3,8 @@ acks=all. As in Kubernetes, each node gets SIGTERM, is started, and must become 
 
 Each broker returns with an empty disk, so it must replicate MEGABYTES before the next one may stop.
 Prints how many partitions were below ``min.insync.replicas`` or had no leader for longer than an
-election takes, the longest write, and the numbers of acknowledged and lost records."""
+election takes, the longest write, and the numbers of acknowledged and lost records.
+"""
 
 import os
 import shutil

@@ -6,7 +6,8 @@ and no record may be skipped. The ``pause`` figures are the longest time that a 
 no records while it stayed with one member, before and during the storm.
 
 Finally, for each group size in SIZES, it measures how long a rebalance takes after a member joins
-or leaves."""
+or leaves.
+"""
 
 import asyncio
 import os

@@ -4,7 +4,8 @@ commits.
 COMMITS is an ascending list of levels. The campaign stores commits up to each level in turn, in 64
 groups of 100 partitions each, and then kills a coordinator three times. The gap is the longest time
 between two commits of a member. "served" is the time until another coordinator serves all of the
-groups. The first kill waits SETTLE seconds, to let compaction run."""
+groups. The first kill waits SETTLE seconds, to let compaction run.
+"""
 
 import asyncio
 import os

@@ -34,7 +34,8 @@ def known_metrics() -> tuple[set[str], set[str]]:
     """Return the string literals in the server's source that could be metric names or prefixes.
 
     A test against real processes checks the names that are really served. This heuristic finds
-    drift earlier."""
+    drift earlier.
+    """
     literals: set[str] = set()
     prefixes: set[str] = set()
     for path in (ROOT / "services" / "millstream_server").rglob("*.py"):

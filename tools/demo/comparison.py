@@ -3,11 +3,11 @@
 A record's key determines its partition, and ids increase in the order of sending. Within a
 partition, the ids read must therefore increase, and each must be at its acknowledged offset.
 
-      lost           an acknowledged record that no member received unaltered
-      duplicated     a record stored at a second offset, or a record that was never sent
-      redelivered    an offset delivered twice (allowed after a coordinator was killed)
-      out_of_order   a record that follows a later one, or is not at its acknowledged offset
-      committed_lag  records between the committed offset and the end of the log
+    lost           an acknowledged record that no member received unaltered
+    duplicated     a record stored at a second offset, or a record that was never sent
+    redelivered    an offset delivered twice (allowed after a coordinator was killed)
+    out_of_order   a record that follows a later one, or is not at its acknowledged offset
+    committed_lag  records between the committed offset and the end of the log
 """
 
 from array import array
@@ -71,7 +71,8 @@ def compare(
     """Compare the deliveries with the records sent.
 
     ``deliveries`` must be in reading order within each partition. ``committed`` and ``ends`` map
-    partitions to offsets. A partition without a committed offset counts from 0."""
+    partitions to offsets. A partition without a committed offset counts from 0.
+    """
     reading = _Reading(sent)
     for delivery in deliveries:
         reading.take(delivery)

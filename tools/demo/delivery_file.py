@@ -2,7 +2,8 @@
 
 A row is five 64-bit numbers: partition, offset, record id, fingerprint, and the time of the poll in
 nanoseconds on the monotonic clock, which all processes on a machine share. A member writes the rows
-of a poll before it commits their offsets, so every committed record has a row."""
+of a poll before it commits their offsets, so every committed record has a row.
+"""
 
 from array import array
 from collections.abc import Iterable, Sequence

@@ -1,7 +1,8 @@
 """Kills and restarts nodes of the running cluster, one role after another.
 
 The kills divide the records into equal shares. After each share except the last, a node is killed
-while records keep flowing. The next kill waits until that node is ready again."""
+while records keep flowing. The next kill waits until that node is ready again.
+"""
 
 import threading
 import time

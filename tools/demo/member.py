@@ -1,9 +1,10 @@
 """A group member process, which consumes records, logs them to a file, and commits.
 
-      python -m tools.demo.member BOOTSTRAP TOPIC GROUP ROWS_FILE STATUS_FILE
+    python -m tools.demo.member BOOTSTRAP TOPIC GROUP ROWS_FILE STATUS_FILE
 
 SIGTERM makes it commit, leave the group and exit. The status file contains the number of partitions
-that it owns."""
+that it owns.
+"""
 
 import os
 import signal

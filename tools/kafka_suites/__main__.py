@@ -10,7 +10,8 @@ Other variables:
 - ONLY: the suites to run.
 - PROGRAMS: a folder in which to keep the downloads for the next run.
 - PYTEST_ADDOPTS: options for pytest.
-- KGO_TEST_RECORDS: the number of records in franz-go's tests."""
+- KGO_TEST_RECORDS: the number of records in franz-go's tests.
+"""
 
 import os
 import signal

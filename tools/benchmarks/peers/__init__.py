@@ -2,4 +2,5 @@
 
 ``systems`` lists the systems. ``servers`` installs and runs their servers, ``clients`` has one
 module per client library, and ``workload`` runs one measurement in its own process. ``__main__``
-runs all measurements and prints the table."""
+runs all measurements and prints the table.
+"""

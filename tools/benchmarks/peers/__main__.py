@@ -13,7 +13,8 @@ Variables:
 
 The systems take turns, each alone on the machine and with fresh servers. By default, everything is
 installed into a temporary folder that is removed at the end. A system that cannot be installed is
-skipped."""
+skipped.
+"""
 
 import os
 import signal

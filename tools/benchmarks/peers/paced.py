@@ -17,7 +17,8 @@ class PacedRecords:
     """``total`` records to send at ``rate`` records per second.
 
     ``on_mark`` is called just before record number ``mark`` is sent. With ``until_recovered``,
-    sending stops once every partition has acknowledged a record that was sent after that."""
+    sending stops once every partition has acknowledged a record that was sent after that.
+    """
 
     def __init__(
         self,

@@ -13,7 +13,8 @@ Variables:
 
 Ctrl-C stops the faults, heals the cluster, runs the checks and prints the result. A run is void,
 and fails, if it injected no fault or if less than a tenth of the offered records were
-acknowledged."""
+acknowledged.
+"""
 
 import os
 import shutil

@@ -1,6 +1,6 @@
 """A client process of the fault campaign: a writer, a reader or a group member.
 
-      python -m tools.campaigns.faults.client ROLE NOTES_FOLDER NAME SERVERS [KEY=VALUE …]
+    python -m tools.campaigns.faults.client ROLE NOTES_FOLDER NAME SERVERS [KEY=VALUE …]
 
 Roles:
 
@@ -11,7 +11,8 @@ Roles:
 - ``member`` consumes as a member of a group.
 
 SIGTERM stops a client gracefully, and SIGUSR1 makes a member leave and rejoin its group. The option
-``properties`` names a file with additional client properties."""
+``properties`` names a file with additional client properties.
+"""
 
 import contextlib
 import signal

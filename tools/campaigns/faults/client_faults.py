@@ -82,7 +82,8 @@ class Recreation:
         """Recreate the topic, write to it and read it back. Raises MillstreamError.
 
         Recreations run one at a time. Otherwise one could delete the topic before another has read
-        it, and the other would mistake the new topic for its own."""
+        it, and the other would mistake the new topic for its own.
+        """
         with self._world.recreating:
             self._run()
 

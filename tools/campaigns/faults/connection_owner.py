@@ -1,7 +1,8 @@
 """Finds the process that holds the other end of a loopback connection (Linux only).
 
 It looks up the single socket with ``sock_diag(7)``. The tables in ``/proc/net`` would have to be
-read in full, which is slow on a machine that has recently opened many connections."""
+read in full, which is slow on a machine that has recently opened many connections.
+"""
 
 import os
 import socket

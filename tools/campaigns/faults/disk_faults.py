@@ -52,7 +52,8 @@ def _check_others_hold_everything(world: World) -> None:
     """Raise NotPossibleNow unless the cluster can tolerate a disk failure.
 
     A replica whose disk fails leaves both the ISR and the ELR (invariant 6, eligible replicas).
-    After two such failures in a row, only an unclean election could provide a leader."""
+    After two such failures in a row, only an unclean election could provide a leader.
+    """
     ending = {ReadOnlyDisk.__name__, FailedSync.__name__}
     if ending & set(world.held.values()) or not world.is_covered():
         raise NotPossibleNow("a partition has only one in-sync replica, or another disk is failing")
@@ -137,7 +138,8 @@ class SlowSync(_Traced):
 class PowerLoss(Fault):
     """F13: simulates power loss with kill -9 and a file system shutdown that drops unsynced data.
 
-    It hits one broker, one metadata node or, occasionally, all brokers at once."""
+    It hits one broker, one metadata node or, occasionally, all brokers at once.
+    """
 
     def begin(self) -> tuple[str, float]:
         """Cut the power for 0 to 10 s."""

@@ -2,7 +2,8 @@
 
 Power loss is ``EXT4_IOC_SHUTDOWN`` without a flush, as in Linux's file system tests: unsynced data
 is gone after the next mount. All mounts are in a mount namespace that only this process and its
-children use, so no mount is left behind, even after a crash."""
+children use, so no mount is left behind, even after a crash.
+"""
 
 import ctypes
 import errno

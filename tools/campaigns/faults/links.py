@@ -2,7 +2,8 @@
 
 Nodes know each other only by the proxies' addresses. A proxy identifies a connection's link by the
 process at its other end. Production code therefore needs no hook, and a restarted process is
-recognized automatically."""
+recognized automatically.
+"""
 
 import asyncio
 import contextlib

@@ -5,19 +5,19 @@ share that clock, so the notes of all clients merge into one real-time order. A 
 before a send begins and another after its response arrives, so the history never implies an order
 that did not really hold::
 
-      s TIME TOPIC PARTITION FIRST COUNT   sends its records numbered FIRST … FIRST+COUNT-1
-      a TIME NUMBER OFFSET DURABILITY      the record was acknowledged (offset -1: not reported)
-      f TIME NUMBER CODE                   the send failed definitely
-      i TIME NUMBER CODE                   the outcome of the send is indeterminate
-      p TIME TOPIC PARTITION OFFSET=VALUE… received records
-      o TIME TOPIC PARTITION               now owns the partition
-      l TIME TOPIC PARTITION               no longer owns the partition
-      n TIME TOPIC/PARTITION=OFFSET…       starts reading these partitions at these offsets
-      g TIME GROUP                         is a member of the group
-      d TIME                               exits gracefully, after enough time to read everything
-      c TIME BEGUN TOPIC PARTITION OFFSET  committed an offset (BEGUN: when the call began)
-      e TIME BEGUN TOPIC PARTITION OFFSET  received an end offset
-      x TIME CODE                          a call other than a send failed
+    s TIME TOPIC PARTITION FIRST COUNT   sends its records numbered FIRST … FIRST+COUNT-1
+    a TIME NUMBER OFFSET DURABILITY      the record was acknowledged (offset -1: not reported)
+    f TIME NUMBER CODE                   the send failed definitely
+    i TIME NUMBER CODE                   the outcome of the send is indeterminate
+    p TIME TOPIC PARTITION OFFSET=VALUE… received records
+    o TIME TOPIC PARTITION               now owns the partition
+    l TIME TOPIC PARTITION               no longer owns the partition
+    n TIME TOPIC/PARTITION=OFFSET…       starts reading these partitions at these offsets
+    g TIME GROUP                         is a member of the group
+    d TIME                               exits gracefully, after enough time to read everything
+    c TIME BEGUN TOPIC PARTITION OFFSET  committed an offset (BEGUN: when the call began)
+    e TIME BEGUN TOPIC PARTITION OFFSET  received an end offset
+    x TIME CODE                          a call other than a send failed
 """
 
 import os

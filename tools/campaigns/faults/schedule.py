@@ -1,7 +1,8 @@
 """Draws the schedule of faults from a seed. This module does no I/O.
 
 A quiet start is followed by periods that each use a random subset of the fault classes. A quarter
-of the periods have no faults. The others have a fault about every five seconds."""
+of the periods have no faults. The others have a fault about every five seconds.
+"""
 
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -1,6 +1,7 @@
 """The cluster under test: its processes, links, disks and clients, and the active faults.
 
-Only one thread uses it. At most one process or disk fault holds a node at a time."""
+Only one thread uses it. At most one process or disk fault holds a node at a time.
+"""
 
 import contextlib
 import os

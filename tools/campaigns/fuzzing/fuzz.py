@@ -4,7 +4,8 @@ either parse or reject any input.
 A coverage-guided fuzzer mutates valid inputs for each check in ``fuzzed``. MINUTES is the total
 time for all checks. INPUT names the file of a failing input, to run it again without the fuzzer.
 
-A failing input stops its check, is saved to a file, and makes the exit code 1."""
+A failing input stops its check, is saved to a file, and makes the exit code 1.
+"""
 
 import os
 import re

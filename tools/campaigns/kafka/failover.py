@@ -6,7 +6,8 @@ result also shows the longest times without an acknowledgement, a record or a co
 milliseconds.
 
 ONLY selects the clients. LIBRDKAFKA passes additional settings to confluent-kafka, as ``key=value
-key=value``."""
+key=value``.
+"""
 
 import logging
 import os

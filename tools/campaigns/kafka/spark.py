@@ -2,7 +2,8 @@
 
 The job runs twice, the second time from its checkpoint, and every record must arrive exactly once.
 Spark is a download of half a gigabyte, and PROGRAMS names a folder in which to keep it for the next
-run."""
+run.
+"""
 
 import os
 import subprocess

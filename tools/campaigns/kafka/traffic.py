@@ -2,7 +2,8 @@
 continuously.
 
 The clients use their default settings, except that producers are idempotent, and members start at
-the earliest offset and commit manually."""
+the earliest offset and commit manually.
+"""
 
 import asyncio
 import itertools

@@ -11,7 +11,8 @@ librdkafka would absorb any rate in large batches, so it has no peak. It runs as
 200 lines per second each.
 
 The exit code is 1 if a guarantee is violated. With JUDGE=safety, throughput, memory and latency are
-printed but not checked, since they need an otherwise idle machine."""
+printed but not checked, since they need an otherwise idle machine.
+"""
 
 import math
 import multiprocessing

@@ -2,7 +2,8 @@
 
 It measures idle CPU, commit latency and throughput, and the gap in commits when the leader is
 killed (ROUNDS times). With an image of PARTITIONS partitions, it also measures how long it takes to
-write a snapshot, load it and catch up a follower, and how long this stalls the Raft thread."""
+write a snapshot, load it and catch up a follower, and how long this stalls the Raft thread.
+"""
 
 import asyncio
 import json

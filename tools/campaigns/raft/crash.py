@@ -4,7 +4,8 @@ A round first runs one script without a crash, to list each voter's file operati
 covers formatting, elections, appends, conflicting entries, snapshots, snapshot transfers and
 restarts. The round then runs the script once per operation, with a crash during that operation. The
 ROUNDS rounds use consecutive seeds starting at SEED, and cycle through the ways in which a crash
-can affect unsynced data."""
+can affect unsynced data.
+"""
 
 import logging
 import sys

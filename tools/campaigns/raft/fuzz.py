@@ -13,7 +13,8 @@ Variables:
 
 The exit code is 0 if the run finds what it should. A normal run must find no violation. With DROP,
 it must find a violation for each disabled rule. With STOCK, it must find each of the library's
-faults S1, S2 and S6, and also S3 if any schedule had five voters."""
+faults S1, S2 and S6, and also S3 if any schedule had five voters.
+"""
 
 import logging
 import os

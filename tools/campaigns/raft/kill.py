@@ -10,7 +10,8 @@ from a majority, and then ask it for state that it cannot know.
 
 Next, single voters are restarted with a corrupt file. Each must refuse to start with a clear
 message, stop with a clear message when the leader reveals that it lost entries, or recover with the
-correct data. Finally, two voters are corrupted at once."""
+correct data. Finally, two voters are corrupted at once.
+"""
 
 import asyncio
 import random
@@ -182,7 +183,8 @@ class Campaign:
 
         After a long pause, the old leader's own clock must tell it that it no longer leads. After a
         brief pause, it still believes that it leads, and it receives the queued requests together
-        with the new leader's first messages."""
+        with the new leader's first messages.
+        """
         address = self.quorum.cluster.node(leader).address
         paused = PausedLeader(address, self._client(_PAUSED_READER, [address]))
         await paused.connect()

@@ -112,7 +112,8 @@ class MetadataCalls:
 
         After an indeterminate error, the client retries with probability ``patience``. A later
         rejection leaves the outcome indeterminate, because the earlier attempt may still be in
-        flight."""
+        flight.
+        """
         doubt, tries = False, 0
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(deadline_s):

@@ -2,7 +2,8 @@
 
 There are two kinds of register. One is a topic's configuration (``AlterConfigs``). The other is
 which topic, if any, has a given name (``CreateTopic`` and ``DeleteTopic`` by id, which act as
-compare-and-set operations). Every value is unique."""
+compare-and-set operations). Every value is unique.
+"""
 
 import asyncio
 import itertools

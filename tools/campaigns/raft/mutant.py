@@ -3,7 +3,8 @@
 Usage: python -m tools.campaigns.raft.mutant FAULT serve …
 
 The rest of the command line is the same as for ``millstream``. No test of a single component would
-detect these bugs."""
+detect these bugs.
+"""
 
 import sys
 import time

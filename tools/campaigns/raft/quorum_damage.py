@@ -113,7 +113,8 @@ class VoterDamage:
 
         Afterwards all voters are running. A voter that refused to start gets its folder back as it
         was at the kill. Raises RuntimeError if a voter exits without a clear message, and
-        TimeoutError if one neither starts nor exits."""
+        TimeoutError if one neither starts nor exits.
+        """
         nodes = [self._quorum.cluster.node(name) for name in damages]
         self._quorum.kill(*damages)
         said_before = {}

@@ -15,7 +15,8 @@ Variables:
 - JOBS: the number of parallel processes.
 - ONLY: a substring of the names of the mutants to run.
 - RESUME: a file that stores the results, so that an interrupted campaign can continue. Missed
-  mutants and changed diffs are tried again."""
+  mutants and changed diffs are tried again.
+"""
 
 import json
 import os

@@ -8,7 +8,8 @@ memory of a quorum must survive the loss of fewer than ``min.insync.replicas`` b
 checked per record.
 
 CUTS is the number of power cuts of all nodes to simulate. A cut counts only if a record was
-acknowledged since the previous one. The variables of ``simulated.py`` also apply."""
+acknowledged since the previous one. The variables of ``simulated.py`` also apply.
+"""
 
 import sys
 from dataclasses import asdict, dataclass, field

@@ -8,7 +8,8 @@ Variables, in addition to those of ``simulated.py``:
 - SCHEDULES: runs only ``groups``, ``kafka``, ``kafka-groups``, or one scene from
   ``tests/simulation/world/scenes.py``.
 
-To replay a failing seed, set FIRST_SEED to it and SEEDS to 1."""
+To replay a failing seed, set FIRST_SEED to it and SEEDS to 1.
+"""
 
 import os
 import sys
@@ -101,7 +102,8 @@ def _draw(seed: int) -> Plan:
 
     Two in five schedules repeatedly move leaders and one in five repeatedly cuts the power, because
     few other schedules reach the resulting log and disk states. In every ten schedules, one of each
-    kind compacts logs, one has groups, and one is a scene. One in four uses Kafka clients."""
+    kind compacts logs, one has groups, and one is a scene. One in four uses Kafka clients.
+    """
     if seed % 20 in _WITH_SCENES:
         return draw_scene(list(SCENES)[seed // 10 % len(SCENES)], seed)
     plan = draw_group_plan(seed) if seed % 20 in _WITH_GROUPS else _draw_without_groups(seed)

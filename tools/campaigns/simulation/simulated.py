@@ -8,7 +8,8 @@ Each failing schedule is shrunk, and its events are printed to stderr. Variables
 - RESUME: a file that stores the totals, so that an interrupted campaign continues with the next
   seed.
 - SHRINK=0: prints failing schedules without shrinking them.
-- STOP=1: stops at the first failing schedule."""
+- STOP=1: stops at the first failing schedule.
+"""
 
 import json
 import os

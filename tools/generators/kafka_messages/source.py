@@ -1,6 +1,7 @@
 """Generates the source of the module for one kind of request.
 
-Each structure becomes one dataclass for all versions, and one function for each of its layouts."""
+Each structure becomes one dataclass for all versions, and one function for each of its layouts.
+"""
 
 import re
 import struct

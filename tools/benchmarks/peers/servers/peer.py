@@ -25,7 +25,8 @@ class Servers(ABC):
     """The servers of one system: processes on loopback, three of which hold the data.
 
     ``programs`` is the folder that ``install`` filled, and ``folder`` holds the servers' files. The
-    servers are killed instead of being shut down, because their data is not needed afterwards."""
+    servers are killed instead of being shut down, because their data is not needed afterwards.
+    """
 
     # Packages of the client libraries, from PyPI.
     packages: Sequence[str] = ()
