@@ -59,7 +59,6 @@ class Mutant:
     bug: str
     # The invariants that it violates (docs/invariants.md).
     rules: str
-    rows: str
     # The seed of the schedule that catches it.
     seed: int
     # The SCHEDULES value for ``make sim``, or empty for the usual mix.
@@ -69,7 +68,7 @@ class Mutant:
     def read(cls, path: Path) -> "Mutant":
         """Read a mutant from a diff and its header. Raises ValueError."""
         head, mark, _ = path.read_text().partition("\n--- a/")
-        parts = re.split(r"^(Bug|Rules|Rows|Schedules|Seed): ", head, flags=re.MULTILINE)[1:]
+        parts = re.split(r"^(Bug|Rules|Schedules|Seed): ", head, flags=re.MULTILINE)[1:]
         fields = {key: " ".join(value.split()) for key, value in _pairs(parts)}
         if not mark or not all(fields.get(key) for key in ("Bug", "Rules", "Seed")):
             raise ValueError(f"{path.name}: the header must have Bug, Rules and Seed fields")
@@ -78,7 +77,6 @@ class Mutant:
             path,
             fields["Bug"],
             fields["Rules"],
-            fields.get("Rows", ""),
             int(fields["Seed"]),
             fields.get("Schedules", ""),
         )
