@@ -172,8 +172,8 @@ class ClassicRebalancer:
     def hand_over(self, group: Group, former_id: str, member_id: str, changes: Changes) -> None:
         """A static member was restarted: its new id gets what the former one had."""
         assignment = group.classic_assignments.get(former_id)
-        refusal = ServiceError(Reason.FENCED_INSTANCE, "the instance is now another member")
-        self._drop(group, former_id, refusal, changes)
+        error = ServiceError(Reason.FENCED_INSTANCE, "the instance is now another member")
+        self._drop(group, former_id, error, changes)
         if assignment is not None:
             changes.emit(ClassicAssignmentRecord(group.group_id, member_id, assignment))
         if classic_of(group).leader_id == former_id:
@@ -191,8 +191,8 @@ class ClassicRebalancer:
         self._start_joining(group, changes, now)
         for member_id in sorted(member_ids):
             self._note(group, member_id, reason, now)
-            refusal = ServiceError(Reason.UNKNOWN_MEMBER, f"member {member_id} was removed")
-            self._drop(group, member_id, refusal, changes)
+            error = ServiceError(Reason.UNKNOWN_MEMBER, f"member {member_id} was removed")
+            self._drop(group, member_id, error, changes)
         if group.classic_members:
             self._begin_if_all_joined(group, changes, now)
             return
@@ -299,10 +299,10 @@ class ClassicRebalancer:
             self.renew(group, member_id, now)
         return held.items()
 
-    def _drop(self, group: Group, member_id: str, refusal: ServiceError, changes: Changes) -> None:
+    def _drop(self, group: Group, member_id: str, error: ServiceError, changes: Changes) -> None:
         current = self._rounds[group.group_id]
         if member_id in current.held:
-            changes.answer(current.held.pop(member_id), refusal)
+            changes.answer(current.held.pop(member_id), error)
         current.unsynced.discard(member_id)
         self._timers.cancel((CLASSIC_SESSION, group.group_id, member_id))
         _erase(group, member_id, changes)
