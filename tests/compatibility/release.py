@@ -1,11 +1,11 @@
-"""What a released version stored and offered, as it is kept in ``released/<name>/``::
+"""Snapshots of the data and the public surface of each release, in ``released/<name>/``::
 
-    data.tgz         the data folder of an embedded node that it wrote
-    stored.json.gz   what must be read back from it
-    surface.json     what programs and scripts could rely on
+    data.tgz        the data folder of an embedded node, written by the release
+    stored.json.gz  the contents that must be readable from that folder
+    surface.json    the names and options that programs and scripts could rely on
 
-``python -m tests.compatibility.release NAME`` keeps the same of this tree: with every release, and
-whenever a stored format changes.
+``python -m tests.compatibility.release NAME`` takes a snapshot of this tree. Run it for every
+release, and whenever a stored format changes.
 """
 
 import gzip
@@ -27,28 +27,28 @@ NAMES = sorted(path.name for path in RELEASED.iterdir())
 
 
 def unpack(name: str, folder: Path) -> None:
-    """Put the data folder of a released version to ``folder/data``."""
+    """Extract the data folder of a release to ``folder/data``."""
     folder.mkdir(parents=True)
     with tarfile.open(RELEASED / name / "data.tgz") as packed:
-        if hasattr(tarfile, "data_filter"):  # Python 3.11 has it since 3.11.4
+        if hasattr(tarfile, "data_filter"):  # added in Python 3.11.4
             packed.extraction_filter = tarfile.data_filter
         packed.extractall(folder)
         (folder / packed.getnames()[0]).rename(folder / "data")
 
 
 def stored_by(name: str) -> Stored:
-    """What must be read back from it."""
+    """Return the contents that must be readable from the release's data folder."""
     return json.loads(gzip.decompress((RELEASED / name / "stored.json.gz").read_bytes()))
 
 
 def surface_of(name: str) -> dict[str, Any]:
-    """What the version offered."""
+    """Return the public surface of the release."""
     return json.loads((RELEASED / name / "surface.json").read_text())
 
 
 def until_compacted(logs: Path) -> None:
-    """Wait until logs have compacted segments, whose names have several parts: those of one topic,
-    and the one that Kafka's producer wrote."""
+    """Wait until the logs of one topic, and the log that the Kafka producer wrote, have compacted
+    segments. The file name of a compacted segment has several parts."""
     until_s = time.monotonic() + 60
     while len({path.parent for path in logs.glob("*/*-*-*.log")}) < PARTITIONS + 1:
         if time.monotonic() > until_s:
@@ -58,7 +58,7 @@ def until_compacted(logs: Path) -> None:
 
 
 def keep(name: str, working: Path) -> None:
-    """Keep what this tree stores and offers under a new name."""
+    """Save a snapshot of this tree's stored data and public surface under a new name."""
     node = EmbeddedNode(working, log_retention_ms=-1, log_cleaner_backoff_ms=200)
     node.start()
     try:

@@ -1,4 +1,4 @@
-"""Programs written against a released version keep working, and what it stored opens whole."""
+"""Programs written for a release keep working, and all data that it stored can be read."""
 
 import json
 import pickle
@@ -22,7 +22,7 @@ from tests.compatibility.surface import describe, missing
 from tools.embedded_node import EmbeddedNode
 
 released = pytest.mark.parametrize("name", NAMES)
-# What ``pickle.dumps`` of f6c3630 made of the values in the test below.
+# The output of ``pickle.dumps`` in version 0.1.0 for the values in the test below.
 PICKLED = (
     b"\x80\x04\x95\xb8\x00\x00\x00\x00\x00\x00\x00(\x8c\x1bmillstream._consumer.record\x94\x8c\x0e"
     b"TopicPartition\x94\x93\x94\x8c\x04logs\x94K\x01\x86\x94\x81\x94h\x00\x8c\x11OffsetAndMetadata\x94"
@@ -91,7 +91,7 @@ def test_pickles_of_records_and_offsets_are_read_and_written_as_before() -> None
     )
     assert pickle.loads(PICKLED) == values
     assert list(map(type, pickle.loads(PICKLED))) == list(map(type, values))
-    # So that the released version reads what this one writes.
+    # The module name must not change, so that the release can read this version's pickles.
     assert {type(value).__module__ for value in values} == {"millstream._consumer.record"}
 
 
@@ -106,7 +106,7 @@ def test_every_public_class_can_be_pickled_by_its_name() -> None:
 @pytest.mark.parametrize("killed", [False, True], ids=["stopped", "killed"])
 def test_what_it_stored_is_read_back_whole(name: str, killed: bool, tmp_path: Path) -> None:
     unpack(name, tmp_path / "node")
-    if killed:  # every log is then recovered from its recovery point on
+    if killed:  # every log is then scanned from its recovery point
         (tmp_path / "node" / "data" / "log" / "clean-shutdown").unlink()
     stored = stored_by(name)
     node = EmbeddedNode(tmp_path / "node", log_retention_ms=-1)
@@ -116,7 +116,7 @@ def test_what_it_stored_is_read_back_whole(name: str, killed: bool, tmp_path: Pa
             assert polling_group(node.kafka_bootstrap) == polling
         for topic, rows in stored["topics"].items():
             found = read_topic(node.address, topic)
-            if topic.endswith(COMPACTED):  # older values of a key may be gone, the newest may not
+            if topic.endswith(COMPACTED):  # only the newest value of each key must remain
                 assert [row for row in found if row not in rows] == []
                 newest = {row[3]: row for row in rows}
                 assert [row for row in newest.values() if row[4] and row not in found] == []

@@ -1,4 +1,4 @@
-"""Protos that the last release would not understand are refused; anything else may change."""
+"""The proto check rejects changes that would break the last release, and allows all others."""
 
 import shutil
 import subprocess
@@ -13,7 +13,7 @@ INTERNAL = "millstream_server/v1/replication_service.proto"
 
 
 def check_with(folder: Path, name: str, old: str, new: str) -> subprocess.CompletedProcess[str]:
-    """Run the check on a copy of the protos in which one line is another."""
+    """Run the check on a copy of the protos in which one line is replaced."""
     shutil.copy(ROOT / "buf.yaml", folder)
     shutil.copytree(ROOT / "protos", folder / "protos")
     path = folder / "protos" / name

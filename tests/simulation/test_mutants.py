@@ -1,4 +1,4 @@
-"""The planted bugs: their diffs fit the code, and the simulator finds some of them at once."""
+"""The diffs of the planted bugs apply, and the simulator finds some of the bugs quickly."""
 
 import subprocess
 from pathlib import Path
@@ -10,8 +10,8 @@ from tools.campaigns.simulation.mutants import Mutant, all_mutants, apply, copy_
 MUTANTS = all_mutants()
 # The invariants of metadata, replication, producers and recovery (docs/invariants.md).
 RULES = {*(str(number) for number in range(1, 23)), "34"}
-# Mutants that every run of the tests plays. Where a change of the simulator draws other
-# schedules, ``make mutants ONLY=<name>`` tells another seed.
+# The mutants that every test run checks. If a change to the simulator alters the schedules, ``make
+# mutants ONLY=<name>`` prints a new seed.
 QUICK = (
     "request-executed-twice",
     "leader-epoch-not-stepped",
@@ -38,7 +38,7 @@ def copy(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def test_every_diff_applies(copy: Path) -> None:
-    """Where one does not, the code it is about has changed: plant the same bug there anew."""
+    """If a diff does not apply, its code has changed. Plant the same bug in the new code."""
     stale = []
     for mutant in MUTANTS:
         try:

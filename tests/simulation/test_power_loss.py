@@ -1,4 +1,4 @@
-"""Power is cut under load: nothing is lost against a promise, and a lie about it is found."""
+"""Power fails under load. No guarantee is broken, and a false claim of durability is detected."""
 
 import pytest
 
@@ -11,7 +11,8 @@ from tests.simulation.world.shrink import tell
 
 
 def plans(kind: str, times: int) -> list[Plan]:
-    """The first plans with cuts of all nodes (``power_all``) or of one at a time (``power``)."""
+    """Return the first plans in which power fails on all nodes (``power_all``) or on one node at a
+    time (``power``)."""
     drawn = (draw_power_plan(seed) for seed in range(1, 100))
     found = [plan for plan in drawn if kind in [fault.kind for fault in plan.faults]]
     return found[:times]
@@ -53,7 +54,7 @@ def test_an_acknowledgement_of_what_only_the_leader_has_is_found(
 
 
 def found_by(kind: str) -> set[str]:
-    """What some schedules find."""
+    """Return the violations of the first schedule that has any."""
     found: set[str] = set()
     for plan in plans(kind, 8):
         found |= play(plan).names

@@ -1,4 +1,5 @@
-"""The simulated cluster as a whole: it serves, survives, repeats itself, and finds what breaks."""
+"""The whole simulated cluster: it serves clients, survives faults, is deterministic, and detects
+bugs."""
 
 import os
 import subprocess
@@ -23,7 +24,7 @@ def test_a_quiet_cluster_serves_without_a_violation(replicas: int) -> None:
     report = play(draw_plan(1, faults=False, replication_factor=replicas))
     assert report.violations == []
     assert report.acknowledged > 50
-    # Those who read all along, and those who began at the end.
+    # Each record is read twice: by a continuous reader, and by one that starts after the run.
     assert report.read == 2 * report.acknowledged
 
 
@@ -38,7 +39,7 @@ def test_nothing_breaks_under_faults(seed: int, replicas: int) -> None:
 
 
 def test_a_steady_load_over_long_links_keeps_every_follower_in_sync() -> None:
-    """Each is a round trip behind, whatever it reports, and never has all that there is."""
+    """Each follower is always one round trip behind, so it never has the leader's whole log."""
     quiet = draw_plan(1, faults=False, replication_factor=3)
     topic = TopicPlan("logs", 1, 3, (("min.insync.replicas", "2"),))
     plan = replace(
@@ -67,7 +68,7 @@ def test_records_that_were_deleted_are_all_that_is_missing() -> None:
     report = play(plan.with_faults(tuple(deletions)))
     assert report.violations == []
     assert report.counts["deletions"] > 2
-    # Those who began at the end found less than those who had read all along.
+    # The readers that started after the run found fewer records than the continuous readers.
     assert report.acknowledged < report.read < 2 * report.acknowledged
 
 
@@ -135,7 +136,7 @@ def test_a_failing_schedule_is_shrunk_to_the_faults_that_matter() -> None:
 
 
 def test_a_sync_that_does_nothing_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A planted bug, so that the checks are seen to bite."""
+    """A planted bug shows that the checks are effective."""
 
     def lie(writer: LogWriter) -> None:
         writer._files.synced_end_offset = writer._files.written_end_offset

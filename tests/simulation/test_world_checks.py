@@ -1,4 +1,4 @@
-"""What the simulator looks for is found where it is, and only there."""
+"""The simulator's checks report real violations, and nothing else."""
 
 from dataclasses import replace
 from types import SimpleNamespace
@@ -53,7 +53,7 @@ def image(version: int, partition: PartitionState, fenced: tuple[int, ...] = ())
 def found(
     after: Image, *commands: pb.MetadataCommand, before: PartitionState = PARTITION
 ) -> set[str]:
-    """Names of what is wrong with a step."""
+    """Return the names of the violations in a step."""
     decisions = Decisions()
     entry = pb.MetadataEntry(controller_epoch=4, commands=commands)
     decisions.stepped(entry.SerializeToString(), image(1, before), after)
@@ -64,7 +64,7 @@ FENCE_3 = pb.MetadataCommand(fence_node=pb.FenceNode(node_id=3, node_epoch=3))
 
 
 def changed(*members: int, expected: int = 9, joiner: int = 0) -> pb.MetadataCommand:
-    """A leader's change of the in-sync replicas; ``joiner`` is added under epoch 1."""
+    """Apply a leader's ISR change. ``joiner`` is added with epoch 1."""
     added = [pb.ReplicaRegistration(node_id=joiner, node_epoch=1)] if joiner else []
     return pb.MetadataCommand(
         change_partition=pb.ChangePartition(
@@ -170,7 +170,7 @@ class Brokers:
         )
 
     def event(self, number: int | None) -> None:
-        """A broker does something, or the simulator does."""
+        """Run one event, either of a broker or of the simulator."""
         process = None if number is None else self.brokers[number].process
         self.invariants.after_event(process)
 
@@ -179,7 +179,7 @@ def test_whoever_did_something_is_looked_at_at_once() -> None:
     one = Brokers()
     one.event(0)
     one.states[1].high_watermark = 3
-    one.event(0)  # no doing of the other's
+    one.event(0)  # not an event of the other broker
     with pytest.raises(Violation, match="hw-beyond-leo"):
         one.event(1)
 
@@ -206,7 +206,7 @@ def test_what_concerns_all_has_all_looked_at(what: str) -> None:
 
 
 class OneLog:
-    """A world with one broker that leads one partition, as far as logs are looked at."""
+    """A world with one broker that leads one partition, with only the parts that log checks use."""
 
     def __init__(self) -> None:
         self.disk = MemoryFiles()
@@ -229,7 +229,7 @@ class OneLog:
         self.invariants = Invariants(world, History())
 
     def delete_before(self, offset: int) -> None:
-        """Records are deleted; the files stay."""
+        """Delete records without removing their files."""
         self._log.start_offset = offset
 
     def write(self, base_offset: int) -> None:

@@ -1,5 +1,5 @@
-"""Crashes at the operations that voters make on their folders: the short form of the campaign
-(``make raft-crash``), and proof that it would find a missing sync."""
+"""Voters crash at each of their file operations. This is a short version of ``make raft-crash``,
+and also shows that the campaign would detect a missing sync."""
 
 from itertools import islice
 

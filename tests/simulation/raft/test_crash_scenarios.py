@@ -1,5 +1,5 @@
-"""Crashes, damaged files and misbehaving callers: S4 to S10 of the audit of stock PySyncObj
-0.3.17, on the stock library where that can be shown, and behind the layer."""
+"""Crashes, corrupt files and misbehaving callers: scenarios S4 to S10 of the audit of PySyncObj
+0.3.17. They run with our safety layer and, where possible, on the unmodified library."""
 
 import os
 import shutil
@@ -21,8 +21,8 @@ A, B, C = 1, 2, 3
 
 
 def play_crash_after_snapshot(cluster: Cluster, restart_b) -> bool:
-    """S6: B dies after its snapshot was renamed and before its journal was trimmed; then the
-    leader dies. True if an acknowledged write is gone."""
+    """S6: B crashes after its snapshot was renamed and before its journal was trimmed. Then the
+    leader crashes. Return True if an acknowledged write is lost."""
     network = cluster.network
     cluster[A].campaign()
     cluster.step()
@@ -84,7 +84,8 @@ def test_layer_keeps_the_tail_behind_a_snapshot(rules, loses):
 
 
 def vote_twice(cluster: Cluster, restart_b) -> list[int]:
-    """S8: B votes for A, restarts, and is asked by C in the same term. Who got a vote."""
+    """S8: B votes for A and restarts. Then C requests its vote in the same term. Return the
+    candidates that received a vote."""
     for node in (A, C):
         cluster[node].campaign()
     network = cluster.network
@@ -164,7 +165,7 @@ def test_layer_stops_the_node_when_apply_raises():
 
 
 def test_stock_library_forgets_everything_without_a_dump_file(tmp_path):
-    """S7: a journal without a dump file is trimmed all the same."""
+    """S7: the journal is trimmed even if there is no dump file."""
     make = partial(StockNode, journalFile=str(tmp_path / "journal"))
     cluster = Cluster(make, 1)
     cluster[A].campaign()
@@ -203,7 +204,8 @@ def test_layer_restores_snapshot_and_journal_after_a_restart(power_loss):
 
 
 def play_rejoin_by_snapshot(cluster: Cluster) -> None:
-    """S9: a leader is cut off with three proposals, and comes back by a snapshot of another's."""
+    """S9: a leader is isolated with three pending proposals, and rejoins by installing another
+    voter's snapshot."""
     cluster[A].campaign()
     cluster.step()
     cluster.network.isolate(A, cluster.ids)
@@ -229,14 +231,14 @@ def test_stock_library_never_answers_proposals_of_a_leader_that_rejoins_by_snaps
 
 
 def test_layer_acknowledges_no_proposal_of_a_leader_that_rejoins_by_snapshot():
-    # That each gets its answer is the driver's work: test_lost_leadership_ends_every_proposal.
+    # The driver completes each proposal, which test_lost_leadership_ends_every_proposal checks.
     cluster = Cluster(LayeredNode)
     play_rejoin_by_snapshot(cluster)
     assert not any("pending" in value for value in cluster.acknowledged())
 
 
 def test_stock_library_applies_flipped_bytes(tmp_path):
-    """S10: nothing in its journal has a checksum."""
+    """S10: the unmodified library's journal has no checksums."""
     journal = tmp_path / "journal"
     make = partial(StockNode, journalFile=str(journal), fullDumpFile=str(tmp_path / "dump"))
     cluster = Cluster(make, 1)
@@ -254,7 +256,7 @@ def test_stock_library_applies_flipped_bytes(tmp_path):
 
 
 def test_layer_refuses_a_damaged_journal():
-    """S10 behind the layer."""
+    """S10, with the safety layer."""
     cluster = Cluster(LayeredNode, 1)
     cluster[A].campaign()
     cluster.step(rounds=2)

@@ -1,4 +1,4 @@
-"""Voters that lost what they had acknowledged: a whole disk, or the end of a journal."""
+"""Voters that lost acknowledged entries, either with a whole disk or with a journal's tail."""
 
 import pytest
 
@@ -27,7 +27,7 @@ def test_replaced_disks_lose_nothing(count):
 
 
 def test_disks_replaced_without_asking_all_others_lose_something():
-    """Without a script."""
+    """Random schedules find the loss without a scripted scenario."""
 
     def play_careless() -> None:
         for seed in range(1, 100):
@@ -38,7 +38,7 @@ def test_disks_replaced_without_asking_all_others_lose_something():
 
 
 def cluster_that_knows(values: int) -> Cluster:
-    """A leads, and everybody holds everything."""
+    """Return a cluster in which A is the leader and every voter has every entry."""
     cluster = Cluster(LayeredNode)
     cluster[A].campaign()
     cluster.step()
@@ -55,7 +55,7 @@ def put(cluster: Cluster, values: int) -> None:
 
 
 def restart(cluster: Cluster, node: int, files: CrashFiles) -> None:
-    """Other voters saw the connection break and come back."""
+    """Restart a voter. The other voters see its connection break and reconnect."""
     cluster.network.remove(node)
     others = [other for other in cluster.ids if other != node]
     for other in others:
@@ -66,7 +66,7 @@ def restart(cluster: Cluster, node: int, files: CrashFiles) -> None:
 
 
 def without_its_end(cluster: Cluster, node: int, entries: int) -> CrashFiles:
-    """The files of a voter, with the last entries cut off the journal."""
+    """Return a voter's files, with the last entries truncated from the journal."""
     files = cluster[node].files.after_kill()
     kept = files.content(JOURNAL)
     for _ in range(entries):
@@ -76,7 +76,7 @@ def without_its_end(cluster: Cluster, node: int, entries: int) -> CrashFiles:
 
 
 def lagging_and_amnesiac(replace) -> Cluster:
-    """C holds what A committed, B does not; then C loses its disk and A is gone."""
+    """C has the entries that A committed and B does not. Then C loses its disk and A stops."""
     cluster = cluster_that_knows(3)
     cluster.network.isolate(B, cluster.ids)
     put(cluster, 3)
@@ -101,7 +101,7 @@ def test_amnesiac_voter_would_elect_a_leader_that_lacks_entries():
 
 
 def test_silent_voter_elects_nobody_before_it_holds_everything():
-    """Even where another voter lost entries behind everybody's back, as B does here."""
+    """This holds even if another voter has lost entries unnoticed, as B does here."""
 
     def promising(cluster: Cluster) -> CrashFiles:
         files = CrashFiles()
@@ -152,7 +152,7 @@ def test_silence_ends_behind_a_snapshot_too():
 
 def test_journal_cut_below_what_was_noted_is_refused():
     cluster = cluster_that_knows(5)
-    for _ in range(12):  # until it is noted again how much is synced
+    for _ in range(12):  # until the journal's synced size is recorded again
         cluster.step()
     files = without_its_end(cluster, C, 1)
     with pytest.raises(DirectoryDamaged, match="journal is corrupt at byte"):

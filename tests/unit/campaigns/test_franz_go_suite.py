@@ -1,4 +1,4 @@
-"""How the tests of franz-go are chosen and judged."""
+"""Selection of franz-go's tests, and evaluation of their results."""
 
 import json
 

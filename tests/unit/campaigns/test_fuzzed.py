@@ -1,4 +1,4 @@
-"""The checks of ``make fuzz`` hold for what it begins with."""
+"""The checks of ``make fuzz`` pass for its seed inputs."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""The campaign with Kafka's clients notices what it looks for."""
+"""The campaign with Kafka clients detects the violations that it checks for."""
 
 from itertools import islice
 

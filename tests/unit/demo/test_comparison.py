@@ -1,4 +1,4 @@
-"""The comparison finds what was planted, and nothing else."""
+"""The comparison finds the planted differences, and nothing else."""
 
 import pytest
 

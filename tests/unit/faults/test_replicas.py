@@ -1,4 +1,4 @@
-"""The logs of stopped brokers are compared byte for byte, but for what is each replica's own."""
+"""The logs of stopped brokers are compared byte for byte, except for per-replica fields."""
 
 from pathlib import Path
 

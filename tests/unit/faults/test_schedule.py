@@ -1,4 +1,4 @@
-"""The schedule of faults: the same for the same seed, quiet at first, every class in turn."""
+"""A fault schedule depends only on its seed, starts quietly, and cycles through all classes."""
 
 from collections import Counter
 

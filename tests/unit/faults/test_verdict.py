@@ -1,4 +1,4 @@
-"""The figures of a campaign, and whether it counts."""
+"""The statistics of a campaign, and whether the campaign is valid."""
 
 from tests.checker.lag import Lag
 from tools.campaigns.faults.verdict import gaps, summarize_lags, summary, void_reasons
@@ -12,7 +12,7 @@ def loss(at_s: float, *keys: tuple[str, int], alone: bool = True) -> LeaderLoss:
 
 
 def test_a_gap_lasts_to_the_first_answer_to_a_send_that_began_after_the_loss() -> None:
-    # What began before may have been written before.
+    # A send that began before the loss may also have been written before it.
     sends = {K: [(9.9, 10.1), (10.5, 12.0), (10.6, 11.5), (20.0, 20.1)]}
     found = gaps([loss(10.0, K)], sends)["killed"]
     assert found.figures() == {

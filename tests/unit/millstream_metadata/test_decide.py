@@ -1,4 +1,4 @@
-"""Decisions on requests: what is committed, what is answered, and what is refused and why."""
+"""The controller's decisions on requests: committed commands, responses and rejections."""
 
 from collections import Counter
 

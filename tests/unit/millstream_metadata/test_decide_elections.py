@@ -64,7 +64,8 @@ def in_sync(image: Image, number: int, *isr: int) -> Image:
 
 
 def moved_away() -> Image:
-    """Partitions that prefer leader 1: led by 2 with 1 in sync, by 2 without it, and by 1."""
+    """Partitions whose preferred leader is 1: one led by 2 with 1 in the ISR, one led by 2 with 1
+    outside the ISR, and one led by 1."""
     image = unfenced(fenced(cluster((1, 2, 3), (1, 2, 3), (1, 3, 2)), 1), 1)
     image = in_sync(image, 0, 2, 3, 1)
     image = in_sync(image, 2, 3, 2, 1)

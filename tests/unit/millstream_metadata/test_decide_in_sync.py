@@ -1,4 +1,5 @@
-"""Decisions on what leaders propose and brokers report about partitions (invariants 4, 6, 7)."""
+"""Decisions on leaders' ISR proposals and on brokers' partition reports (invariants 4, 6 and 7: ISR
+changes, eligible replicas and unclean restarts)."""
 
 from dataclasses import replace
 
@@ -30,7 +31,7 @@ def commands(image: Image, request: pb.ExecuteRequest) -> tuple[command_pb.Metad
 
 
 def execute(image: Image, request: pb.ExecuteRequest) -> tuple[Image, list[str]]:
-    """The image after a request, and the reason in the result of each partition."""
+    """Return the image after a request, and the error reason of each partition's result."""
     decision = decide(image, request, topic_id=b"t" * 16, defaults=ClusterDefaults())
     reply = decision.reply
     if decision.commands:
@@ -115,7 +116,7 @@ def test_a_leader_shrinks_and_expands_its_in_sync_replicas() -> None:
 def test_each_condition_of_a_proposal_is_checked(
     sender: int, changes: dict[str, int], members: tuple[int, ...], reason: str
 ) -> None:
-    # Leader epoch 2 and partition epoch 3, so that there are lower ones. Only 1 is in the ISR.
+    # Leader epoch 2 and partition epoch 3, so that older epochs exist. Only 1 is in the ISR.
     image = cluster()
     for node_id in (1, 2, 3):
         image = images.after(image, images.fence(image, node_id))
@@ -242,7 +243,7 @@ def test_once_all_that_lost_their_place_report_the_longest_log_is_elected() -> N
 
 
 def damage(image: Image, node_id: int, *, partition_epoch: int | None = None) -> pb.ExecuteRequest:
-    """A report of damage by a node that has this image."""
+    """Return a corruption report from a node that has this image."""
     if partition_epoch is None:
         partition_epoch = image.topics[TOPIC].partitions[0].partition_epoch
     log = pb.DamagedLog(topic_id=TOPIC, reason="rot at 17", partition_epoch=partition_epoch)

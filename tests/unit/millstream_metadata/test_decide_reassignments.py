@@ -1,4 +1,4 @@
-"""Decisions that move replicas, and that take brokers out of the cluster."""
+"""Decisions that move replicas or remove brokers from the cluster."""
 
 from collections import Counter
 

@@ -1,4 +1,5 @@
-"""Partitions after nodes crash, stop, fail and return (invariants 2, 3, 5 to 7)."""
+"""Partitions after nodes crash, stop, fail and return (invariants 2, 3 and 5 to 7: leader epochs,
+node sessions, clean elections, eligible replicas and unclean restarts)."""
 
 import pytest
 
@@ -100,7 +101,7 @@ def test_an_epoch_that_never_served_need_not_be_on_the_disk() -> None:
 
 
 def cut(image: Image, node_id: int, *numbers: int, named: int = 0) -> Image:
-    """The image after a restart in which recovery cut the logs of these partitions."""
+    """Return the image after a restart in which recovery truncated these partitions' logs."""
     registration = controller_pb.Registration(
         cluster_id=image.cluster_id,
         node_id=node_id,

@@ -1,4 +1,4 @@
-"""Partitions of the same shape are changed and serialised together."""
+"""Partitions with the same shape (all fields but the number) are changed and encoded together."""
 
 from dataclasses import replace
 

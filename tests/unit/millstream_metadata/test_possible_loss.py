@@ -1,4 +1,5 @@
-"""When the election of a replica that had lost its place may lose records (invariants 5 and 7)."""
+"""When electing a replica that was removed from the ISR and the ELR may lose records (invariants 5
+and 7: clean elections and unclean restarts)."""
 
 from millstream_protocol.v1 import metadata_command_pb2 as pb
 from tests.fakes import metadata_images as images

@@ -1,4 +1,4 @@
-"""Moves of partitions to other replicas."""
+"""Reassignment of partitions to other replicas."""
 
 from millstream_metadata.decide_reassignments import decommissioning
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb

@@ -1,4 +1,4 @@
-"""How many replicas topics have, and how many of them must be in sync."""
+"""The replication factor and ``min.insync.replicas`` of topics."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""The configuration of topics: allowed values, effective values, and hints for unknown keys."""
+"""Topic settings: allowed values, effective values, and hints for unknown names."""
 
 import pytest
 

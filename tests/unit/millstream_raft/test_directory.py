@@ -1,4 +1,4 @@
-"""Which folders become voters and which are refused."""
+"""Which data folders may start as voters, and which are rejected."""
 
 import pytest
 

@@ -11,7 +11,7 @@ REPORTS = {1: replace(GOOD, connected=frozenset((1, 2))), 2: replace(GOOD, commi
 
 
 def lost() -> LostDisk:
-    """The lost disk of 3, after the first of the two reports that it needs."""
+    """The lost disk of voter 3, after the first of the two required rounds of reports."""
     disk = LostDisk("c", 3, frozenset((1, 2)))
     with pytest.raises(NotRecoverable, match="report a second time"):
         disk.take(REPORTS)

@@ -1,4 +1,4 @@
-"""The journal after power loss, damage and full disks."""
+"""The journal after power loss, corruption and full disks."""
 
 import random
 
@@ -158,7 +158,8 @@ def test_full_disk_stops_the_node():
 
 
 def test_start_reads_the_disk_and_not_the_page_cache():
-    """After a failed fsync the page cache has data that is not on the disk (invariant 34)."""
+    """After a failed fsync, the page cache has data that is not on disk (invariant 34,
+    recovery)."""
     files = fresh()
     journal = load(files)
     append(journal, 2, 3)
@@ -169,7 +170,7 @@ def test_start_reads_the_disk_and_not_the_page_cache():
 
 
 def test_start_syncs_before_it_reads():
-    """What kill -9 left in the page cache must be on the disk before the node relies on it."""
+    """Data that kill -9 left in the page cache must be synced before the node relies on it."""
     files = fresh()
     journal = load(files)
     append(journal, 2, 3)
@@ -328,7 +329,7 @@ def test_newer_format_is_refused():
 
 
 def work(files: CrashFiles, promised: list[LogEntry]) -> None:
-    """Everything that a journal does. ``promised`` always has the entries that must not be lost."""
+    """Run every journal operation. ``promised`` always holds the entries that must not be lost."""
     journal = load(files)
 
     def promise() -> None:
@@ -354,8 +355,8 @@ def work(files: CrashFiles, promised: list[LogEntry]) -> None:
 
 
 def test_crash_at_every_operation_loses_nothing_promised():
-    """The power fails at each write, sync, truncate, rename and directory sync in turn. Any part of
-    what was not synced may be on the disk."""
+    """Power fails at each write, sync, truncate, rename and directory sync in turn. Any part of the
+    unsynced data may have reached the disk."""
     complete = fresh()
     work(complete, [])
     assert len(complete.operations) > 20

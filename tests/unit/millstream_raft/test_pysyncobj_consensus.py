@@ -208,7 +208,7 @@ async def test_state_machine_that_raises_stops_the_process(single):
                 stopped.set_result(reason)
 
         loop.call_soon_threadsafe(tell)
-        raise SystemExit(70)  # ends the thread, as the process would
+        raise SystemExit(70)  # stops the thread, in place of a process exit
 
     await single.leader()
     await single.stop_node(1)
@@ -249,7 +249,7 @@ async def test_a_listener_that_raises_stops_the_voter(tmp_path):
 
 
 async def test_a_leader_that_resigns_is_replaced_before_it_stops(tmp_path):
-    # No voter with shorter time-outs: it might lead again before the test has checked.
+    # No voter has shorter timeouts, since it might be re-elected before the test has checked.
     three = Quorum(tmp_path, 3, eager=None)
     await three.start()
     try:

@@ -1,4 +1,4 @@
-"""Encoding of messages, and refusal of invalid ones."""
+"""Encoding of messages, and rejection of invalid messages."""
 
 import random
 

@@ -1,4 +1,5 @@
-"""Configuration: one namespace, types, defaults, unknown and foreign keys, cross-field rules."""
+"""Configuration: one namespace, types, defaults, unknown settings, settings of other clients, and
+rules that involve several settings."""
 
 import logging
 

@@ -1,4 +1,4 @@
-"""Clients that live longer than their certificates."""
+"""Clients that outlive their certificates."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -13,7 +13,7 @@ from tests.fakes.certificate_authority import LOOPBACK, Authority
 
 
 class Secured:
-    """A broker that trusts clients of one authority, and the files of a client."""
+    """A broker that trusts the client certificates of one CA, and a client's TLS files."""
 
     def __init__(self, folder: Path) -> None:
         self.first, self.second = Authority(folder / "first"), Authority(folder / "second")
@@ -25,21 +25,21 @@ class Secured:
         self.trust(self.first)
 
     def trust(self, authority: Authority) -> None:
-        """From the next start on, let in clients of this authority only."""
+        """Accept only clients of this CA after the next start."""
         certificate, key = (path.read_bytes() for path in self._served)
         self.broker.credentials = grpc.ssl_server_credentials(
             [(key, certificate)], authority.ca.read_bytes(), require_client_auth=True
         )
 
     def renew(self, authority: Authority) -> None:
-        """Give the client a certificate of this authority."""
+        """Give the client a certificate that is signed by this CA."""
         certificate, key = authority.issue("client")
         self.certificate.write_bytes(certificate.read_bytes())
         self.key.write_bytes(key.read_bytes())
 
     @property
     def options(self) -> dict[str, Any]:
-        """Of a client."""
+        """Return the settings for a client."""
         return {
             "bootstrap_servers": self.cluster.bootstrap,
             "security_protocol": "SSL",

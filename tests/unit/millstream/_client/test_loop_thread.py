@@ -1,4 +1,4 @@
-"""An event loop in a thread, as threads that wait for it see it."""
+"""An event loop in its own thread, and the threads that wait for it."""
 
 import asyncio
 import os
@@ -94,7 +94,7 @@ def test_a_result_that_an_interrupt_kept_from_the_caller_is_undone(loop: LoopThr
 
 def test_functions_of_the_application_run_in_the_waiting_thread(loop: LoopThread) -> None:
     async def ask() -> tuple[str, str]:
-        # The function may use the client, which asks the loop in turn.
+        # The function may use the client, which calls back into the loop.
         inner = await call_in_waiting_thread(lambda: loop.run(name_of_thread()))
         return inner, await call_in_waiting_thread(lambda: threading.current_thread().name)
 
@@ -189,7 +189,7 @@ def test_a_listener_may_raise_whatever_it_likes(loop: LoopThread) -> None:
     async def ask() -> None:
         await call_in_waiting_thread(lambda: next(iter(())))
 
-    with pytest.raises(RuntimeError):  # what Python makes of StopIteration
+    with pytest.raises(RuntimeError):  # Python converts StopIteration to this error
         loop.run(ask())
 
 

@@ -1,4 +1,4 @@
-"""Records as columns of data libraries, in both directions."""
+"""Conversion between records and the columns of data libraries, in both directions."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""``AsyncConsumer`` over loopback gRPC against a fake broker: reading, and trouble."""
+"""``AsyncConsumer`` over loopback gRPC against a fake broker: reading and failures."""
 
 import asyncio
 
@@ -74,7 +74,7 @@ async def test_records_that_arrive_later_are_pushed() -> None:
 async def test_consume_returns_what_came_in_time() -> None:
     async with cluster(1) as broker, consumer(broker, "logs") as reader:
         fill(broker, 1, 3)
-        assert (await reader.getone()).offset == 0  # the rest of its batch has come with it
+        assert (await reader.getone()).offset == 0  # the rest of the batch is now buffered
         assert [record.offset for record in await reader.consume(10, 0.2)] == [1, 2]
 
 
@@ -166,7 +166,7 @@ async def test_a_topic_made_later_is_read_from_its_start() -> None:
         assert await r.position(TopicPartition("later", 0)) == 0
 
 
-# --- trouble ----------------------------------------------------------------------------------
+# --- failures ---------------------------------------------------------------------------------
 
 
 async def test_cut_streams_and_leader_errors_cost_no_record() -> None:
@@ -317,7 +317,7 @@ async def test_deserializers_apply_and_their_errors_are_the_applications_own() -
             assert (await reader.getone()).value == 1
             with pytest.raises(ValueError, match="invalid literal") as caught:
                 await reader.getone()
-            # What is needed to go on, or to keep the record elsewhere.
+            # The error has the details needed to skip the record or to store it elsewhere.
             record = caught.value.record  # type: ignore[attr-defined]
             assert (record.topic, record.partition, record.offset) == ("logs", 0, 1)
             assert record.value == b"x"
@@ -368,7 +368,7 @@ async def test_the_habits_of_other_clients() -> None:
             await reader.commit(message=record)
             assert await reader.committed(P0) == record.offset + 1
             await reader.commit({P0: (3, "text")}, asynchronous=True)
-            await reader.commit({P0: 3})  # after the one before
+            await reader.commit({P0: 3})  # runs after the previous commit
             assert await reader.committed(P0) == 3
             with pytest.raises(AttributeError, match=r"Admin\.list_topics"):
                 reader.list_topics  # noqa: B018

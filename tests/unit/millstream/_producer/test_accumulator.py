@@ -1,4 +1,4 @@
-"""Gathering records: sizes, sealing, buffer memory, timestamps, headers, batch calls."""
+"""Accumulating records: sizes, sealing, buffer memory, timestamps, headers, batch calls."""
 
 from collections import Counter
 from typing import Any

@@ -1,4 +1,4 @@
-"""Partitioners against known answers of the Kafka clients."""
+"""The partitioners give the same results as those of the Kafka clients."""
 
 import pytest
 
@@ -31,7 +31,7 @@ def test_murmur2_is_javas(key: bytes, want: int) -> None:
 
 
 def test_murmur2_random_takes_the_positive_part() -> None:
-    # librdkafka's unit test of the partitioner has the same answers.
+    # librdkafka's unit test of the partitioner expects the same results.
     assert murmur2(b"kafka") == 0xD067CF64
     assert murmur2_random(b"kafka", 1000) == (0xD067CF64 & 0x7FFFFFFF) % 1000
     assert murmur2(b"") == 0x106E08D9

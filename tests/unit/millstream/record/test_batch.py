@@ -1,4 +1,4 @@
-"""Batches as bytes: what is accepted, what is refused, and what brokers rewrite."""
+"""Encoded batches: validation, and the fields that brokers rewrite."""
 
 import struct
 

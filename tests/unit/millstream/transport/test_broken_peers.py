@@ -1,4 +1,4 @@
-"""What a server does with clients that break the protocol, or send frames for nothing."""
+"""How a server handles clients that violate the protocol or flood it with useless frames."""
 
 import asyncio
 import contextlib
@@ -56,7 +56,7 @@ async def port() -> AsyncIterator[int]:
     port = server.add_insecure_port("127.0.0.1:0")
     await server.start()
     yield port
-    async with Channel(f"127.0.0.1:{port}") as channel:  # it serves others as before
+    async with Channel(f"127.0.0.1:{port}") as channel:  # other clients are still served
         call = channel.stream_stream("/test.Service/Mirror")()
         await call.write(b"1")
         assert await call.read() == b"1"
@@ -64,7 +64,7 @@ async def port() -> AsyncIterator[int]:
 
 
 async def refusal(port: int, data: bytes, *, greet: bool = True) -> tuple[int, str]:
-    """Why the server ends a connection on which it receives this."""
+    """Send these bytes, and return the reason for which the server closes the connection."""
     async with RawClient(port) as client:
         if greet:
             client.greet()
@@ -135,7 +135,7 @@ async def test_a_flood_of_empty_data_is_stopped(port: int) -> None:
 
 
 async def test_streams_that_are_reset_at_once_are_stopped(port: int) -> None:
-    """CVE-2023-44487: each costs the server a call, and the client nothing."""
+    """CVE-2023-44487: each reset stream costs the server a call, and costs the client nothing."""
     data = b"".join(
         frame(HEADERS, END_HEADERS, number, REQUEST) + reset_stream(number, ErrorCode.CANCEL)
         for number in range(1, 4001, 2)
@@ -144,8 +144,9 @@ async def test_streams_that_are_reset_at_once_are_stopped(port: int) -> None:
 
 
 async def test_streams_that_we_are_made_to_reset_are_stopped(port: int) -> None:
-    """CVE-2025-8671: the same with a frame that breaks the protocol. Such frames alone would not be
-    too many; which of the two uses up the credit depends on the time."""
+    """CVE-2025-8671: the client provokes resets with frames that violate the protocol. These frames
+    alone would stay within the limit. Timing decides whether a frame or a reset uses up the
+    credit."""
     data = b"".join(
         frame(HEADERS, END_HEADERS, number, REQUEST) + window_update(number, 0)
         for number in range(1, 4001, 2)
@@ -187,7 +188,7 @@ async def test_a_client_that_reads_no_answers_is_closed(
 
 
 async def resets(port: int, data: bytes) -> dict[int, int]:
-    """The streams that the server resets, with the codes; the connection goes on."""
+    """Return the streams that the server resets, with their codes. The connection stays open."""
     async with RawClient(port) as client:
         client.greet()
         client.writer.write(data + frame(PING, 0, 0, b"the last"))
@@ -223,20 +224,21 @@ async def test_a_broken_stream_ends_alone(port: int) -> None:
 
 
 async def test_the_rest_of_a_message_that_is_too_large_is_not_taken(port: int) -> None:
-    """Its window is not renewed, so that no client can fill the memory with what was refused."""
+    """The stream's window is not renewed, so a client cannot fill memory with a rejected
+    message."""
     data = BEGUN + frame(DATA, 0, 1, prefix(1 << 30)) + frame(DATA, 0, 1, bytes(1 << 20)) * 2
     assert (await refusal(port, data))[0] == ErrorCode.FLOW_CONTROL_ERROR
 
 
 async def test_a_dead_peer_is_given_up_and_one_that_answers_stays() -> None:
-    """Even by a server that was paused for so long that every peer seems dead."""
+    """This holds even if the server was paused for so long that every peer appears dead."""
     server = Server(limits=Limits(keepalive_s=0.2, keepalive_timeout_s=2))
     port = server.add_insecure_port("127.0.0.1:0")
     await server.start()
     async with Channel(f"127.0.0.1:{port}") as channel:
         await channel.channel_ready()
         (answering,) = server._connections
-        # Right after a ping was answered, so that none is under way.
+        # Pause right after a ping was acknowledged, so that no ping is in flight.
         heard_s = answering._received_s
         await until(lambda: answering._received_s > heard_s + 0.1)
         time.sleep(2.3)  # noqa: ASYNC251 - the loop is meant to stand still

@@ -1,4 +1,4 @@
-"""Messages in the bytes of a stream."""
+"""Framing of messages in a stream's bytes."""
 
 import gzip
 import zlib
@@ -58,7 +58,7 @@ def test_messages_before_one_that_is_refused_are_kept() -> None:
 
 @pytest.mark.parametrize("compress", [gzip.compress, zlib.compress])
 def test_compressed_messages_are_unpacked_when_they_are_read(compress: object) -> None:
-    """Else a stream of tiny ones could fill the memory."""
+    """Otherwise a stream of tiny compressed messages could fill the memory."""
     assert callable(compress)
     packed = compress(b"x" * 1000)
     data = b"\x01" + len(packed).to_bytes(4, "big") + packed

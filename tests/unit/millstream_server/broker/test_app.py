@@ -1,4 +1,4 @@
-"""The life of a broker: restart, deletion, configuration, failing disks, shutdown, metrics."""
+"""A broker's lifecycle: restart, deletion, configuration, failing disks, shutdown, metrics."""
 
 import asyncio
 import errno
@@ -56,7 +56,7 @@ class FailingFiles(SystemFiles):
     sync_error = 0
 
     def __init__(self) -> None:
-        # While it is not set, syncs hang.
+        # Syncs block while this event is clear.
         self.disk_works = threading.Event()
         self.disk_works.set()
 
@@ -149,7 +149,7 @@ async def test_a_deleted_topic_is_set_aside_and_removed_later(
 async def test_a_topic_of_limited_size_is_held_to_it_while_it_is_written(
     start_broker: StartBroker, tmp_path: Path
 ) -> None:
-    # The next look at all logs comes after half a minute: this one is looked at because it grows.
+    # The next check of all logs is 30 seconds away. This log is checked sooner because it grows.
     node = await start_broker(config=with_config(upkeep_interval_ms=10))
     mib = 1 << 20
     topic_id = await node.lead("logs", **{"retention.bytes": str(2 * mib)})
@@ -275,7 +275,7 @@ async def test_others_may_lead_what_a_full_disk_takes_no_log_for(
     files = FailingFiles()
     node = await start_broker(files=files, config=with_config(upkeep_interval_ms=10))
     assert not node.app.replicas.context.disk.refuses
-    files.write_error = errno.ENOSPC  # as without free inodes: there is room for bytes
+    files.write_error = errno.ENOSPC  # as if inodes ran out: the disk still has free space
     metadata.create_topic("logs", [1], replicas=[(1, 2)])
     await until(lambda: node.app.replicas.context.disk.refuses)
     assert not any(one.state.leading for one in node.app.replicas.by_key.values())

@@ -541,7 +541,7 @@ async def test_a_subscription_that_has_begun_never_begins_again_elsewhere(
     broker: BrokerNode, metadata: FakeMetadata
 ) -> None:
     await broker.lead("logs")
-    reading = asyncio.ensure_future(subscribe(broker))  # what comes from now on
+    reading = asyncio.ensure_future(subscribe(broker))  # reads only new records
     async with asyncio.timeout(10):
         while not broker.replica("logs").readers:  # noqa: ASYNC110
             await asyncio.sleep(0)

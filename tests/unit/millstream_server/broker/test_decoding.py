@@ -1,4 +1,4 @@
-"""Records for `Subscribe`: whatever a batch holds, a bounded part of it at a time."""
+"""Decoding for `Subscribe` returns a bounded amount at a time, whatever a batch contains."""
 
 import pytest
 

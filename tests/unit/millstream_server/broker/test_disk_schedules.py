@@ -1,4 +1,4 @@
-"""Schedules in which the disk fails at the worst moment: nobody is told what is not so."""
+"""The disk fails at the worst moments, and the broker still never reports anything false."""
 
 import asyncio
 import errno
@@ -129,7 +129,7 @@ async def test_a_publish_that_waited_for_its_leader_appends_nothing_after_the_st
     request = pb.PublishRequest(topic="logs", records=[pb.PublishRecord(value=b"late")])
     publishing = asyncio.create_task(node.app._servicer._publishing.publish(request))
     await asyncio.sleep(0)
-    node.app.appender.close()  # before the leader is there, or it may append at once
+    node.app.appender.close()  # before the broker becomes leader, or it might append at once
     metadata.change_partition("logs", 0, leader_id=1, leader_epoch=3)
     await node.until_leading("logs")
     outcome = (await asyncio.gather(publishing, return_exceptions=True))[0]

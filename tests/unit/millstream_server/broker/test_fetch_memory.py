@@ -1,4 +1,4 @@
-"""What a `Fetch` stream holds in memory, looked at without a network."""
+"""The memory that a `Fetch` stream holds, tested without a network."""
 
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_server.broker.fetch.fetch_stream import FetchStream

@@ -20,7 +20,7 @@ MIB = 1 << 20
 
 
 async def append(node: BrokerNode, topic_id: bytes, *batches: bytes, partition: int = 0) -> None:
-    """Append each batch on its own, acknowledged by all."""
+    """Append each batch separately, with ``acks=all``."""
     call = node.stub.Produce()
     for batch in batches:
         await call.write(produce_request(topic_id, batch, partition=partition))
@@ -35,18 +35,18 @@ def values_of(batch: record_pb2.RecordBatch) -> list[bytes | None]:
 
 
 def framed_bytes(entry: pb.FetchedPartition) -> int:
-    """What the batches of an entry cost of the credit."""
+    """Return the credit that the batches of an entry consume."""
     return len(pb.FetchedPartition(batches=entry.batches).SerializeToString())
 
 
 class Fetching:
-    """A stock client of one stream that reads entries one by one."""
+    """A plain gRPC client of one stream that reads entries one by one."""
 
     def __init__(self, node: BrokerNode, **settings: int) -> None:
         self.call = node.stub.Fetch()
         self._settings: pb.FetchSettings | None = pb.FetchSettings(**settings)
         self._entries: asyncio.Queue[pb.FetchedPartition] = asyncio.Queue()
-        # Reads all the time: a read that is given up would cancel the call.
+        # Read continuously, because cancelling a read would cancel the call.
         self._reading = asyncio.create_task(self._read())
 
     async def _read(self) -> None:
@@ -80,7 +80,7 @@ class Fetching:
         return entry
 
     async def silent(self) -> bool:
-        """True if nothing with batches comes for a while."""
+        """Return True if no batches arrive for a while."""
         try:
             async with asyncio.timeout(0.15):
                 while not (await self.entry()).batches:
@@ -297,7 +297,7 @@ async def test_a_truncated_log_is_told_from_a_position_beyond_the_end(
     metadata.change_partition("logs", 0, leader_epoch=4)
     await broker.until_leading("logs")
     await append(broker, topic_id, batch_of(b"c", b"d"))
-    # The reader saw offset 2 under epoch 1; here epoch 1 ended before it.
+    # The reader saw offset 2 in epoch 1, but on this broker epoch 1 ended before that offset.
     await fetching.ask(at(topic_id, 3, last_epoch=1), credit=MIB)
     entry = await fetching.entry()
     assert (reason(entry), entry.truncated_offset) == ("LOG_TRUNCATED", 2)
@@ -343,7 +343,7 @@ async def test_a_slow_consumer_does_not_make_the_broker_read_ahead(broker: Broke
     call = broker.stub.Fetch()
     await call.write(pb.FetchRequest(positions=[at(topic_id)], credit_bytes=1 << 30))
     await asyncio.wait_for(call.read(), 10)
-    await append(broker, topic_id, batch_of(b"end"))  # a while later …
+    await append(broker, topic_id, batch_of(b"end"))  # lets some time pass
     sent = broker.app.counters.topics["logs"].bytes_out
     assert sent < 10 * MIB
     call.cancel()

@@ -1,4 +1,4 @@
-"""What a broker takes of Kafka's producers, and what it refuses."""
+"""Which batches of Kafka producers a broker accepts, and which it rejects."""
 
 import gzip
 from random import Random
@@ -131,7 +131,7 @@ def test_a_batch_gets_the_codec_of_its_topic(codec):
 
 def test_a_malformed_record_between_others_comes_out_marked():
     body = bytearray(GOOD[61:])
-    body[37 + 4] = 0x7E  # the key of the second is longer than the record
+    body[37 + 4] = 0x7E  # the second record's key is longer than the record
     first, second, third = converted(*taken_in(changed(GOOD, bytes(body))))
     assert [first, third] == THREE[::2]
     assert (second.key, second.value) == (None, body[38:74])

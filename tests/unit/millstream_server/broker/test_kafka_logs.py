@@ -299,7 +299,7 @@ def test_no_kafka_batch_is_written_while_the_format_cannot_be_noted():
 
 
 def submit(broker, topic_id, data, from_kafka=True):
-    """A future for the refusal, or None."""
+    """Return a future of the error, or of None on success."""
     ended = asyncio.get_running_loop().create_future()
     append = Append(
         topic_id,

@@ -1,4 +1,5 @@
-"""What a broker tells of damaged logs, by the controller's own decisions (invariants 1, 6, 34)."""
+"""A broker's reports of corrupt logs, tested with the controller's real decisions (invariants 1, 6
+and 34: partition changes, eligible replicas and recovery)."""
 
 import asyncio
 from collections.abc import Callable, Iterator
@@ -21,17 +22,17 @@ NODE = 3
 
 
 class Controller:
-    """Decides and commits as the real one; unreachable on demand. A ``NodePlane``, as far as
-    reports need one."""
+    """Decides and commits like the real controller, and can be made unreachable. It implements the
+    part of ``NodePlane`` that reports use."""
 
     def __init__(self) -> None:
         self.image: Image = images.after(
             images.image_with(1, 2, NODE), images.add_topic(1, (1, 2, NODE), min_isr=2)
         )
-        # What the controller goes by; None: the newest image.
+        # The image on which the controller decides. None means the newest image.
         self.old_image: Image | None = None
         self.unreachable = False
-        # Done while the next call is under way; its epoch is stale then.
+        # Runs while the next call is in flight, which makes that call's epoch stale.
         self.meanwhile: Callable[[], None] | None = None
         self.calls = 0
         self.called = asyncio.Event()
@@ -70,7 +71,7 @@ class Controller:
         return pb.ExecuteResponse.FromString(applied.result.reply)
 
     async def alter(self, *members: int) -> None:
-        """The leader changes the in-sync replicas."""
+        """Change the ISR, as the leader would."""
         nodes = self.image.nodes
         proposal = pb.InSyncProposal(
             topic_id=TOPIC,
@@ -93,7 +94,7 @@ class Controller:
 
 
 class Host:
-    """What reports need of the broker."""
+    """The part of the broker that reports use."""
 
     node_id = NODE
 
@@ -120,7 +121,8 @@ async def test_a_report_that_could_not_be_told_does_not_hit_the_replica_once_it_
         reports.damaged(KEY, Damage(controller.partition.partition_epoch, "rot at 17"))
         await controller.until_called(1)
         controller.unreachable = False
-        # The leader noticed that it copies no more; so it copied anew, and is in sync again.
+        # The leader noticed that the replica had stopped replicating. The replica then replicated
+        # the log again and rejoined the ISR.
         await controller.alter(1, 2)
         await controller.alter(1, 2, NODE)
         await controller.until_called(4)

@@ -1,11 +1,11 @@
-"""What a broker tells a scrape, whatever its threads do meanwhile."""
+"""A broker's metrics can be scraped while its threads change its state."""
 
 from millstream_server.storage.log.log import Log
 from tests.fakes.broker_node import BrokerNode
 
 
 class LogBesideAnother:
-    """A log at whose reading a job on another thread has just made one more."""
+    """A log that simulates another thread creating a log while this one is being read."""
 
     reserved_bytes = 0
 

@@ -1,4 +1,4 @@
-"""Partitions that appear on a broker: their logs are made together, and clients wait for them."""
+"""The logs of a broker's new partitions are created together, and clients wait for them."""
 
 import asyncio
 import errno
@@ -32,7 +32,7 @@ async def test_the_more_partitions_wait_the_later_clients_ask_again(
 
 
 class _NoRoomForOne(SystemFiles):
-    """There is no room for the log of partition 1."""
+    """A disk that has no space for the log of partition 1."""
 
     def make_directory(self, path: str) -> None:
         key = LogKey.of_folder(path.rpartition("/")[2])

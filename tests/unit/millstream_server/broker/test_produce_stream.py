@@ -28,7 +28,7 @@ StartBroker = Callable[..., Awaitable[BrokerNode]]
 
 
 class Producing:
-    """A stock client of one stream that reads results one by one."""
+    """A plain gRPC client of one stream that reads results one by one."""
 
     def __init__(self, node: BrokerNode) -> None:
         self.call = node.stub.Produce()
@@ -327,7 +327,7 @@ async def test_losing_leadership_fails_what_waits_and_refuses_what_comes(
     broker: BrokerNode, producing: Producing, metadata: FakeMetadata
 ) -> None:
     topic_id = await broker.lead("logs")
-    # An in-sync replica that never answers keeps the append waiting.
+    # An in-sync replica that never responds keeps the append waiting.
     metadata.change_partition("logs", 0, replicas=(1, 2), isr=(1, 2))
     await producing.send(topic_id, batch_of(b"a"), correlation_id=1)
     while not broker.replica("logs").state.waiting:  # noqa: ASYNC110

@@ -1,4 +1,4 @@
-"""Whom a broker waits for after its start and before its stop."""
+"""The replicas that a broker waits for after it starts and before it stops."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -26,7 +26,7 @@ def with_node(image: Image, node_id: int, **changes: bool) -> Image:
 
 
 def three_of_which_one_came_back() -> Image:
-    """1 leads, 2 is in sync, 3 copies."""
+    """Node 1 leads, node 2 is in the ISR, and node 3 is catching up."""
     return restarted(fenced(cluster(1, 2, 3, min_isr=2), 3), 3)
 
 

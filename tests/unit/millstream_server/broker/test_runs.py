@@ -1,4 +1,5 @@
-"""The run that a follower gets when its log ends inside a batch that compaction has joined."""
+"""The run of batches that a follower receives if its log ends inside a batch that compaction
+merged."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Rot in records that nobody reads is found all the same."""
+"""The scrub finds corruption in records that no client reads."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -16,7 +16,7 @@ VALUE = bytes(50_000)
 
 @pytest.fixture
 async def node(tmp_path: Path) -> AsyncIterator[BrokerNode]:
-    """Leads two partitions of "logs", of segments that hold a few records each."""
+    """The leader of two partitions of "logs", whose segments hold a few records each."""
     node = BrokerNode(FakeMetadata(), tmp_path / "node-1")
     await node.start()
     topic_id = await node.lead("logs", 2, segment_bytes="200000")
@@ -31,7 +31,7 @@ async def node(tmp_path: Path) -> AsyncIterator[BrokerNode]:
 
 
 def flush(node: BrokerNode) -> int:
-    """Move the recovery points up; returns the bytes below them."""
+    """Advance the recovery points, and return the number of bytes below them."""
     logs = [node.replica("logs", number).log for number in (0, 1)]
     for log in logs:
         log.flush()
@@ -92,6 +92,6 @@ async def test_it_is_no_faster_than_allowed(tmp_path: Path) -> None:
         began_s = asyncio.get_running_loop().time()
         await Scrub(node.app.replicas).go_over_all()
         assert asyncio.get_running_loop().time() - began_s >= 0.15
-        await Scrub(node.app.replicas).run()  # switched off: over at once
+        await Scrub(node.app.replicas).run()  # disabled, so it returns immediately
     finally:
         await node.stop()

@@ -1,4 +1,4 @@
-"""Every batch that would poison a log is refused with the right reason."""
+"""Every batch that would corrupt a log is rejected with the right reason."""
 
 from array import array
 from dataclasses import dataclass

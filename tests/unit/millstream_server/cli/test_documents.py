@@ -1,4 +1,4 @@
-"""Answers of the SDK as documents."""
+"""Conversion of the SDK's results to output documents."""
 
 import dataclasses
 from enum import Enum

@@ -1,4 +1,4 @@
-"""Exit codes and sentences of the SDK's errors."""
+"""Exit codes and messages for the SDK's errors."""
 
 import pytest
 

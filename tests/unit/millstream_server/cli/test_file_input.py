@@ -16,7 +16,7 @@ def cluster(quiet_nodes):
 
 @pytest.fixture
 def run(cluster, capsys, tmp_path):
-    """Runs a command, with a file of this text as its last argument if one is given."""
+    """Runs a command. If text is given, a file with that text is the last argument."""
 
     def run(*words, text=None):
         if text is not None:

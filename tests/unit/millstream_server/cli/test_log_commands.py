@@ -1,4 +1,4 @@
-"""Reading segment files offline: records are shown and damage is found."""
+"""Reading segment files offline shows their records and finds corruption."""
 
 import json
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Files of offsets, as our own commands and Kafka's tool write them."""
+"""Offset files, as Millstream's commands and Kafka's tool write them."""
 
 import json
 

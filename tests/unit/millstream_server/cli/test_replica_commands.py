@@ -22,7 +22,7 @@ def cluster() -> Iterator[FakeCluster]:
 
 @pytest.fixture
 def run(cluster: FakeCluster, capsys: pytest.CaptureFixture[str]) -> Run:
-    """Runs a command; exit code, stdout and stderr."""
+    """Runs a command and returns its exit code, stdout and stderr."""
 
     def command(*arguments: str) -> tuple[int, str, str]:
         code = main([*arguments, "-b", cluster.bootstrap])

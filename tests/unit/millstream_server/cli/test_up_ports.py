@@ -16,7 +16,7 @@ def port():
 
 @pytest.fixture
 def up(port, tmp_path, monkeypatch):
-    """Returns the Kafka addresses that it would print; None if it fails."""
+    """Returns the Kafka addresses that the command would print, or None if it fails."""
     said = []
     monkeypatch.setattr(
         "millstream_server.cli.local.embedded.run_embedded",

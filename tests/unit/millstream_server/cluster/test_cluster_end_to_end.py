@@ -87,7 +87,7 @@ async def test_a_node_without_heartbeats_is_fenced_and_registers_again() -> None
         epoch = await node.view.wait_registered()
         await other.view.wait_registered()
         for task in node.view._tasks[1:]:
-            task.cancel()  # the session, not the image: the process hangs, its port still listens
+            task.cancel()  # stops only the heartbeats, like a hung process whose port still listens
         await until(other.view, lambda image: image.nodes[1].fenced)
         await until(node.view, lambda image: image.nodes[1].fenced)
         node.view._spawn(node.view._own_session().run())
@@ -335,7 +335,7 @@ async def test_a_node_whose_image_is_not_updated_loses_its_session() -> None:
         node, other = await cluster.node(1), await cluster.node(2)
         await node.view.wait_registered()
         await other.view.wait_registered()
-        node.view._tasks[0].cancel()  # the image, not the session
+        node.view._tasks[0].cancel()  # stops the image updates, but not the heartbeats
         await other.view.execute(create("logs", 1))
         async with asyncio.timeout(15):
             while node.view.in_session():  # noqa: ASYNC110 - there is no event for it
@@ -354,12 +354,13 @@ async def test_a_node_is_fenced_while_its_disk_hangs() -> None:
         epoch = await node.view.wait_registered()
         await other.view.wait_registered()
         node.stuck_ms = 500
-        await asyncio.sleep(0.6)  # half a session is not enough to fence it
+        await asyncio.sleep(0.6)  # half a session timeout is not enough to fence it
         assert not other.view.image.nodes[1].fenced
         node.stuck_ms = 501
         await until(other.view, lambda image: image.nodes[1].fenced)
         assert not node.view.in_session()
-        for _ in range(20):  # two sessions, in which the node must not register over another stream
+        # For two session timeouts, the node must not register on another stream.
+        for _ in range(20):
             assert 1 not in cluster.app.liveness._streams
             assert other.view.image.nodes[1].fenced
             await asyncio.sleep(0.1)

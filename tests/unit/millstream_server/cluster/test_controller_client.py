@@ -23,13 +23,13 @@ CONFIG = ClusterConfig(reconnect_ms_min=5, reconnect_ms_max=20, try_timeout_ms=3
 
 
 class Scripted(pb_grpc.ControllerServiceServicer):
-    """Answers with the given errors first, then with success; records the requests."""
+    """Responds with the given errors first and then with success, and records the requests."""
 
     def __init__(self) -> None:
         self.errors: list[ServiceError] = []
         self.requests: list[pb.ExecuteRequest] = []
         self.address = ""
-        # The answer to DescribeQuorum.
+        # The response to DescribeQuorum.
         self.quorum = public.DescribeQuorumResponse()
         self._sessions = 0
 
@@ -118,7 +118,7 @@ async def test_the_quorum_is_described_by_its_leader_or_by_a_node_that_knows_it(
     nodes[1].quorum = public.DescribeQuorumResponse(term=2, leader_id=2)
     nodes[1].quorum.nodes.add(node_id=2, address=nodes[1].address)
     assert (await client.describe_quorum()).quorum.term == 2
-    nodes[1].quorum.nodes[0].address = "127.0.0.1:1"  # it leads, but does not answer
+    nodes[1].quorum.nodes[0].address = "127.0.0.1:1"  # it leads, but does not respond
     assert (await client.describe_quorum()).quorum.leader_id == 2
     nodes[1].quorum = public.DescribeQuorumResponse(term=3)
     assert not (await client.describe_quorum()).quorum.HasField("leader_id")

@@ -1,4 +1,4 @@
-"""Callers share read barriers, but never one that began before their call."""
+"""Callers share read barriers, but never a barrier that began before their call."""
 
 import asyncio
 

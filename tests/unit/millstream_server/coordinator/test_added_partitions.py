@@ -39,7 +39,7 @@ def pass_grace_period(world: GroupWorld) -> None:
 
 
 def begun(world: GroupWorld, *, provisional: bool = True) -> dict[str, list[int]]:
-    """Partitions by topic in which a member is sent to offset 0."""
+    """Return, by topic, the partitions in which a member starts at offset 0."""
     names = {topic.topic_id: topic.name for topic in world.core.topics.by_id.values()}
     found: dict[str, list[int]] = {}
     wanted = sorted(world.group.owners)

@@ -1,4 +1,4 @@
-"""Random lives of a classic group, with lost answers, restarts, compaction and take-overs."""
+"""Random runs of a classic group, with lost responses, restarts, compaction and failovers."""
 
 from random import Random
 
@@ -13,7 +13,7 @@ from tests.fakes.group_shard import REBALANCE_MS
 
 
 class Member:
-    """Behaves as Kafka's clients do. ``told``: the protocol of each generation that was seen."""
+    """Behaves like a Kafka client. ``told`` holds the protocol of each generation that was seen."""
 
     def __init__(self, shard, instance_id, told, random):
         self.shard, self.instance_id, self.told = shard, instance_id, told
@@ -101,7 +101,8 @@ def test_members_get_what_the_leader_of_their_generation_gave_them_and_the_group
             shard.compact()
             stored, syncs = len(shard.log), member.joined and not member.ticket
             member.step()
-            # The last request is lost, or stored unanswered; a sync maybe only in part.
+            # The last request is lost, or is stored without a response. A SyncGroup may be stored
+            # only in part.
             ends = range(stored, len(shard.log) + 1) if syncs else (stored, len(shard.log))
             del shard.log[random.choice(ends) :]
             shard.take_over()
@@ -117,4 +118,4 @@ def test_members_get_what_the_leader_of_their_generation_gave_them_and_the_group
     shard.wait(REBALANCE_MS)
     shard.compact()
     assert (shard.group.state, len(shard.log)) == (GroupState.EMPTY, 1)
-    assert len(shard.core.sessions.timers) == 1  # that of expiry
+    assert len(shard.core.sessions.timers) == 1  # only the expiry timer remains

@@ -1,4 +1,4 @@
-"""Classic groups, by example."""
+"""Example scenarios for classic groups."""
 
 import pytest
 

@@ -53,7 +53,7 @@ def test_a_commit_goes_back_where_the_log_was_cut() -> None:
     for epoch in (4, 5):
         after = committed(600, epoch, cut)
         assert (after.offset, after.ranges, after.generation) == (600, (), 2)
-    # The epoch that a client sends may be that of the broker which looked the offset up.
+    # The client may send the epoch of the broker that looked up the offset.
     whole = (None, LogBounds(0, 600, leader_epoch=4), LogBounds(0, 1_000, leader_epoch=5))
     for bounds in whole:
         with pytest.raises(ServiceError, match="only a reset moves it back"):

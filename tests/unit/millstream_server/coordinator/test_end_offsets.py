@@ -15,7 +15,7 @@ LOG = (b"t" * 16, 0)
 
 
 class Leader:
-    """A channel to a broker. It answers with the values set here, once ``may_answer`` is set."""
+    """A channel to a broker. It responds with the values set here, once ``may_answer`` is set."""
 
     def __init__(self, end_offset: int, leader_epoch: int) -> None:
         self.end_offset = end_offset
@@ -45,7 +45,7 @@ class Leader:
 
 
 class Channels:
-    """See ``BrokerChannels``."""
+    """A fake ``BrokerChannels``."""
 
     def __init__(self) -> None:
         self.leaders: list[Leader] = []

@@ -1,4 +1,4 @@
-"""Why a group shared its partitions anew, as its coordinator tells it."""
+"""The reasons for a group's rebalances, as its coordinator reports them."""
 
 from millstream_server.coordinator.groups.state.changes import AssignmentReason
 from tests.fakes.group_world import CONFIG, GROUP, SESSION_MS, GroupWorld

@@ -31,7 +31,7 @@ def cluster():
 
 @pytest.fixture
 async def node(cluster):
-    """Has not seen that "new" was created and that "logs" got a second partition."""
+    """A node whose image shows neither the topic "new" nor the second partition of "logs"."""
     metadata = cluster.metadata
     async with CoordinatorNode(cluster) as node:
         await until(lambda: node.app.shards.serves("g"))

@@ -1,4 +1,4 @@
-"""Members that ask for their assignment, by example and in random lives."""
+"""Members that poll for their assignment, in example scenarios and in random runs."""
 
 from dataclasses import replace
 from random import Random
@@ -14,8 +14,8 @@ from tests.fakes.group_shard import JOBS, LOGS, REBALANCE_MS, StoredShard, refus
 
 
 class Member:
-    """As Kafka's clients do, it takes a new epoch at once and the partitions later, and repeats
-    what it owns only after a new assignment, a change or a failure."""
+    """Like a Kafka client, this member adopts a new epoch immediately and its partitions later. It
+    resends its owned partitions only after a new assignment, a change or a failure."""
 
     def __init__(self, shard, member_id, instance_id="", rebalance_ms=REBALANCE_MS):
         self.shard, self.member_id = shard, member_id

@@ -1,4 +1,4 @@
-"""The generated readers and writers agree with kio, and refuse what is malformed."""
+"""The generated readers and writers agree with kio, and reject malformed messages."""
 
 import contextlib
 import struct

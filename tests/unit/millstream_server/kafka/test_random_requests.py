@@ -1,4 +1,4 @@
-"""Whatever a well-formed request says, it is answered, and never as a fault of the node."""
+"""Every well-formed request receives a response, and never causes an internal error."""
 
 from random import Random
 
@@ -28,6 +28,6 @@ def test_no_handler_fails(name):
         messages = RandomMessages(Random(name), _WORDS, ids)
         for number in range(_EACH):
             request, _ = messages.make(requests[number % len(requests)])
-            if getattr(request, "acks", 1):  # else there is no response
+            if getattr(request, "acks", 1):  # with acks=0 there is no response
                 with KafkaClient(cluster.kafka_bootstrap) as client:
                     assert "unknown_server_error" not in repr(client.call(request)), request

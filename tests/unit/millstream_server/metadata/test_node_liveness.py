@@ -1,4 +1,4 @@
-"""Sessions of nodes with the controller, without a network."""
+"""Node sessions at the controller, without a network."""
 
 import asyncio
 
@@ -193,7 +193,7 @@ async def test_a_session_that_is_being_ended_is_not_renewed(
     one, commit = await bench.live(1), bench.controller.commit
     version = bench.controller.image.version
     in_time = asyncio.create_task(bench.beat(one, version))
-    await asyncio.sleep(0)  # being committed by the quorum
+    await asyncio.sleep(0)  # the quorum is now committing the command
     bench.clock.advance(3_000)
     answers: list[object] = []
 
@@ -237,7 +237,7 @@ async def test_a_node_that_came_to_life_as_its_session_ended_is_fenced_when_it_d
 ) -> None:
     stream, registered = await bench.register(1)
     beat = asyncio.create_task(bench.beat(stream, registered.version))
-    await asyncio.sleep(0)  # being committed by the quorum
+    await asyncio.sleep(0)  # the quorum is now committing the command
     bench.clock.advance(3_000)
     await bench.liveness.fence_expired()
     with pytest.raises(ServiceError, match="STALE_NODE_EPOCH"):

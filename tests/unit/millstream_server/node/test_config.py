@@ -37,7 +37,8 @@ def test_client_variables_are_not_node_keys() -> None:
 
 
 def kubelet_variables(service: str) -> dict[str, str]:
-    """The variables that every container of a namespace gets for a Service with one port, grpc."""
+    """The variables that Kubernetes sets in every container of a namespace for a Service with one
+    port, named grpc."""
     name = service.upper().replace("-", "_")
     return {
         f"{name}_SERVICE_HOST": "10.96.0.17",
@@ -63,7 +64,8 @@ def test_services_of_any_name_configure_nothing(service: str) -> None:
 
 
 def test_a_linked_container_configures_nothing() -> None:
-    """As Docker writes it for --link node:millstream, the other one's environment included."""
+    """These are the variables that Docker sets for --link node:millstream, including the linked
+    container's environment."""
     environment = {
         "MILLSTREAM_NAME": "/app/millstream",
         "MILLSTREAM_PORT": "tcp://172.17.0.2:9092",

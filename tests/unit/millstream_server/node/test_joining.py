@@ -1,4 +1,4 @@
-"""A metadata node that starts late retries until it may join, or is refused."""
+"""A metadata node that starts late retries until it may join or is rejected."""
 
 from collections.abc import Mapping
 from dataclasses import replace
@@ -25,7 +25,7 @@ CONFIG = load_config(
 
 
 class Others:
-    """Metadata nodes that refuse some commits at first, and return these reports in order. The last
+    """Metadata nodes that reject some commits at first, and return these reports in order. The last
     report is repeated."""
 
     def __init__(self, *reports: Mapping[int, VoterReport], refusals: int = 0) -> None:

@@ -1,4 +1,4 @@
-"""A node raises its limit of descriptors, and logs when few are left."""
+"""A node raises its file descriptor limit, and logs when few descriptors are left."""
 
 import subprocess
 import sys

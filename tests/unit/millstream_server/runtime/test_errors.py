@@ -25,7 +25,7 @@ REASONS = [
 
 
 class FailedCall(grpc.RpcError):
-    """Stands for the error that gRPC raises in a client."""
+    """Simulates the error that gRPC raises in a client."""
 
     def __init__(self, code: grpc.StatusCode, text: str, trailers: tuple[tuple[str, bytes], ...]):
         self._code, self._text, self._trailers = code, text, trailers

@@ -1,4 +1,4 @@
-"""New folders survive a power cut."""
+"""New folders survive a power loss."""
 
 import errno
 

@@ -16,7 +16,7 @@ FIRST, END = 100, 106
 
 
 def batches_of(records, make, **fields):
-    """Two records in each."""
+    """Build batches of two records each."""
     return [make(records[at : at + 2], **fields) for at in range(0, len(records), 2)]
 
 

@@ -121,7 +121,7 @@ def test_a_deleted_topic_is_set_aside_then_removed() -> None:
     assert appender.directory.logs == {}
     with pytest.raises(LogGoneError):
         log.read(0, 100, 1)
-    new = appender.log  # the same partition, created again, has nothing of the old log
+    new = appender.log  # the recreated partition has nothing of the old log
     assert new.end_offset == 0
     appender.append(make_batch())
     again = Appender(appender.files, SMALL)  # leftovers are found
@@ -227,7 +227,8 @@ def test_no_epoch_begins_without_disk_space_to_record_it() -> None:
     begin_epoch(appender.directory, log, 1)
     appender.files.faults.append(Fault("write", "*log-epochs*", ENOSPC, times=1))
     errors: list[object] = []
-    appender.writer.run(log, log.flush, lambda _, error: None)  # so that both begin in one job
+    # So that both epochs begin in one job.
+    appender.writer.run(log, log.flush, lambda _, error: None)
     for one in (log, other):
         appender.writer.begin_epoch(one, 2, lambda _, error: errors.append(type(error)))
     appender.executor.run()
@@ -251,7 +252,7 @@ def test_epochs_that_an_older_version_saved_in_the_log_folder_are_used() -> None
     for _ in range(2):
         assert Appender(files).log.epochs.entries == ((2, 0), (5, 1), (7, 2))
         assert not files.exists(old)
-    write_checkpoint(files, old, b"[[2, 0], [5, 1]]")  # left over: what is known is newer
+    write_checkpoint(files, old, b"[[2, 0], [5, 1]]")  # a stale file from before the last epoch
     assert Appender(files).log.epochs.latest == 7
 
 

@@ -1,4 +1,4 @@
-"""A follower's log has the leader's bytes, except for the fields of the replica itself."""
+"""A follower's log has the leader's bytes, except for the per-replica fields."""
 
 import pytest
 

@@ -1,4 +1,5 @@
-"""Indexes are hints: reads are correct whatever happens to the index files (invariant 35)."""
+"""Indexes are hints: reads are correct whatever happens to the index files (invariant 35,
+indexes)."""
 
 from collections.abc import Callable
 from random import Random

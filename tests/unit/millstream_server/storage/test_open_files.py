@@ -38,7 +38,7 @@ class CountingFiles(MemoryFiles):
 
 
 def append(appender: Appender, number: int, value: bytes) -> None:
-    """One record, acknowledged."""
+    """Append one record and wait for its acknowledgement."""
     log = appender.directory.logs[TOPIC_ID, number]
     staged = log.stage([make_batch((value,))], 1, 1_000)
     errors: list[object] = []
@@ -73,7 +73,7 @@ def test_idle_logs_are_closed_and_opened_on_demand() -> None:
             log.truncate_to(log.end_offset - 1)
             written[number].pop()
         assert files.open_files <= KEPT
-    files.power_loss()  # what was acknowledged was synced, through whichever descriptor
+    files.power_loss()  # acknowledged records were synced, whichever descriptor wrote them
     again = Appender(files, appender.config, open_files_max=KEPT)
     for number, values in written.items():
         log = again.directory.logs[TOPIC_ID, number]
@@ -81,7 +81,7 @@ def test_idle_logs_are_closed_and_opened_on_demand() -> None:
         for offset, value in enumerate(values):
             assert value in log.read(offset, 1, log.end_offset)
     assert again.directory.recovery.logs_done == LOGS
-    assert files.open_files <= 2 * KEPT  # with those of the process before
+    assert files.open_files <= 2 * KEPT  # includes the files of the previous process
 
 
 def test_a_file_with_unsynced_bytes_stays_open() -> None:
@@ -103,7 +103,7 @@ def test_when_descriptors_run_out_idle_logs_are_closed(mode: FlushMode) -> None:
     appender = many_logs(files, mode)
     append(appender, 0, b"value")
     appender.directory.logs[TOPIC_ID, 0].flush()
-    files.most = files.open_files  # all others are taken by connections
+    files.most = files.open_files  # as if connections used all other descriptors
     for number in range(LOGS):
         append(appender, number, b"value")
         appender.directory.logs[TOPIC_ID, number].flush()
@@ -124,7 +124,7 @@ def test_syncs_go_on_while_connections_hold_all_other_descriptors() -> None:
     appender.log.writer.write([staged])
     appender.log.settle(1, None)
     files.most = files.open_files
-    appender.log.writer.sync()  # a new file: its folder has to be opened
+    appender.log.writer.sync()  # syncing a new file also opens its folder
     assert appender.log.synced_end_offset == 1
     assert files.open_files == files.most
     appender.directory.close()

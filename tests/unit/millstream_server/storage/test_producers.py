@@ -1,4 +1,5 @@
-"""Verdicts on producers' batches, and the table against a replay of the whole log (21, 22)."""
+"""Sequence checks of producers' batches, and the producer table compared with a replay of the whole
+log (invariants 21 and 22: duplicate detection and producer state)."""
 
 from typing import NamedTuple
 
@@ -144,7 +145,7 @@ class Row(NamedTuple):
 
 
 class ProducersAgainstTheLog(RuleBasedStateMachine):
-    """Computes each verdict from all batches in the log."""
+    """Computes each decision from all batches in the log."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -174,7 +175,8 @@ class ProducersAgainstTheLog(RuleBasedStateMachine):
         producer_id=st.integers(1, 2),
         epoch_step=st.sampled_from([0, 0, 0, 0, 0, 0, 1, -1]),
         move=st.sampled_from(["next", "next", "next", "again", "old", "ahead"]),
-        # A window of more than half the circle cannot separate what is below from what is ahead.
+        # If the window covered more than half of the sequence space, old and future sequence
+        # numbers could not be distinguished.
         count=st.sampled_from([1, 3, M // 12]),
         pick=st.integers(0, 20),
     )
@@ -191,7 +193,7 @@ class ProducersAgainstTheLog(RuleBasedStateMachine):
         expected = self.judge(batch)
         verdict = self.table.check(batch)
         if expected is Decision.DUPLICATE:
-            # Half a circle back, a sequence looks like one that is ahead.
+            # A sequence number that is half of the sequence space behind looks as if it were ahead.
             assert verdict.decision in (Decision.DUPLICATE, Decision.OUT_OF_ORDER)
         elif count < 4 or verdict.decision is not Decision.DUPLICATE:
             assert verdict.decision is expected

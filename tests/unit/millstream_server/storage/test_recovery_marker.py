@@ -1,5 +1,5 @@
-"""The mark of a log keeps two facts across restarts: a cut that the controller does not know of
-(rule 7), and damage that was found (rule 34)."""
+"""A log's marker file keeps two facts across restarts: a truncation that the controller does not
+know of (invariant 7, unclean restarts), and detected corruption (invariant 34, recovery)."""
 
 import errno
 
@@ -35,8 +35,8 @@ def filled() -> Appender:
 
 
 def tail_spoilt() -> MemoryFiles:
-    """Damage the last batch. No later header says that it was synced, so recovery treats it as a
-    torn tail."""
+    """Corrupt the last batch. No later header shows that it was synced, so recovery treats it as a
+    torn write."""
     appender = filled()
     path = f"{appender.folder}/{0:020d}.log"
     content = bytearray(appender.files.content(path))
@@ -46,7 +46,7 @@ def tail_spoilt() -> MemoryFiles:
 
 
 def damaged() -> Appender:
-    """A log in which a read found damage below the recovery point."""
+    """A log in which a read found corruption below the recovery point."""
     appender = filled()
     appender.log.flush()
     path = f"{appender.folder}/{0:020d}.log"
@@ -104,7 +104,7 @@ def test_rule_7_a_clean_stop_does_not_hide_an_unclean_one_from_the_controller() 
     again.directory.close()
     clean = Appender(appender.files)
     assert (clean.directory.clean_shutdown, clean.directory.previous_node_epoch) == (True, 4)
-    clean.directory.close()  # this start was not reported either, but it cut nothing
+    clean.directory.close()  # this start was not reported either, but it truncated nothing
     assert Appender(appender.files).directory.clean_shutdown
 
 
@@ -118,11 +118,11 @@ def test_rule_34_damage_is_not_forgotten_by_a_restart(clean: bool) -> None:
         appender.directory.mark_damaged_log(*KEY)
         appender.files.power_loss()
     again = Appender(appender.files)
-    if not clean:  # else the log was closed
+    if not clean:  # after a clean stop, the log is closed
         assert str(again.log.failure) == str(appender.log.failure)
     assert isinstance(again.log.failure, LogDamagedError)
     assert again.directory.cut_logs == [KEY]
-    again.directory.record_node_epoch(4)  # the mark stays until the log is set aside
+    again.directory.record_node_epoch(4)  # the marker stays until the log is set aside
     assert isinstance(Appender(appender.files).log.failure, LogDamagedError)
 
 
@@ -188,7 +188,7 @@ def test_a_log_whose_renaming_is_not_synced_yet_leaves_nothing_behind() -> None:
     )
     with pytest.raises(StorageError):
         appender.directory.set_aside_log(*KEY)
-    assert (appender.log.failure, appender.log.end_offset) == (None, 0)  # a new one
+    assert (appender.log.failure, appender.log.end_offset) == (None, 0)  # a new log
     while appender.directory.trash.free_some():
         pass
     names = appender.files.list_directory(appender.directory.path)

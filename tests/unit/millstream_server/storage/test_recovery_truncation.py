@@ -1,4 +1,5 @@
-"""A torn tail is cut wherever it is torn: every byte of the last batches is tried (rule 34)."""
+"""Recovery truncates a torn write at any position: the tests try every byte of the last batches
+(invariant 34, recovery)."""
 
 from collections.abc import Callable
 from errno import ENOSPC
@@ -52,7 +53,7 @@ def test_a_cut_at_every_byte_leaves_the_whole_batches_before_it() -> None:
         assert again.read_all() == expected[:complete]
         assert again.log.end_offset == 2 * complete
         assert again.directory.recovery.cut_bytes == size - ([0, *ends][complete])
-        # Such a replica cannot prove that it has all records (invariant 7).
+        # Such a replica cannot prove that it has all records (invariant 7, unclean restarts).
         was_cut = size not in (0, *ends)
         assert again.directory.cut_logs == ([again.log.key] if was_cut else [])
         again.append(make_batch())
@@ -100,7 +101,7 @@ def test_segments_after_a_torn_one_are_removed() -> None:
 
 
 def test_a_batch_written_after_a_sync_beyond_the_damage_proves_rot() -> None:
-    appender = Appender()  # fsync mode: each batch says that all before it were synced
+    appender = Appender()  # in fsync mode, each batch shows that all earlier ones were synced
     for _ in range(4):
         appender.append(make_batch())
     path = segment_path(appender)
@@ -143,7 +144,7 @@ def test_bytes_missing_below_the_recovery_point_are_rot(missing: int) -> None:
     again = Appender(appender.files)
     assert isinstance(again.log.failure, LogDamagedError)
     assert appender.files.content(path) == content[:-missing]
-    third = Appender(appender.files)  # and it stays so
+    third = Appender(appender.files)  # the log stays corrupt after another restart
     assert isinstance(third.log.failure, LogDamagedError)
 
 
@@ -180,11 +181,11 @@ def test_only_what_lies_above_the_recovery_point_is_scanned() -> None:
     again = Appender(files, config=appender.config)
     assert again.log.end_offset == 305
     assert again.directory.recovery.scanned_bytes == tail
-    assert files.bytes_read < 5 * tail  # far from the 300 kB of the log
+    assert files.bytes_read < 5 * tail  # much less than the log's 300 kB
 
 
 def test_scanning_sees_the_disk_and_not_the_page_cache() -> None:
-    """A failed sync leaves clean pages in the cache that the disk never got (ATC'20)."""
+    """A failed sync leaves clean pages in the cache that never reached the disk (ATC'20)."""
     appender, _ = written_log(2)
     path = segment_path(appender)
     appender.files._inode(path).clean()  # as after a failed write-back
@@ -202,7 +203,7 @@ def test_recovery_syncs_before_it_trusts() -> None:
 
 @pytest.mark.parametrize("kept", [0, 2])
 def test_a_log_that_ends_below_its_start_restarts_there(kept: int) -> None:
-    """The start offset is durable immediately, the records around it are not (KAFKA-9491)."""
+    """The log start offset is durable immediately, but nearby records are not (KAFKA-9491)."""
     appender, ends = written_log()
     appender.log.delete_before(7)
     files, path = appender.files, segment_path(appender)
@@ -212,7 +213,8 @@ def test_a_log_that_ends_below_its_start_restarts_there(kept: int) -> None:
         log = again.log
         assert (log.failure, log.start_offset, log.end_offset, log.size_bytes) == (None, 7, 7, 0)
         assert [(one.epoch, one.start_offset) for one in log.epochs.entries] == [(1, 7)]
-        # Records are lost, so the replica cannot claim to be in sync (invariant 7).
+        # Records are lost, so the replica cannot claim to be in sync (invariant 7, unclean
+        # restarts).
         assert again.directory.cut_logs == [log.key]
         assert files.list_directory(again.folder).count(f"{0:020d}.log") == 0
     again.append(make_batch((b"next",)))
@@ -236,7 +238,8 @@ def test_a_kill_at_any_step_of_restarting_a_log_does_not_change_what_recovery_fi
         found.add((log.start_offset, log.end_offset, log.epochs.entries, *again.directory.cut_logs))
         if ended:
             break
-    # Offset 11 was committed in epoch 4, even if its record is lost (invariant 7).
+    # Offset 11 was committed in epoch 4, even if its record is lost (invariant 7, unclean
+    # restarts).
     assert found == {(11, 11, (EpochStart(4, 11),), appender.log.key)}
 
 
@@ -255,8 +258,9 @@ def test_a_kill_at_any_step_of_restarting_a_log_does_not_change_what_recovery_fi
 def test_rule_34_a_stop_during_a_cut_never_makes_a_healthy_log_count_as_rotten(
     start: int, job: Callable[[Log], object], seed: int | None
 ) -> None:
-    """Stops are kills (no seed) and power losses, which keep random parts of the unsynced bytes.
-    Start and end offsets are at batch boundaries and within batches; segments have two batches."""
+    """A stop is a kill (no seed) or a power loss, which keeps random parts of the unsynced bytes.
+    Start and end offsets are at batch boundaries and inside batches. Each segment has two
+    batches."""
     small = LogConfig(preallocate_bytes=0, segment_bytes=1024)
     for operations in count():
         appender = Appender(config=small)
@@ -294,9 +298,10 @@ def test_rule_7_wherever_a_restart_is_killed_the_log_ends_no_earlier_than_before
         log = Appender(appender.files).log
         assert log.end_offset in (12, offset)
         restarted = log.files.segments.active.size == 0
-        # While the restart is not done, the epochs must remain: the leader needs them to tell.
+        # The epochs must remain until the log has restarted, because the leader needs them to
+        # detect divergence.
         assert log.epochs.latest or restarted
-        # A producer's last records may be among those that the leader deleted (rule 21).
+        # The leader may have deleted a producer's last records (invariant 21, duplicate detection).
         assert not (restarted and log.producers.get(1))
         if ended:
             break
@@ -318,7 +323,7 @@ def test_rule_21_a_cut_down_to_the_start_forgets_no_producer_of_deleted_records(
     first = make_batch(producer_id=1)
     appender.append(first)
     appender.log.delete_before(1)
-    for _ in range(4):  # snapshots that are above the cut
+    for _ in range(4):  # creates snapshots above the truncation point
         appender.append(make_batch(), epoch=2)
         appender.log.flush()
     assert appender.log.truncate_to(1) == 1
@@ -340,8 +345,8 @@ def test_a_restart_interrupted_by_a_full_disk_leaves_an_empty_log_without_epochs
 
 
 def test_rule_34_rot_below_a_cut_is_found_by_the_next_read() -> None:
-    """Reads verify checksums below the recovery point. A cut lowers it only to the batch that holds
-    the cut, not to the start of the segment."""
+    """Reads verify checksums below the recovery point. A truncation lowers that point only to the
+    batch that contains the truncation offset, not to the start of the segment."""
     appender = Appender()
     for _ in range(4):
         appender.append(make_batch((b"a", b"b")))
@@ -349,7 +354,7 @@ def test_rule_34_rot_below_a_cut_is_found_by_the_next_read() -> None:
     appender.log.truncate_to(5)
     path = segment_path(appender)
     damaged = bytearray(appender.files.content(path))
-    damaged[len(damaged) * 3 // 4] ^= 1  # in the second of two batches that are left
+    damaged[len(damaged) * 3 // 4] ^= 1  # in the second of the two remaining batches
     appender.files.damage(path, bytes(damaged))
     with pytest.raises(LogDamagedError):
         appender.log.read(2, 1000, 4)

@@ -1,4 +1,4 @@
-"""What is removed by time, by size and on request."""
+"""Deletion of records by time, by size and on request."""
 
 import errno
 from dataclasses import replace
@@ -45,7 +45,7 @@ def test_nothing_beyond_the_given_end_is_removed() -> None:
 
 
 def kept(append_ms: int, record_ms: int, now_ms: int) -> bool:
-    """With a retention of an hour."""
+    """Return whether the records are kept, with a retention of one hour."""
     facts = [SegmentFacts(10, 100, record_ms, append_ms)]
     config = LogConfig(retention_ms=HOUR)
     return not start_after_retention(
@@ -62,7 +62,7 @@ def test_retention_counts_from_the_append_and_not_from_the_records_timestamp(
 
 
 def test_a_leader_clock_that_was_wrong_for_a_while_does_not_affect_retention() -> None:
-    assert kept(5 * HOUR, 100 * HOUR, 101 * HOUR)  # it was behind
+    assert kept(5 * HOUR, 100 * HOUR, 101 * HOUR)  # the clock was behind
     assert kept(10**15, 100 * HOUR, 101 * HOUR)
     assert not kept(10**15, 100 * HOUR, 101 * HOUR + 1)
     assert kept(10**15, 10**15, 101 * HOUR)
@@ -195,7 +195,8 @@ def test_a_read_of_records_that_retention_has_just_removed_is_refused() -> None:
     log = appender.log
     seen_start = log.start_offset
     log.delete_before(5)
-    # As for a reader that was delayed after its check of the start, before it chose a segment.
+    # Simulate a reader that was delayed between checking the log start offset and choosing a
+    # segment.
     log.files.start_offset = seen_start
     with pytest.raises(OffsetOutOfRangeError):
         log.read(0, 1000, 9)

@@ -1,4 +1,4 @@
-"""Reader threads at the same time as the writer, on a real disk."""
+"""Reader threads run concurrently with the writer, on a real disk."""
 
 import asyncio
 from functools import partial

@@ -1,4 +1,4 @@
-"""Appends are refused before the disk is full, and taken again when there is room."""
+"""Appends are rejected before the disk is full, and accepted again when space is freed."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Whose turn it is to be pushed, how much of it, and what waits."""
+"""The push queue: which partition is pushed next, how much is sent, and what has to wait."""
 
 from collections.abc import Callable
 from types import SimpleNamespace
@@ -49,7 +49,7 @@ class Partition(PushedPartition):
 
 
 class Broker:
-    """The context of a queue, whose clock and threads do only what a test says."""
+    """The context of a queue. The test controls its clock and its threads."""
 
     def __init__(self) -> None:
         self.reads = self
@@ -69,7 +69,7 @@ class Broker:
         self.jobs.append((job, done))
 
     def end_read(self, error: ServiceError | None = None) -> None:
-        """The oldest cold read is over."""
+        """Complete the oldest cold read."""
         self.now_s += 0.001
         job, done = self.jobs.pop(0)
         done(None if error else job(), error)
@@ -97,7 +97,7 @@ def queue_of(
 
 
 def message(queue: PushQueue[Partition]) -> list[tuple[str, int]]:
-    """Who is in the next message, with how many batches."""
+    """Return the partitions in the next message, with the number of batches of each."""
     taken = []
     for one, run in queue.take():
         one.offset = run.next_offset

@@ -1,4 +1,5 @@
-"""A replica whose log is damaged leaves every set, then copies its log anew (invariants 6, 34)."""
+"""A replica with a corrupt log leaves the ISR and the ELR, and then replicates its log again
+(invariants 6 and 34: eligible replicas and recovery)."""
 
 import asyncio
 import errno
@@ -22,7 +23,7 @@ async def follow_one_record(leader: ScriptedLeader) -> None:
 
 
 def find_rot(node: BrokerNode) -> None:
-    """As a read of old bytes would."""
+    """Report corruption, as a read of old records would."""
     replica = node.replica("logs")
     error = LogDamagedError("bytes are missing", offset=0, path="some.log")
     replica.log.fail(error)
@@ -40,7 +41,7 @@ def refuse_once(
     code: int,
     matches: Callable[[str], bool],
 ) -> list[str]:
-    """The first call of this name whose last path matches fails; that path is put in the list."""
+    """Fail the first call with this name whose last path matches, and add that path to the list."""
     files = node.app.directory._files
     real = getattr(files, call)
     refused: list[str] = []

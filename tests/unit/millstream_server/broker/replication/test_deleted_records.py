@@ -1,4 +1,4 @@
-"""Copying a log whose first records were deleted: its start may lie in the middle of a batch."""
+"""Replicating a log whose first records were deleted, so that it may start inside a batch."""
 
 import asyncio
 import errno
@@ -27,7 +27,7 @@ CONFIG = with_config(in_sync_check_ms=20, in_sync_retry_ms=20, replica_lag_time_
 
 @pytest.fixture
 async def nodes(metadata: FakeMetadata, tmp_path: Path) -> AsyncIterator[list[BrokerNode]]:
-    """Nodes 1 and 2; a topic "logs" that node 1 leads."""
+    """Nodes 1 and 2, and a topic "logs" that node 1 leads."""
     started: list[BrokerNode] = []
     for node_id in (1, 2):
         await start(started, metadata, tmp_path, node_id)
@@ -50,7 +50,7 @@ async def start(
 async def produce(
     node: BrokerNode, *values: bytes, acks: pb.Acks.ValueType = pb.ACKS_ALL, **fields: int
 ) -> int:
-    """One batch; its base offset."""
+    """Produce one batch and return its base offset."""
     call = node.stub.Produce()
     topic_id = node.metadata.image.topic_ids["logs"]
     await call.write(produce_request(topic_id, batch_of(*values, **fields), acks=acks))
@@ -73,7 +73,7 @@ def ends(node: BrokerNode) -> tuple[int, int]:
 
 
 def batches(node: BrokerNode, offset: int) -> list[tuple[int, int]]:
-    """Base offsets and checksums of what may be read from an offset on."""
+    """Return the base offsets and checksums of the readable batches, starting at an offset."""
     log = node.replica("logs").log
     data = log.read(offset, 1 << 20, log.written_end_offset)
     headers = [parse_header(data[one.batch_start : one.end]) for one in iterate_frames(data)]
@@ -109,7 +109,7 @@ async def test_a_replica_that_was_away_takes_the_rest_of_a_batch_that_is_half_de
 async def led_by_the_other(
     nodes: list[BrokerNode], metadata: FakeMetadata, path: Path, *uncommitted: bytes
 ) -> BrokerNode:
-    """Node 1 goes with records, one batch each, that nobody else has; node 2 leads epoch 2."""
+    """Stop node 1 with unreplicated records, one per batch. Node 2 then leads in epoch 2."""
     await produce(nodes[0], b"first")
     await nodes[1].stop()
     for value in uncommitted:
@@ -125,7 +125,7 @@ async def led_by_the_other(
 async def test_rule_14_records_of_an_old_leader_that_end_where_others_were_deleted_go(
     nodes: list[BrokerNode], metadata: FakeMetadata, tmp_path: Path, before: int
 ) -> None:
-    """The new log begins within a batch, or behind it; the old one has no boundary there."""
+    """The new log starts inside or after a batch, where the old log has no batch boundary."""
     leader = await led_by_the_other(nodes, metadata, tmp_path, b"x", b"y")
     await produce(leader, b"b", b"c", b"d", b"e")
     await delete_before(leader, before)
@@ -173,7 +173,8 @@ async def test_an_empty_log_follows_the_next_leader(
 async def test_rule_21_who_holds_all_that_was_committed_knows_its_producers_once_all_is_deleted(
     nodes: list[BrokerNode], metadata: FakeMetadata, in_sync: tuple[int, ...]
 ) -> None:
-    """The next leader knows no epoch of the deleted records; the other is eligible at least."""
+    """The next leader knows no epoch of the deleted records. The other replica is in the ISR or in
+    the ELR."""
     first = {"producer_id": 7, "base_sequence": 0}
     assert await produce(nodes[0], b"a", b"b", **first) == 0
     await delete_before(nodes[0], 2)
@@ -199,7 +200,7 @@ async def test_a_start_that_the_disk_refuses_is_told_to_nobody(
     def refuse(points: OffsetCheckpoint) -> None:
         if threading.current_thread() is not threading.main_thread() and not saving.is_set():
             saving.set()
-            time.sleep(0.2)  # the partition looks at its followers meanwhile
+            time.sleep(0.2)  # the partition checks its followers meanwhile
             raise OSError(errno.ENOSPC, "injected")
         save(points)
 
@@ -218,7 +219,7 @@ async def test_where_a_follower_deleted_more_than_its_leader_it_sends_readers_th
         await produce(nodes[0], value)
     follower = nodes[1].replica("logs")
     await until(lambda: follower.state.high_watermark == 4)
-    await asyncio.to_thread(follower.log.delete_before, 3)  # by its own clock, say
+    await asyncio.to_thread(follower.log.delete_before, 3)  # as its own retention might
     nodes[0].replica("logs").check_offset(1)
     with pytest.raises(ServiceError) as caught:
         follower.check_offset(1)
@@ -236,7 +237,8 @@ async def test_rule_19_a_reader_of_records_that_the_log_has_lost_is_told_where_t
     await delete_before(leader, 2)
     await produce(leader, b"c")
     replica = leader.replica("logs")
-    # It has read "x" and "y" of epoch 1, and goes on behind them; or it knows the first only.
+    # The reader has read "x" and "y" of epoch 1 and continues after them, or it has read only the
+    # first record.
     assert [replica.truncated_offset(1, offset) for offset in (3, 2, 1)] == [2, None, None]
 
 
@@ -296,7 +298,7 @@ async def test_rule_22_a_copy_that_begins_after_the_deletion_knows_the_producers
     known = nodes[0].replica("logs").log.producers.get(7)
     assert known is not None
     assert late.replica("logs").log.producers.get(7) == known
-    # So does its log alone, after a restart.
+    # After a restart, the producer's state is recovered from the replica's own log.
     await late.stop()
     again = await start(nodes, metadata, tmp_path, 3, epoch=31)
     await until(lambda: ends(again) == (2, 3))
@@ -305,7 +307,7 @@ async def test_rule_22_a_copy_that_begins_after_the_deletion_knows_the_producers
 
 
 async def deleted(node: BrokerNode, offset: int) -> str:
-    """Why a deletion failed; empty if it did not."""
+    """Return the reason why a deletion failed, or an empty string if it succeeded."""
     deletion = pb.RecordDeletion(topic="logs", partition=0, before_offset=offset)
     response = await node.stub.DeleteRecords(pb.DeleteRecordsRequest(deletions=[deletion]))
     error = response.results[0].error
@@ -345,7 +347,7 @@ async def test_what_many_producers_had_sent_does_not_stop_replication(
     five = ProducerState(0, tuple(AppendedBatch(one, one, 0, 0, 1000) for one in range(5)))
     for node in nodes[: 1 if is_new else 2]:
         for number in range(count):
-            for producer_id in range(1, 2001):  # each had sent five batches of them
+            for producer_id in range(1, 2001):  # each producer has sent five batches
                 node.replica("many", number).log.producers.put(producer_id, five)
     await produce_everywhere()
     if is_new:
@@ -378,7 +380,7 @@ async def test_a_new_leader_does_not_answer_for_replicas_that_it_has_not_heard_o
 ) -> None:
     monkeypatch.setattr(deletions, "_LIMIT_MS", 200)
     await three_everywhere(nodes)
-    await nodes[0].stop()  # it is still in sync
+    await nodes[0].stop()  # it stays in the ISR
     metadata.change_partition("logs", 0, leader_id=2, leader_epoch=2)
     await nodes[1].until_leading("logs")
     answer = await deleted(nodes[1], 2)
@@ -466,12 +468,12 @@ async def test_rule_22_a_copy_of_a_log_without_records_knows_the_producers(
     await until(lambda: late.replica("logs").log.producers.get(7) is not None)
     metadata.change_partition("logs", 0, leader_id=3, leader_epoch=2)
     await late.until_leading("logs")
-    assert await produce(late, b"a", b"b", **first) == 0  # it had no answer, and asks again
+    assert await produce(late, b"a", b"b", **first) == 0  # a retry after a lost response
 
 
 def test_a_follower_that_runs_the_last_release_again_holds_nothing_up() -> None:
     followers = Followers()
     followers.report(2, (7, 0), (5, 5), 5, 0)
     followers.begins_at(2, 0)
-    followers.report(2, (8, 0), (5, 5), 5, 0)  # registered anew; does not tell its start
+    followers.report(2, (8, 0), (5, 5), 5, 0)  # a new registration, with no log start offset yet
     assert followers.still_have([2], 3) == []

@@ -1,4 +1,4 @@
-"""Reading from a follower (KIP-392): what is committed, never a reset."""
+"""Fetching from a follower (KIP-392) returns only committed records, and never causes a reset."""
 
 from collections.abc import AsyncIterator
 from typing import Any

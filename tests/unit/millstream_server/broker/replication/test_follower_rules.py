@@ -1,4 +1,5 @@
-"""The decisions of a follower about its own log (invariants 13 to 15)."""
+"""A follower's decisions about its own log (invariants 13 to 15: epoch checks, divergence and
+truncation)."""
 
 import pytest
 
@@ -19,9 +20,10 @@ EPOCHS = EpochHistory([EpochStart(1, 0), EpochStart(3, 10), EpochStart(4, 25)])
     [
         # The epoch ends earlier at the leader.
         ((3, 15), 15),
-        # It ends later there: what follows here is of an epoch that the leader lacks (KIP-279).
+        # The epoch ends later at the leader. The follower's next records have an epoch that the
+        # leader lacks (KIP-279).
         ((3, 40), 25),
-        # An epoch between two of this log: the one before it counts.
+        # The epoch lies between two epochs of this log, so the earlier one is used.
         ((2, 30), 10),
         ((4, 26), 26),
     ],
@@ -46,7 +48,7 @@ def test_a_log_of_newer_epochs_only_is_cut_to_nothing() -> None:
         ((6, 2), (5, 2), False),
         ((4, 2), (5, 2), False),
         ((0, None), (0, None), True),
-        # A leader whose log starts here has no record before it to tell the epoch of.
+        # A leader whose log starts at this offset has no previous record, and so no epoch for it.
         ((5, None), (5, 2), True),
         ((5, 2), (5, None), True),
     ],

@@ -1,4 +1,4 @@
-"""A follower whose disk is slow or full: what it tells its leader while work waits for the disk."""
+"""What a follower reports to its leader while its disk is slow or full."""
 
 import asyncio
 import errno
@@ -59,7 +59,7 @@ async def hold_cut_behind(
     others: pb.FollowerPosition,
     begun: pb.FollowerPosition,
 ) -> None:
-    """Topic "logs" is told to cut its log to three records while the disk syncs the others."""
+    """Make the follower truncate "logs" to three records while the disk syncs the other topic."""
     files.hold_syncs()
     await leader.push(others, leader_frame(b"v", base_offset=0))
     await until(files.sync_begun.is_set)
@@ -74,7 +74,8 @@ async def test_no_round_begins_while_a_cut_waits_for_the_disk(
     others = await follow_others(leader, metadata)
     metadata.change_partition("logs", 0, leader_epoch=2)
     begun = await begun_at(leader, 2)
-    # The next leader may have what this one lacks: it must not count on what is about to go.
+    # The next leader may have records that this leader lacks. It must not count the records that
+    # the follower is about to truncate.
     await hold_cut_behind(leader, follower, files, others, begun)
     metadata.change_partition("logs", 0, leader_epoch=3)
     await leader.position(lambda one: one.leave)
@@ -86,7 +87,7 @@ async def test_no_round_begins_while_a_cut_waits_for_the_disk(
 
 
 def spoil_second_batch(path: Path) -> None:
-    """Flip a bit of its header; there are four."""
+    """Flip a bit in the header of the second of four batches."""
     content = bytearray(path.read_bytes())
     content[len(content) // 4 + 12] ^= 1
     path.write_bytes(content)
@@ -105,7 +106,7 @@ async def test_rule_34_damage_met_by_a_cut_counts_though_its_round_is_over(
     metadata.change_partition("logs", 0, leader_epoch=3, leader_id=None, isr=(), elr=(2,))
     await leader.position(lambda one: one.leave)
     files.syncing.set()
-    await until((Path(log.path) / "mark").exists)  # what has to be done was begun
+    await until((Path(log.path) / "mark").exists)  # the pending work has started
 
 
 async def test_rule_15_a_cut_that_found_no_room_for_the_recovery_point_is_tried_again(
@@ -149,7 +150,7 @@ async def test_an_epoch_does_not_begin_where_the_records_before_it_found_no_room
     again = await leader.begin()
     assert (again.end_offset, again.begin.last_epoch) == (2, 1)
     files.write_error = 0
-    while again.end_offset < 4:  # until the disk is tried again
+    while again.end_offset < 4:  # until the disk operation is retried
         await leader.push(again, *rest)
         again = await leader.position()
     entries = follower.replica("logs").log.epochs.entries
@@ -157,7 +158,7 @@ async def test_an_epoch_does_not_begin_where_the_records_before_it_found_no_room
 
 
 async def all_credit_is_back(leader: ScriptedLeader, granted: int) -> None:
-    """But for the small change that goes with a later message."""
+    """Wait until the credit is returned, except for a remainder that a later message carries."""
     await until(lambda: granted - granted // 8 < leader.credit[TAIL] <= granted)
 
 
@@ -186,7 +187,7 @@ async def test_credit_comes_back_for_what_an_earlier_leader_epoch_pushed(
     files.hold_syncs()
     await leader.push(begun, leader_frame(bytes(MIB), base_offset=0))
     await until(files.sync_begun.is_set)
-    # The first waits in the writer, the rest for their epoch to begin.
+    # The first batch waits in the writer. The others wait for their epoch to begin.
     rest = [leader_frame(bytes(MIB), base_offset=n, leader_epoch=n + 1) for n in (1, 2)]
     metadata.change_partition("logs", 0, leader_epoch=7)
     await leader.position(lambda one: one.leave)

@@ -1,4 +1,4 @@
-"""The leader asks the controller for in-sync sets; the controller is the test's."""
+"""The leader proposes ISR changes to a controller that the test scripts."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -19,7 +19,7 @@ CONFIG = with_config(in_sync_check_ms=20, in_sync_retry_ms=40, replica_lag_time_
 
 @pytest.fixture
 async def node(metadata: FakeMetadata, tmp_path: Path) -> AsyncIterator[BrokerNode]:
-    """Leads "logs" with node 2 in sync and node 3 not."""
+    """The leader of "logs". Node 2 is in the ISR and node 3 is not."""
     broker = BrokerNode(metadata, tmp_path / "node-1", config=CONFIG)
     await broker.start()
     metadata.register(2, 1, epoch=20)
@@ -52,7 +52,7 @@ def in_sync(node: BrokerNode) -> InSyncSet:
 
 
 async def begin(node: BrokerNode, joiner: ScriptedFollower, *, leader_epoch: int = 1) -> None:
-    """As a follower whose image is as new as the leader's."""
+    """Start to replicate, as a follower whose image is as new as the leader's."""
     epoch = in_sync(node).partition_epoch
     await joiner.begin(topic_id(node), leader_epoch=leader_epoch, partition_epoch=epoch)
 
@@ -79,7 +79,7 @@ async def test_rule_4_a_proposal_names_registrations_epochs_and_everybody_in_it(
     assert (proposal.leader_epoch, proposal.partition_epoch) == (1, 1)
     await until(lambda: in_sync(node).committed == {1, 2, 3})
     assert node.scrape("millstream_isr_expands_total") == 1
-    assert node.scrape("millstream_isr_shrinks_total") == 1  # node 3, before it began
+    assert node.scrape("millstream_isr_shrinks_total") == 1  # node 3, before it started to follow
 
 
 async def test_a_joiner_counts_while_the_answer_is_under_way_and_is_asked_for_once(
@@ -91,7 +91,7 @@ async def test_a_joiner_counts_while_the_answer_is_under_way_and_is_asked_for_on
     assert in_sync(node).maximal == {1, 2, 3}
     for _ in range(3):
         await joiner.report(topic_id(node), 0)
-    await asyncio.sleep(0.1)  # several looks of the keeper
+    await asyncio.sleep(0.1)  # the ISR keeper runs several times
     assert len(proposals(node)) == 1
     node.metadata.hold_alter.set()
     await until(lambda: in_sync(node).committed == {1, 2, 3})
@@ -114,7 +114,7 @@ async def test_a_definite_refusal_is_withdrawn_and_asked_for_again_later(
 async def test_a_proposal_of_unknown_fate_stands_until_the_image_passes_it(
     node: BrokerNode, joiner: ScriptedFollower
 ) -> None:
-    # Lost, then refused: perhaps because the lost one did it.
+    # The response is lost and the retry is rejected, perhaps because the first attempt succeeded.
     node.metadata.alter_refusals = [
         ServiceError(Reason.QUORUM_UNAVAILABLE, "no answer"),
         "INVALID_UPDATE_VERSION",
@@ -135,8 +135,8 @@ async def test_a_proposal_of_unknown_fate_stands_until_the_image_passes_it(
 async def test_a_refusal_that_an_unheard_success_explains_withdraws_nothing(
     node: BrokerNode, joiner: ScriptedFollower, reason: str
 ) -> None:
-    # A call is tried again by itself when its answer is lost: the first try may have done it, and
-    # the joiner then is in sync by everybody's image but the leader's.
+    # A call is retried automatically if its response is lost. The first attempt may have succeeded,
+    # and then the new member is in the ISR in every image except the leader's.
     node.metadata.alter_refusals = [reason]
     await begin(node, joiner)
     await until(lambda: in_sync(node).in_doubt)

@@ -1,4 +1,4 @@
-"""What a leader writes by hand is what the `.proto` says."""
+"""The messages that a leader encodes by hand match the `.proto` file."""
 
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,4 +1,4 @@
-"""A leader (real broker on loopback) and followers that the test plays."""
+"""A real leader on loopback, with followers that the test scripts."""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -46,7 +46,7 @@ async def node(start_leader: Start) -> BrokerNode:
 async def topic(
     node: BrokerNode, replicas: tuple[int, ...] = (1, 2), *, min_isr: int = 1, **configs: str
 ) -> bytes:
-    """A topic "logs" that the node leads, everybody in sync."""
+    """A topic "logs" that the node leads, with all replicas in the ISR."""
     names = {key.replace("_", "."): value for key, value in configs.items()}
     topic_id = node.metadata.create_topic("logs", [1], names, replicas=[replicas])
     node.metadata.change_partition("logs", 0, min_isr=min_isr)
@@ -164,7 +164,7 @@ async def test_rule_13_the_end_of_leadership_ends_the_pushing(node: BrokerNode) 
         answer = await copying.next(news=False)
         assert Reason.of_number(answer.error) == "FENCED_LEADER_EPOCH"
         assert answer.leader_epoch == 2
-        # A report that was under way counts for nothing and answers nothing.
+        # A report that was already in flight is ignored, and completes no request.
         await copying.report(topic_id, 0)
         await copying.begin(topic_id, leader_epoch=2)
         assert Reason.of_number((await copying.next()).error) == "NOT_LEADER"
@@ -192,7 +192,7 @@ async def test_rule_14_a_log_of_another_history_is_told_where_it_parts(node: Bro
     node.metadata.change_partition("logs", 0, leader_epoch=4)
     await node.until_leading("logs")
     async with follower(node) as copying:
-        # Epoch 1 is longer here; epoch 3 is not known to the leader.
+        # The follower has more records of epoch 1 than the leader, which does not know epoch 3.
         for end, last_epoch in ((5, 1), (2, 3), (7, 3)):
             number = await copying.begin(topic_id, end, last_epoch=last_epoch, leader_epoch=4)
             answer = await copying.next(news=False)
@@ -319,7 +319,8 @@ async def test_a_follower_far_behind_catches_up_on_its_own_lane(start_leader: St
         pushes = await copying.records(19, CATCH_UP)
         ends = [push.previous_offset + records_in(push) for push in pushes]
         assert [push.previous_offset for push in pushes] == [0, *ends[:-1]]
-        # The rest waits until all of that is reported, and comes on the other lane.
+        # The rest waits until the follower has reported all these records, and arrives on the other
+        # lane.
         await producer.send(b"y")
         await copying.report(topic_id, ends[-1])
         assert (await copying.next(news=False)).previous_offset == ends[-1]
@@ -338,7 +339,7 @@ async def test_catching_up_keeps_nobody_waiting(start_leader: Start) -> None:
     async with follower(node, credit=5_000) as copying:
         await copying.begin(topic_id)
         await copying.begin(topic_id, partition=1)
-        await copying.records(4, CATCH_UP)  # all that the credit allows, and none is given back
+        await copying.records(4, CATCH_UP)  # uses all the credit, and returns none
         for number in range(10):
             await producer.send(b"y", partition=1)
             push = await copying.next(news=False)

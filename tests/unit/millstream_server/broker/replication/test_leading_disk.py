@@ -1,4 +1,4 @@
-"""A leader whose disk is slow or fails: what followers get, and what is acknowledged."""
+"""A leader whose disk is slow or fails: what it pushes to followers, and what it acknowledges."""
 
 import asyncio
 import errno
@@ -24,7 +24,7 @@ def files() -> SlowFiles:
 async def node(
     metadata: FakeMetadata, tmp_path: Path, files: SlowFiles
 ) -> AsyncIterator[BrokerNode]:
-    """Leads "logs", which node 2 follows."""
+    """The leader of "logs", which node 2 follows."""
     broker = BrokerNode(metadata, tmp_path / "node-1", files=files)
     await broker.start()
     metadata.register(2, 1, epoch=20)
@@ -61,7 +61,7 @@ async def test_rule_13_a_push_does_not_wait_for_the_leaders_own_sync(
         async with asyncio.timeout(10):
             while state.followers.ends.get(2) != 1:  # noqa: ASYNC110
                 await asyncio.sleep(0)
-        # Rule 10: the leader's own end counts when it is synced.
+        # The leader's own records count only once they are synced (invariant 10, high watermark).
         assert (state.high_watermark, state.written_end_offset) == (0, 1)
         files.syncing.set()
         assert not (await answer(call)).error
@@ -80,7 +80,7 @@ async def test_an_append_that_was_not_written_is_never_pushed(
         files.write_error = 0
         async with asyncio.timeout(10):
             pushed = asyncio.create_task(follower.next(news=False))
-            while not pushed.done():  # until the disk is tried again
+            while not pushed.done():  # until the disk operation is retried
                 await produce(node)
                 await asyncio.sleep(0.05)
         assert ((await pushed).previous_offset, records_in(await pushed)) == (0, 1)
@@ -101,7 +101,7 @@ async def test_rule_32_a_failed_sync_ends_the_pushing_and_acknowledges_nothing(
         files.syncing.set()
         failed = await answer(call)
         assert Reason.of_number(failed.error) == "STORAGE_ERROR"
-        assert failed.indeterminate  # the follower may well have it
+        assert failed.indeterminate  # the follower may have the batch
         assert Reason.of_number((await follower.next(news=False)).error) == "STORAGE_ERROR"
         assert node.view.offline_reported
 

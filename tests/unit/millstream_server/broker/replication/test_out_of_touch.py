@@ -1,4 +1,5 @@
-"""A leader without a controller goes on while its followers do, and gives up when they do not."""
+"""A leader that cannot reach the controller keeps serving while its followers replicate, and stops
+when they do not."""
 
 from typing import Any
 
@@ -69,6 +70,6 @@ async def test_back_in_touch_it_takes_appends_again(
     follower.view.session = True
     metadata.change_partition("logs", 0, isr=(1,))
     answer = await producing.send()
-    while answer.error:  # until it has seen the change
+    while answer.error:  # until the leader has seen the change
         answer = await producing.send()
     producing.end()

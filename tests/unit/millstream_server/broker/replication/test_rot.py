@@ -1,4 +1,5 @@
-"""Rot where nothing was synced yet, and the operator's switch for a log that is all there is."""
+"""Corruption in unsynced records, and the operator's override for a corrupt log that is the only
+replica."""
 
 import asyncio
 import threading
@@ -21,7 +22,7 @@ from tests.unit.millstream_server.broker.replication.test_damage import reports,
 
 @pytest.fixture
 async def node(metadata: FakeMetadata, tmp_path: Path) -> AsyncIterator[BrokerNode]:
-    """Leads "logs", which node 2 follows."""
+    """The leader of "logs", which node 2 follows."""
     broker = BrokerNode(metadata, tmp_path / "node-1")
     await broker.start()
     metadata.register(2, 1, epoch=20)
@@ -42,7 +43,7 @@ async def produce(node: BrokerNode, *values: bytes, acks: Any = pb.ACKS_LEADER) 
 
 
 def spoil(node: BrokerNode, number: int) -> None:
-    """Change a byte of a record in the file, under the running broker."""
+    """Change a byte of a record in the file while the broker is running."""
     [segment] = node.replica("logs").log.files.segments.all
     with open(segment.store.path, "r+b") as file:
         position = file.read().index(b"value %d" % number)
@@ -81,7 +82,7 @@ async def test_a_consumer_that_comes_never_gets_rot_of_the_tail(node: BrokerNode
 
 
 async def damaged_and_known(node: BrokerNode, replicas: tuple[int, ...]) -> None:
-    """The log is damaged, and the image has no leader any more, because it knows."""
+    """Corrupt the log, and wait until the controller knows it and the partition has no leader."""
     replica = node.replica("logs")
     spoil(node, 1)
     with pytest.raises(LogDamagedError) as caught:
@@ -111,7 +112,7 @@ async def test_the_operators_switch_cuts_at_the_damage_and_leads(
 
 
 async def refusals(node: BrokerNode, leader_epoch: int | None) -> set[str]:
-    """What a producer and a consumer that believe in this epoch are told."""
+    """Return the errors that a producer and a consumer receive if they use this leader epoch."""
     topic_id = node.metadata.image.topic_ids["logs"]
     producing, fetching = node.stub.Produce(), node.stub.Fetch()
     await producing.write(produce_request(topic_id, batch_of(b"new"), leader_epoch=leader_epoch))
@@ -130,7 +131,7 @@ async def test_clients_are_asked_to_wait_from_the_operators_order_until_the_log_
         await produce(node, b"value %d" % number)
     await damaged_and_known(node, (1,))
     assert await refusals(node, 2) == await refusals(node, None) == {"LOG_DAMAGED"}
-    # They heard of the order from another node, before this one did.
+    # The clients learned of the operator's election from another node, before this node did.
     assert await refusals(node, 3) == {"LEADER_NOT_AVAILABLE"}
     begun, may_end, cut = threading.Event(), threading.Event(), LogDirectory.cut_damaged_log
 
@@ -156,7 +157,7 @@ async def test_a_sole_copy_is_reported_and_never_cut_without_an_order(node: Brok
     for number in range(3):
         await produce(node, b"value %d" % number)
     await damaged_and_known(node, (1,))
-    # Such as an election by the rules after a start, when the damage was found anew.
+    # For example, a clean election after a restart in which the corruption was found again.
     node.metadata.change_partition("logs", 0, leader_epoch=3)
     await asyncio.sleep(0)
     assert node.replica("logs").log.end_offset == 3

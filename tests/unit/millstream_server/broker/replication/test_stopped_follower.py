@@ -1,4 +1,4 @@
-"""A follower that takes nothing, as one that was stopped: what its leader keeps for it."""
+"""What a leader buffers for a follower that reads nothing, such as a paused process."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -16,19 +16,19 @@ from tests.fakes.waiting import until
 MIB = 1 << 20
 RECORD = bytes(100_000)
 RECORDS = 100
-# What gRPC lets a peer be sent that takes nothing.
+# The number of bytes that gRPC sends to a peer that reads nothing.
 WINDOW_BYTES = 4 * MIB
 CONFIG = with_config(
     in_sync_check_ms=20,
     in_sync_retry_ms=20,
     replica_lag_time_ms_max=2_000,
-    catch_up_from_bytes=64 * MIB,  # all on one lane
+    catch_up_from_bytes=64 * MIB,  # everything uses one lane
 )
 
 
 @pytest.fixture
 async def node(metadata: FakeMetadata, tmp_path: Path) -> AsyncIterator[BrokerNode]:
-    """Leads "logs", which nodes 2 and 3 follow."""
+    """The leader of "logs", which nodes 2 and 3 follow."""
     broker = BrokerNode(metadata, tmp_path / "node-1", config=CONFIG)
     await broker.start()
     metadata.register(2, 1, epoch=20)
@@ -42,14 +42,14 @@ async def node(metadata: FakeMetadata, tmp_path: Path) -> AsyncIterator[BrokerNo
 
 @pytest.fixture
 async def other_connection(node: BrokerNode) -> AsyncIterator[grpc.aio.Channel]:
-    """One that shares no flow-control window with the others."""
+    """Open a connection that shares no flow-control window with the others."""
     options = (("grpc.use_local_subchannel_pool", 1),)
     async with grpc.aio.insecure_channel(f"127.0.0.1:{node.port}", options=options) as channel:
         yield channel
 
 
 async def produce(node: BrokerNode, topic_id: bytes, copying: ScriptedFollower) -> None:
-    """Produce records that the follower copies, each acknowledged before the next."""
+    """Produce records that the follower replicates, each acknowledged before the next."""
     call = node.stub.Produce()
     end = node.replica("logs").state.end_offset
     for number in range(end + 1, end + RECORDS + 1):
@@ -87,7 +87,8 @@ async def test_what_is_kept_for_it_goes_with_its_session(
         for one in (stopped, copying):
             await one.begin(topic_id)
         await produce(node, topic_id, copying)
-        # It was killed and came back, and nobody told the leader that the connection is dead.
+        # The follower was killed and restarted. The leader does not know that the old connection is
+        # dead.
         again = ScriptedFollower(node.channel, follower_id=2, epoch=20, session_id=78)
         async with again:
             epoch = node.replica("logs").state.in_sync.partition_epoch

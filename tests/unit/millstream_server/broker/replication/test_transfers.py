@@ -1,4 +1,4 @@
-"""Where a transfer begins, and on which lane it goes."""
+"""The offset at which a transfer starts, and the lane that it uses."""
 
 import pytest
 
@@ -30,7 +30,7 @@ BOUNDS = LaneBounds(enter=100, leave=25)
         (3, 20, None),
         (3, 15, None),
         (3, 21, EpochEnd(3, 20)),
-        # Epochs that the leader never heard of: the largest before counts.
+        # For an epoch that the leader does not know, the largest earlier epoch is used.
         (5, 20, EpochEnd(3, 20)),
         (2, 4, EpochEnd(1, 10)),
         (9, 25, EpochEnd(6, 25)),
@@ -47,11 +47,11 @@ def test_rule_14_the_largest_epoch_of_both_says_where_logs_part(
 def test_rule_14_where_all_epochs_are_newer_logs_meet_only_at_the_start() -> None:
     log = LeaderLog(EpochHistory([EpochStart(6, 20)]), 20, 25)
     assert divergence_of(3, 22, log) == EpochEnd(3, 20)
-    for end in (20, 15):  # what is below may be anything
+    for end in (20, 15):  # records below the log start offset cannot be compared
         with pytest.raises(BeginElsewhere) as caught:
             divergence_of(3, end, log)
         assert caught.value.offset == 20
-    assert divergence_of(3, 20, log, complete=True) is None  # what was deleted here was committed
+    assert divergence_of(3, 20, log, complete=True) is None  # the deleted records were committed
     with pytest.raises(BeginElsewhere):
         divergence_of(3, 15, log, complete=True)
 

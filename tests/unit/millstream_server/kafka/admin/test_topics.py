@@ -1,4 +1,4 @@
-"""Topics are created, grown and deleted by Kafka's requests."""
+"""Creating topics, adding partitions and deleting topics through Kafka's protocol."""
 
 import pytest
 import structlog

@@ -1,4 +1,4 @@
-"""Members of both of Kafka's protocols, and what tools see of them."""
+"""Members of both Kafka group protocols, and how admin tools see them."""
 
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta

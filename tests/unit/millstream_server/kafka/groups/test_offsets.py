@@ -61,7 +61,7 @@ def test_any_offset_is_taken_and_going_back_counts_as_a_reset(admin, group):
 
 @pytest.fixture
 def produce(cluster, admin, group):
-    """Appends records to a topic of one partition that is named like the group."""
+    """Append records to a single-partition topic that has the group's name."""
     admin.create_topics([NewTopic(group.id, 1)])
     with Producer(bootstrap_servers=cluster.bootstrap_servers) as producer:
         yield lambda count: [producer.send_and_wait(group.id, b"x") for _ in range(count)]

@@ -118,7 +118,7 @@ def test_a_partition_that_is_named_many_times_is_written_once(client, topic):
 
 
 def test_requests_for_a_missing_topic_do_not_each_wait_for_it(client, topic):
-    # If they did, this would take longer than any test may.
+    # If each request waited, the test would time out.
     missing = Requests("missing", bytes(range(16))).produce(ONE)
     assert at_once(client, [*[missing] * 1_000, topic.produce(ONE)])[-1].base_offset == 0
 

@@ -1,4 +1,4 @@
-"""Requests in JSON lose nothing on their way into Protobuf."""
+"""Converting a JSON request to Protobuf loses nothing."""
 
 import json
 import random

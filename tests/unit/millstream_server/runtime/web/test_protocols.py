@@ -1,4 +1,4 @@
-"""Messages, time-outs and statuses in the bodies and headers of gRPC-Web and Connect."""
+"""Messages, timeouts and statuses in the bodies and headers of gRPC-Web and Connect."""
 
 import base64
 import gzip
