@@ -23,8 +23,8 @@ async def until_deleted(context: BrokerContext, replica: Replica, before: int, e
         if context.clock.monotonic_ms() >= until_ms:
             raise ServiceError(
                 Reason.TIMED_OUT,
-                f"records before {before} are deleted here, but still stored on nodes {left}: if "
-                "one of these leads next, they are back",
+                f"records before {before} are deleted on the leader, but still stored on nodes "
+                f"{left}; they will reappear if one of these nodes becomes the leader",
                 indeterminate=False,
             )
         await asyncio.sleep(pause_s)

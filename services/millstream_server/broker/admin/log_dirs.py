@@ -21,7 +21,7 @@ async def describe_log_dirs(
             continue
         reason = str(log.failure) if log.failure is not None else ""
         if (topic_id, number) not in replicas.by_key and not reason:
-            reason = "not in the metadata of this cluster, or not on this broker: kept, not served"
+            reason = "the metadata does not assign this log to this broker; it is kept, not served"
         partitions.append(
             pb.LogDirPartition(
                 topic=name,

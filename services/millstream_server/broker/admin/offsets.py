@@ -139,7 +139,7 @@ class Offsets:
     ) -> pb.RecordDeletionResult:
         topic = self._routing.topic(deletion.topic)
         if topic.internal:
-            raise ServiceError(Reason.INTERNAL_TOPIC, f"topic {topic.name} belongs to the system")
+            raise ServiceError(Reason.INTERNAL_TOPIC, f"topic {topic.name} is an internal topic")
         leader = self._routing.remote_leader(topic, deletion.partition, forwarded)
         if leader is not None:
             stub = self._peers.stub(self._routing.image, leader)
@@ -194,7 +194,7 @@ def settle_position(position: pb.Position, now_ms: int) -> None:
     kind = position.WhichOneof("kind")
     if kind in ("earliest", "latest") and not getattr(position, kind):
         raise ServiceError(
-            Reason.INVALID_REQUEST, f"{kind} is false: set it to true, or another position"
+            Reason.INVALID_REQUEST, f"{kind} is false: set it to true, or choose another position"
         )
     if kind == "time":
         try:
@@ -221,7 +221,7 @@ async def resolve(
         replica.check_offset(position.offset)
         return position.offset, None
     if kind is None:
-        raise ServiceError(Reason.INVALID_REQUEST, "position: none is given")
+        raise ServiceError(Reason.INVALID_REQUEST, "position: this field is required")
     found = await reader.find_by_timestamp(replica, position.timestamp_ms, end_offset)
     return (None, None) if found is None else (found.offset, found.timestamp_ms)
 

@@ -154,5 +154,7 @@ def _check_history(replica: Replica, offset: int, last_epoch: int) -> None:
     """Raise ServiceError if the client's last record is not in this log."""
     if last_epoch > replica.state.leader_epoch:
         # A deposed leader that is not yet aware of it must not report a truncation.
-        raise ServiceError(Reason.NOT_LEADER, f"epoch {last_epoch} is newer than this broker knows")
+        raise ServiceError(
+            Reason.NOT_LEADER, f"leader epoch {last_epoch} is newer than this broker's"
+        )
     check_position(replica, pb.FetchPosition(offset=offset, last_epoch=last_epoch))

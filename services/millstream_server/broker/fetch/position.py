@@ -11,7 +11,7 @@ class TruncatedLog(ServiceError):
     def __init__(self, offset: int, position: pb.FetchPosition) -> None:
         super().__init__(
             Reason.LOG_TRUNCATED,
-            f"the log parts from what was read at offset {offset}, below {position.offset}",
+            f"the log was truncated at offset {offset}, below the fetch offset {position.offset}",
         )
         self.offset = offset
 

@@ -51,13 +51,15 @@ class Subscribing:
         topic = self._routing.topic(request.topic)
         if request.topic_id not in (b"", topic.topic_id):
             raise ServiceError(
-                Reason.UNKNOWN_TOPIC, f"topic {topic.name!r} has another id", {"topic": topic.name}
+                Reason.UNKNOWN_TOPIC,
+                f"topic {topic.name!r} has a different id",
+                {"topic": topic.name},
             )
         numbers = sorted(set(request.partitions)) or range(len(topic.partitions))
         at_one_offset = len(numbers) == 1 and request.start.HasField("offset")
         if request.HasField("last_epoch") and not at_one_offset:
             raise ServiceError(
-                Reason.INVALID_REQUEST, "last_epoch: needs one partition, and an offset as start"
+                Reason.INVALID_REQUEST, "last_epoch: requires a single partition and a start offset"
             )
         for number in numbers:
             self._routing.partition(topic, number)
@@ -88,11 +90,11 @@ class Subscribing:
         something else too, or for very much."""
         if request.HasField("start") or request.HasField("stop") or request.max_records:
             raise ServiceError(
-                Reason.INVALID_REQUEST, "newest: needs no start, stop or max_records"
+                Reason.INVALID_REQUEST, "newest: cannot be combined with start, stop or max_records"
             )
         if request.newest > _NEWEST_MAX:
             raise ServiceError(
-                Reason.INVALID_REQUEST, f"newest: at most {_NEWEST_MAX} can be asked for"
+                Reason.INVALID_REQUEST, f"newest: at most {_NEWEST_MAX} records can be requested"
             )
         ends = pb.SubscribeRequest(
             topic=request.topic,

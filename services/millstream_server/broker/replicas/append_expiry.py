@@ -100,4 +100,4 @@ class AppendExpiry:
             self._timer = None
 
 
-_WHY = "this broker has lost touch with the controller and with its followers; it may be replaced"
+_WHY = "this broker has lost contact with the controller and its followers, and may no longer lead"

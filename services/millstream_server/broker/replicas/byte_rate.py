@@ -10,7 +10,7 @@ class ByteRate:
     def __init__(self, bytes_per_s: int, now_ms: int, *, burst_ms: int = 100) -> None:
         """Full at first: ``burst_ms`` of the rate."""
         if bytes_per_s <= 0:
-            raise ValueError(f"a rate of {bytes_per_s} bytes per second lets nothing through")
+            raise ValueError(f"the rate must be positive, not {bytes_per_s} bytes per second")
         self._bytes_per_s = bytes_per_s
         # Thousandths of bytes: whole numbers, so that after the wait something may be taken.
         self._burst = bytes_per_s * burst_ms

@@ -62,5 +62,5 @@ class BrokerContext:
         if not self.cluster.in_session():
             raise ServiceError(
                 Reason.NOT_LEADER,
-                "this broker has lost touch with the controller; it may be replaced",
+                "this broker has lost contact with the controller, and may no longer lead",
             )

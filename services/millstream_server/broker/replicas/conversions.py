@@ -170,6 +170,6 @@ def _damaged(log: Log, run: Run) -> NoReturn:
     log.read(run.read_offset, len(run.data), log.written_end_offset, verified=True)
     raise ServiceError(
         Reason.STORAGE_ERROR,
-        f"what was read at offset {run.read_offset} is damaged",
+        f"the data read at offset {run.read_offset} is corrupt",
         indeterminate=False,
     )

@@ -70,7 +70,7 @@ class DiskRoom:
         changed = low != bool(self._low)
         self._low = (
             f"only {free_bytes} bytes are free on the disk, {reserve} are kept as a reserve: "
-            "make room, or lower retention.ms or retention.bytes"
+            "free up disk space, or lower retention.ms or retention.bytes"
             if low
             else ""
         )

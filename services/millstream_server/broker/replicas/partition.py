@@ -212,11 +212,11 @@ class Partition:
             if leader_epoch < self.leader_epoch:
                 raise ServiceError(
                     Reason.FENCED_LEADER_EPOCH,
-                    f"leader epoch {leader_epoch} is over, it is {self.leader_epoch} now",
+                    f"leader epoch {leader_epoch} is stale; the current one is {self.leader_epoch}",
                 )
             raise ServiceError(
                 Reason.UNKNOWN_LEADER_EPOCH,
-                f"leader epoch {leader_epoch} is not known here yet, only {self.leader_epoch}",
+                f"leader epoch {leader_epoch} is newer than this broker's, {self.leader_epoch}",
             )
         if self.role is Role.LEADING:
             return
@@ -259,7 +259,9 @@ class Partition:
         the same offsets, and would answer them (invariant 21).
         """
         if end_offset < self.high_watermark:
-            raise ValueError(f"log cut to {end_offset}, below the mark {self.high_watermark}")
+            raise ValueError(
+                f"log truncated to {end_offset}, below the high watermark {self.high_watermark}"
+            )
         self.end_offset = end_offset
         self.written_end_offset = min(self.written_end_offset, end_offset)
         return self._waiting.truncate(end_offset, failure)

@@ -33,11 +33,11 @@ _log = structlog.get_logger()
 _REASON_BY_DECISION = {
     Decision.UNKNOWN_PRODUCER: (
         Reason.UNKNOWN_PRODUCER,
-        "the producer id is not known here and the sequence is not zero",
+        "the producer id is unknown to this partition and the sequence number is not zero",
     ),
     Decision.OUT_OF_ORDER: (
         Reason.OUT_OF_ORDER_SEQUENCE,
-        "the sequence is neither a repeat nor the next one",
+        "the sequence number is neither a duplicate nor the next expected one",
     ),
     Decision.INVALID_EPOCH: (
         Reason.INVALID_PRODUCER_EPOCH,
@@ -125,7 +125,7 @@ class Replica:
         if state.waiting >= context.config.waiters_max:
             raise ServiceError(
                 Reason.THROTTLED,
-                f"{state.waiting} appends of the partition wait already",
+                f"the partition already has {state.waiting} pending appends",
                 retry_after_ms=context.config.throttle_retry_ms,
             )
 
@@ -346,7 +346,9 @@ class Replica:
         """Convert an error for clients. Corruption is reported as such only if the partition has
         a single replica, because otherwise another replica becomes the leader."""
         if isinstance(error, LogDamagedError) and len(self.state.replicas) > 1:
-            return ServiceError(Reason.NOT_LEADER, f"another replica is to lead: {error}")
+            return ServiceError(
+                Reason.NOT_LEADER, f"another replica will become the leader: {error}"
+            )
         return service_error(error)
 
     def _offline_error(self, failure: StorageError, leader_epoch: int | None) -> ServiceError:
@@ -386,7 +388,9 @@ class Replica:
         follower the error is retriable, because the leader may have the offset (KIP-392)."""
         if offset < self.log.start_offset:
             if self.state.role is Role.FOLLOWING:
-                raise ServiceError(Reason.OFFSET_NOT_AVAILABLE, f"offset {offset} was deleted here")
+                raise ServiceError(
+                    Reason.OFFSET_NOT_AVAILABLE, f"offset {offset} was deleted on this follower"
+                )
             raise ServiceError(
                 Reason.OFFSET_OUT_OF_RANGE,
                 f"offset {offset} is below the log start {self.log.start_offset}",
@@ -399,7 +403,7 @@ class Replica:
             if not self.state.is_high_watermark_current:
                 raise ServiceError(
                     Reason.OFFSET_NOT_AVAILABLE,
-                    f"offset {offset} is ahead of what may be read so soon after an election",
+                    f"offset {offset} is not available yet after the leader election",
                 )
             raise ServiceError(
                 Reason.OFFSET_OUT_OF_RANGE,

@@ -230,7 +230,7 @@ class Producing:
                 pending.response.node_endpoints = (*pending.response.node_endpoints, place)
         # With acks=0, a closed connection is all that tells a client to look for the leader.
         if refusal.reason in _CLOSING or not pending.request.acks:
-            pending.exchange.connection.refuse(f"a batch was refused: {refusal.message}")
+            pending.exchange.connection.refuse(f"a batch was rejected: {refusal.message}")
         elif refusal.reason in _FINAL and refusal.reason not in self._logged_reasons:
             self._logged_reasons.add(refusal.reason)
             host = pending.exchange.call.host

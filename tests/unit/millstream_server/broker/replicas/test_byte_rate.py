@@ -24,7 +24,7 @@ def test_idle_time_is_not_saved_up() -> None:
 
 
 def test_a_rate_of_nothing_is_refused() -> None:
-    with pytest.raises(ValueError, match="lets nothing through"):
+    with pytest.raises(ValueError, match="must be positive, not 0"):
         ByteRate(0, 0)
 
 

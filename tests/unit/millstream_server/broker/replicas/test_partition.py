@@ -260,7 +260,7 @@ def test_the_mark_never_goes_back_within_an_epoch_and_never_passes_the_end() -> 
     partition = leading()
     append(partition, 5)
     partition.written(15, 15)
-    with pytest.raises(ValueError, match="below the mark"):
+    with pytest.raises(ValueError, match="below the high watermark"):
         partition.truncate(14, ServiceError(Reason.DISK_FULL, "no room"))
     with pytest.raises(ValueError, match="went back"):
         partition.appended(14)
