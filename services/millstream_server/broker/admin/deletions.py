@@ -1,4 +1,4 @@
-"""Waits until deleted records cannot come back: until no replica that may lead next has them."""
+"""Waits until a deletion of records is safe: no replica that could become leader has them."""
 
 import asyncio
 
@@ -7,15 +7,17 @@ from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.replicas.replica import Replica
 
 _LIMIT_MS = 20_000
-# How often replicas are looked at: the first pause, and the longest.
+# The first and the longest interval between checks of the replicas.
 _POLL_S = 0.002
 _POLL_S_MAX = 0.1
 
 
 async def until_deleted(context: BrokerContext, replica: Replica, before: int, epoch: int) -> None:
-    """The leader itself has deleted the records already. A replica that is gone leaves the in-sync
-    set before long, and copies the new start when it comes back. Raises ServiceError TIMED_OUT or
-    NOT_LEADER."""
+    """Wait until the followers in the ISR have deleted the records that the leader has deleted.
+
+    A follower that is down soon leaves the ISR, and receives the new log start offset when it
+    returns. Raises ServiceError TIMED_OUT or NOT_LEADER.
+    """
     state = replica.state
     state.check_epoch(epoch)
     until_ms, pause_s = context.clock.monotonic_ms() + _LIMIT_MS, _POLL_S

@@ -1,4 +1,4 @@
-"""`DescribeLogDirs`: the log directory of this very broker."""
+"""`DescribeLogDirs`: describes this broker's own log directory."""
 
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_server.broker.replicas.jobs import run_job
@@ -8,7 +8,7 @@ from millstream_server.broker.replicas.registry import Replicas
 async def describe_log_dirs(
     replicas: Replicas, path: str, request: pb.DescribeLogDirsRequest
 ) -> pb.DescribeLogDirsResponse:
-    """The directory with its logs; logs that the metadata does not know are listed as offline."""
+    """Describe the directory and its logs. Logs that are not in the metadata are shown offline."""
     wanted = set(request.topics)
     context = replicas.context
     image = context.cluster.image
@@ -37,7 +37,7 @@ async def describe_log_dirs(
         )
     try:
         total, free = await run_job(context.reads, context.directory.disk_usage)
-    except OSError:  # the offline reason says more
+    except OSError:  # The offline reason describes the failure.
         total = free = 0
     offline = context.directory.offline_reason
     return pb.DescribeLogDirsResponse(

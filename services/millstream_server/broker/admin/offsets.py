@@ -20,12 +20,12 @@ from millstream_server.runtime.rpc.errors import add_advice, error_of
 from millstream_server.runtime.text.time_formats import parse_moment_ms
 from millstream_server.storage.model.errors import StorageError
 
-# Items of one request; each costs at most one look-up in a file.
+# Maximum items in one request. Each costs at most one lookup in a file.
 _ITEMS_MAX = 10_000
 
 
 class Offsets:
-    """Serves both calls."""
+    """Serves `ListOffsets` and `DeleteRecords`."""
 
     def __init__(self, replicas: Replicas, routing: Routing, peers: Peers) -> None:
         self._replicas = replicas
@@ -37,7 +37,7 @@ class Offsets:
     # ListOffsets
 
     async def list_offsets(self, request: pb.ListOffsetsRequest) -> pb.ListOffsetsResponse:
-        """Look offsets up; every query has its own error."""
+        """Look up offsets. Each query succeeds or fails on its own."""
         _check_count(len(request.queries), "queries")
         await self._routing.catch_up(
             (query.topic_id or query.topic, [query.partition]) for query in request.queries
@@ -114,7 +114,7 @@ class Offsets:
     # DeleteRecords
 
     async def delete_records(self, request: pb.DeleteRecordsRequest) -> pb.DeleteRecordsResponse:
-        """Move log starts; every deletion has its own error."""
+        """Advance log start offsets. Each deletion succeeds or fails on its own."""
         _check_count(len(request.deletions), "deletions")
         await self._routing.catch_up((one.topic, [one.partition]) for one in request.deletions)
 
@@ -187,7 +187,8 @@ class Offsets:
 
 
 def settle_position(position: pb.Position, now_ms: int) -> None:
-    """Turn what people write into what every leader understands.
+    """Validate a position, and convert a time in text form to a timestamp that is the same for
+    every leader.
 
     Raises ServiceError INVALID_REQUEST for an invalid time or position.
     """
@@ -206,9 +207,9 @@ def settle_position(position: pb.Position, now_ms: int) -> None:
 async def resolve(
     reader: Reader, replica: Replica, position: pb.Position, end_offset: int
 ) -> tuple[int | None, int | None]:
-    """(offset, timestamp) of a position in a log that may be read up to ``end_offset``.
+    """Return the offset and timestamp of a position, in a log that is readable to ``end_offset``.
 
-    The offset is None when no record is as new as the time asked for. Raises ServiceError.
+    The offset is None if no record has reached the requested timestamp. Raises ServiceError.
     """
     kind = position.WhichOneof("kind")
     if kind == "earliest":

@@ -1,4 +1,4 @@
-"""From a run of batches to plain records, for `Subscribe`. Pure; made for a thread."""
+"""Decodes a run of batches into plain records for `Subscribe`. No I/O. It runs on a thread."""
 
 from collections.abc import Iterator
 from typing import NamedTuple
@@ -14,35 +14,35 @@ from millstream.v1 import broker_service_pb2 as pb
 from millstream.v1 import record_pb2
 from millstream_server.storage.batches.payloads import columns_of, uncompressed
 
-# Records of one run at most, since a few compressed bytes may hold very many. Uncompressed runs
-# never come near it, so none of their batches is decoded twice.
+# Limits on one run, since a few compressed bytes may hold very many records. Uncompressed runs stay
+# far below them, so none of their batches is decoded twice.
 _RECORDS_MAX = 1 << 17
 _BYTES_MAX = 8 * 1024 * 1024
 
 
 class Decoded(NamedTuple):
-    """Records of a run, and where reading goes on."""
+    """The records of a run, and the offset at which reading continues."""
 
     records: list[pb.SubscribedRecord]
     next_offset: int
-    # True if a record at or after the stop time was met.
+    # True if a record at or after the stop timestamp was reached.
     stopped: bool
     # The offsets at the end of the run that hold no record, if there are any.
     gap: pb.SubscribedGap | None = None
 
 
 class Window(NamedTuple):
-    """Which records of a partition are wanted."""
+    """The range of records to read from a partition."""
 
     partition: int
     start_offset: int
     stop_offset: int
-    # Stop before the first record of this time, milliseconds since 1970 UTC; None: no such stop.
+    # If set, stop before the first record with at least this timestamp (ms since 1970 UTC).
     stop_timestamp_ms: int | None
 
 
 def decode_run(data: bytes, window: Window, *, text: bool, log_append_time: bool) -> Decoded:
-    """Decode framed batches. Raises ValueError (of ``millstream.record``) if they are damaged."""
+    """Decode framed batches. Raises a ValueError from ``millstream.record`` if they are corrupt."""
     records: list[pb.SubscribedRecord] = []
     next_offset = window.start_offset
     leader_epoch = decoded_bytes = 0

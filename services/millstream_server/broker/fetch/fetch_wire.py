@@ -1,4 +1,4 @@
-"""A fetch response put together from file bytes, without parsing them (docs/storage.md).
+"""Builds a fetch response from the bytes of a log file without parsing them (docs/storage.md).
 
 A run of framed batches is the tail of a serialised ``FetchedPartition``, so an entry is the
 header's bytes followed by the file's::
@@ -16,7 +16,7 @@ _ENTRY_TAG = b"\x0a"
 
 
 def encode_entry(header: bytes, frames: bytes = b"") -> tuple[bytes, ...]:
-    """The pieces of one entry; join all pieces of all entries for the message."""
+    """Return the pieces of one entry. ``join_entries`` concatenates them into a message."""
     return (_ENTRY_TAG, encode_varint(len(header) + len(frames)), header, frames)
 
 
@@ -37,7 +37,7 @@ def progress_header(
     cost_bytes: int = 0,
     nearest_replica_id: int | None = None,
 ) -> bytes:
-    """Header of an entry that carries batches or just progress."""
+    """Encode the header of an entry that carries batches, or only the partition's offsets."""
     encoded: bytes = RawFetchedPartition(
         topic_id=topic_id,
         partition=partition,
@@ -65,7 +65,7 @@ def error_header(
     leader_epoch: int = 0,
     truncated_offset: int | None = None,
 ) -> bytes:
-    """Header of an entry that ends the reading of a partition."""
+    """Encode the header of an error entry, after which the partition is no longer read."""
     encoded: bytes = RawFetchedPartition(
         topic_id=topic_id,
         partition=partition,

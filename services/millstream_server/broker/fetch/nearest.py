@@ -1,4 +1,4 @@
-"""Which replica a client of another rack should read from (KIP-392). Pure."""
+"""Chooses the replica that a client in another rack should read from (KIP-392). No I/O."""
 
 from collections.abc import Sequence
 
@@ -8,10 +8,10 @@ from millstream_metadata.image import Image, PartitionState
 def nearest_replica(
     image: Image, partition: PartitionState | None, leader_id: int, rack: str
 ) -> int | None:
-    """An in-sync replica in the client's rack; None if there is none, or if the leader is there.
+    """Return an ISR member in the client's rack, or None if there is none or the leader is there.
 
-    All clients of a rack get the same one, so that its records are in one page cache, and
-    different ones of several partitions.
+    All clients in a rack get the same replica for a partition, so that its records are in one page
+    cache. Different partitions are spread over different replicas.
     """
     if not rack or partition is None or _racks(image, (leader_id,)) == [(leader_id, rack)]:
         return None

@@ -1,4 +1,4 @@
-"""The newest records of several partitions, in an order that keeps the order of each. Pure."""
+"""Merges the newest records of several partitions, keeping each partition's order. No I/O."""
 
 import heapq
 from collections.abc import Callable, Iterable, Sequence
@@ -8,10 +8,10 @@ T = TypeVar("T")
 
 
 def newest(partitions: Iterable[Sequence[T]], count: int, time_of: Callable[[T], int]) -> list[T]:
-    """The last ``count`` records of partitions that are given from their ends, oldest first.
+    """Return the newest ``count`` records, oldest first, given the last records of each partition.
 
-    They are taken from the ends one after the other, so that what is left out of a partition is
-    always older there, even if its timestamps say otherwise.
+    Records are taken one by one from the ends of the partitions. So within a partition, omitted
+    records always precede the returned ones, even if their timestamps say otherwise.
     """
     logs = [records for records in partitions if records]
     ends = [(-time_of(records[-1]), number, len(records)) for number, records in enumerate(logs)]

@@ -1,4 +1,4 @@
-"""Whether a reader may read from where it asks to (KIP-320, invariant 18)."""
+"""Validates a consumer's fetch position (KIP-320, and invariant 18, visibility)."""
 
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
@@ -6,7 +6,7 @@ from millstream_server.broker.replicas.replica import Replica
 
 
 class TruncatedLog(ServiceError):
-    """What the reader has read is not in this log any more; ``offset`` is where they part."""
+    """Records that the consumer has read are no longer in this log. It diverges at ``offset``."""
 
     def __init__(self, offset: int, position: pb.FetchPosition) -> None:
         super().__init__(
@@ -17,8 +17,8 @@ class TruncatedLog(ServiceError):
 
 
 def check_position(replica: Replica, position: pb.FetchPosition) -> None:
-    """Refuse a position that this replica cannot serve: the wrong epoch, a truncated log, an
-    offset outside of it."""
+    """Raise ServiceError if this replica cannot serve the position, because the epoch is wrong, the
+    log was truncated, or the offset is out of range."""
     replica.check_fetchable(position.leader_epoch if position.HasField("leader_epoch") else None)
     if position.HasField("last_epoch"):
         truncated = replica.truncated_offset(position.last_epoch, position.offset)

@@ -1,7 +1,8 @@
-"""`Subscribe`: decoded records of a topic, from every leader, merged into one stream.
+"""`Subscribe`: merges the decoded records of a topic from all its leaders into one stream.
 
-Partitions led here are read by one reader, those led elsewhere by one forwarded call per leader.
-Each source fills a small queue, so a slow consumer holds back the reading, not the memory.
+One reader reads the partitions that this broker leads, and one forwarded call per leader reads the
+others. These sources fill a small queue, so a slow consumer slows the reads instead of using more
+memory.
 """
 
 import asyncio
@@ -24,10 +25,10 @@ from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.runtime.rpc.errors import error_of
 
 _QUEUED_MESSAGES_MAX = 4
-# Of the newest records of a topic: those asked for, and bytes of those looked at.
+# Limits on a request for a topic's newest records: their number, and the bytes that are examined.
 _NEWEST_MAX = 10_000
 _NEWEST_BYTES_MAX = 64 * 1024 * 1024
-# Tag and length of a record in its message, at most.
+# The maximum size of a record's tag and length in its message.
 _RECORD_FRAME_BYTES = 5
 _Source = AsyncIterator[Read]
 
@@ -42,9 +43,9 @@ class Subscribing:
         self._peers = peers
 
     async def subscribe(self, request: pb.SubscribeRequest) -> AsyncIterator[pb.SubscribeResponse]:
-        """The records as messages. Raises ServiceError."""
+        """Yield the records in response messages. Raises ServiceError."""
         for name in ("start", "stop"):
-            if request.HasField(name):  # reading the field would set it
+            if request.HasField(name):  # Modifying an absent field would create it.
                 settle_position(getattr(request, name), self._context.clock.wall_ms())
         if not request.forwarded:
             await self._routing.catch_up([(request.topic, request.partitions)])
@@ -74,7 +75,8 @@ class Subscribing:
                     yield pb.SubscribeResponse(gap=records)
                     continue
                 if request.forwarded and not records:
-                    yield pb.SubscribeResponse()  # the forwarding broker sees that reading began
+                    # This shows the forwarding broker that reading has begun.
+                    yield pb.SubscribeResponse()
                 for piece in self._pieces(records):
                     if request.max_records:
                         del piece[left:]
@@ -86,8 +88,8 @@ class Subscribing:
     async def _newest(
         self, topic: TopicState, numbers: Sequence[int], request: pb.SubscribeRequest
     ) -> list[pb.SubscribedRecord]:
-        """The newest records of all partitions. Raises ServiceError for a request that asks for
-        something else too, or for very much."""
+        """Return the newest records of all partitions. Raises ServiceError if the request has
+        conflicting fields or exceeds a limit."""
         if request.HasField("start") or request.HasField("stop") or request.max_records:
             raise ServiceError(
                 Reason.INVALID_REQUEST, "newest: cannot be combined with start, stop or max_records"
@@ -122,8 +124,9 @@ class Subscribing:
     async def _read(
         self, topic: TopicState, numbers: Iterable[int], request: pb.SubscribeRequest
     ) -> AsyncGenerator[Read, None]:
-        """Records of these partitions as they come, local or from other leaders; an empty list
-        when some have begun. Ends when all have ended, fails when one fails."""
+        """Yield the records of these partitions as they arrive from this broker or other leaders.
+        An empty list means that a source has started. Return when all sources have finished, and
+        raise if one fails."""
         queue: asyncio.Queue[Read | BaseException | None] = asyncio.Queue(_QUEUED_MESSAGES_MAX)
         end_ms = self._context.clock.monotonic_ms() + self._context.config.leader_wait_ms
         tasks: set[asyncio.Task[None]] = set()
@@ -144,8 +147,9 @@ class Subscribing:
                     begun = True
                     await queue.put(records)
             except ServiceError as error:
-                # Before it begins, a leader that is being elected, or opens its logs, gets time.
-                # Later a position such as "latest" would be another one, and records be skipped.
+                # Before reading has begun, wait for a leader that is being elected or is opening
+                # its logs. A later retry would resolve a position such as "latest" again, and would
+                # skip records.
                 late = begun or self._context.clock.monotonic_ms() > end_ms
                 if request.forwarded or late or not not_ready(error):
                     await queue.put(error)
@@ -176,7 +180,7 @@ class Subscribing:
     def _source(
         self, topic: TopicState, numbers: list[int], request: pb.SubscribeRequest
     ) -> _Source:
-        """Records of partitions with one leader."""
+        """Return a source of records for partitions that have the same leader."""
         leaders = {
             self._routing.remote_leader(topic, number, request.forwarded) for number in numbers
         }
@@ -208,7 +212,7 @@ class Subscribing:
             call.cancel()
 
     def _pieces(self, records: list[pb.SubscribedRecord]) -> Iterator[list[pb.SubscribedRecord]]:
-        """Messages of a bounded number of records and bytes."""
+        """Split records into messages, within the limits on records and bytes."""
         config = self._context.config
         piece: list[pb.SubscribedRecord] = []
         size = 0

@@ -1,6 +1,7 @@
-"""The replicas on this broker, and what all parts of the broker share.
+"""The replicas on this broker, and the state that all parts of the broker share.
 
-``context`` is at the bottom and knows no replica. ``partition`` decides what a replica does, and
-``replica`` binds it to the log; ``registry`` holds all of them. ``reader`` is the one way out
-of their logs, and ``push_queue`` schedules the reads for consumers and followers.
+``context`` is the lowest layer and does not depend on replicas. ``partition`` is the state machine
+of a replica, ``replica`` connects it to the log, and ``registry`` holds all replicas. All reads of
+their logs go through ``reader``, and ``push_queue`` schedules the reads for consumers and
+followers.
 """

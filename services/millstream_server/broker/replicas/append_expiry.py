@@ -1,4 +1,4 @@
-"""Fails waiting appends that are too late, or whose leader has most likely been replaced."""
+"""Fails pending appends that have timed out, or whose leader has probably been replaced."""
 
 import asyncio
 from collections.abc import Callable
@@ -12,20 +12,20 @@ from millstream_server.runtime.system.interfaces import Clock
 
 
 class Appending(Protocol):
-    """What is needed here of a replica."""
+    """The part of a replica that ``AppendExpiry`` uses."""
 
     state: Partition
 
     def deliver(self, outcomes: list[Outcome]) -> None:
-        """Answer the appends that are decided."""
+        """Complete the appends whose outcome is known."""
 
 
 class AppendExpiry:
-    """Looks at the waiting appends of all partitions at intervals.
+    """Periodically checks the pending appends of all partitions.
 
-    A leader that lost touch with both the controller and its followers has most likely been
-    replaced. As long as its followers answer it goes on, even without the controller. When its high
-    watermark stands still too, the waiting appends fail, so that clients ask another broker.
+    A leader that has lost contact with both the controller and its followers has probably been
+    replaced. As long as its followers respond, it keeps working, even without the controller. If
+    its high watermark also stalls, the pending appends fail, so that clients try another broker.
     """
 
     def __init__(
@@ -42,14 +42,15 @@ class AppendExpiry:
         self._interval_s = interval_ms / 1000
         self._stall_ms = stall_ms
         self._call_later = call_later
-        # Replicas with waiting appends: the last high watermark, and since when it stands there.
+        # For each replica with pending appends: its last high watermark, and the time since which
+        # it has not changed.
         self._expecting: dict[Appending, tuple[int, int]] = {}
-        # Replicas whose high watermark stood still out of touch, and where.
+        # Replicas that stalled without a controller session, and their high watermark then.
         self._stalled: dict[Appending, int] = {}
         self._timer: asyncio.TimerHandle | None = None
 
     def expect(self, replica: Appending) -> None:
-        """An append of the replica waits."""
+        """Start monitoring a replica that has a pending append."""
         if replica not in self._expecting:
             mark = replica.state.high_watermark
             self._expecting[replica] = (mark, self._clock.monotonic_ms())
@@ -57,7 +58,7 @@ class AppendExpiry:
             self._arm()
 
     def check(self, replica: Appending) -> None:
-        """Refuse an append that would only wait."""
+        """Raise ServiceError if the replica is stalled, because a new append could only wait."""
         if self._stalled.get(replica) is None:
             return
         if self._is_stalled(replica):

@@ -1,4 +1,4 @@
-"""Appends on their way through the broker, and those that wait to be acknowledged. Pure."""
+"""Appends in progress, and the queues in which they wait for acknowledgement. No I/O."""
 
 from bisect import insort
 from collections import deque
@@ -14,8 +14,8 @@ AppendDone = Callable[["Append", ServiceError | None], None]
 
 
 class Append:
-    """One append to one partition: what is to be appended, and, once ``done`` was called without a
-    refusal, where it went."""
+    """One append to one partition. It holds the batches and, once ``done`` has been called without
+    an error, the offsets that they were assigned."""
 
     __slots__ = (
         "acknowledged_epoch",
@@ -60,40 +60,40 @@ class Append:
         self.partition = partition
         self.encoded = encoded
         self.batches: list[IncomingBatch] = []
-        # True if every in-sync replica must have it.
+        # True if every replica in the ISR must have the records.
         self.acks_all = acks in (pb.ACKS_ALL, pb.ACKS_UNSPECIFIED)
-        # Zero: the broker's default.
+        # Zero means the broker's default.
         self.timeout_ms = timeout_ms
-        # By the event loop's clock, for the durations that are measured.
+        # Times on the event loop's clock, for latency metrics.
         self.received_at_s = received_at_s
         self.appended_at_s = 0.0
-        # None: not checked.
+        # None means that the epoch is not checked.
         self.leader_epoch = leader_epoch
-        # True if the caller is a node of the cluster: only such a one writes internal topics.
+        # True if the caller is a node of the cluster. Only nodes may write to internal topics.
         self.from_node = from_node
-        # True if ``kafka_intake.wrap`` made the batches.
+        # True if ``kafka_intake.wrap`` created the batches.
         self.from_kafka = from_kafka
         # Called once, on the event loop, possibly before ``submit`` returns.
         self.done = done
-        # Verdicts on batches that were appended before.
+        # The verdicts for batches that are duplicates.
         self.repeats: Sequence[Verdict] = ()
-        # True if the first batch was appended too long ago to know where.
+        # True if the first batch is a duplicate that is too old for its offset to be known.
         self.forgotten = False
-        # None: the records were appended before, too long ago to know where.
+        # None if the records are duplicates that are too old for their offset to be known.
         self.base_offset: int | None = None
-        # Acknowledged once this offset is; waits until this monotonic time.
+        # The append is acknowledged when ``last_offset`` is, and fails at the monotonic deadline.
         self.last_offset = -1
         self.deadline_ms = 0
         self.append_timestamp_ms = 0
         self.log_start_offset = 0
-        # True if the records are dated by the append.
+        # True if the timestamp of the records is their append time.
         self.log_append_time = False
         self.acknowledged_epoch = 0
         self.durability: pb.Durability.ValueType = pb.DURABILITY_UNSPECIFIED
 
 
 class Outcome(NamedTuple):
-    """The end of a wait: acknowledged, or failed for a reason."""
+    """The result of a pending append. ``failure`` is None if it was acknowledged."""
 
     append: Append
     failure: ServiceError | None
@@ -104,13 +104,14 @@ def _last_offset(append: Append) -> int:
 
 
 class WaitingAppends:
-    """The waiting appends of one partition, in the order of their offsets. Every one leaves by
-    exactly one outcome, or is forgotten."""
+    """The pending appends of one partition, in offset order. Each append leaves with exactly one
+    outcome, unless it is removed with ``forget``."""
 
     __slots__ = ("_for_all", "_for_leader")
 
     def __init__(self) -> None:
-        # Ordered by last offset: for the high watermark, and for the leader's own end.
+        # Both queues are ordered by last offset. The first waits for the high watermark, and the
+        # second for the leader's own log end offset.
         self._for_all: deque[Append] = deque()
         self._for_leader: deque[Append] = deque()
 
@@ -118,15 +119,15 @@ class WaitingAppends:
         return len(self._for_all) + len(self._for_leader)
 
     def add(self, append: Append) -> None:
-        """Let one more wait."""
+        """Add a pending append."""
         waiting = self._for_all if append.acks_all else self._for_leader
         if not waiting or waiting[-1].last_offset <= append.last_offset:
             waiting.append(append)
-        else:  # a repeated append may wait for an offset before the newest
+        else:  # A duplicate may wait for an offset below the newest one.
             insort(waiting, append, key=_last_offset)
 
     def acknowledge(self, high_watermark: int, own_end: int) -> list[Outcome]:
-        """What is decided by these ends."""
+        """Remove and acknowledge the appends that these offsets cover."""
         outcomes: list[Outcome] = []
         for waiting, end in ((self._for_all, high_watermark), (self._for_leader, own_end)):
             while waiting and waiting[0].last_offset < end:
@@ -134,7 +135,7 @@ class WaitingAppends:
         return outcomes
 
     def fail(self, failure: ServiceError, *, only_for_all: bool = False) -> list[Outcome]:
-        """Fail everything, or everything that waits for all in-sync replicas."""
+        """Fail all pending appends, or only those with ``acks=all``."""
         outcomes: list[Outcome] = []
         for waiting in (self._for_all,) if only_for_all else (self._for_all, self._for_leader):
             outcomes += [Outcome(append, failure) for append in waiting]
@@ -142,7 +143,7 @@ class WaitingAppends:
         return outcomes
 
     def truncate(self, end_offset: int, failure: ServiceError) -> list[Outcome]:
-        """Fail what waits for offsets that were taken back."""
+        """Fail the appends that wait for offsets that were truncated."""
         outcomes: list[Outcome] = []
         for waiting in (self._for_all, self._for_leader):
             while waiting and waiting[-1].last_offset >= end_offset:
@@ -150,7 +151,7 @@ class WaitingAppends:
         return outcomes[::-1]
 
     def forget(self, append: Append) -> bool:
-        """Stop waiting for one append; False if it was decided already."""
+        """Remove one append. Return False if it already has an outcome."""
         for waiting in (self._for_all, self._for_leader):
             if append in waiting:
                 waiting.remove(append)
@@ -158,7 +159,7 @@ class WaitingAppends:
         return False
 
     def expire(self, now_ms: int) -> list[Outcome]:
-        """Fail what waited beyond its deadline."""
+        """Fail the appends whose deadline has passed."""
         outcomes: list[Outcome] = []
         for waiting in (self._for_all, self._for_leader):
             late = [append for append in waiting if append.deadline_ms <= now_ms]

@@ -1,38 +1,39 @@
-"""How much of a broker's time consumers of old records get while new ones arrive.
+"""Throttles consumers of old (cold) records while new records arrive.
 
-A consumer that catches up takes all that a broker gives, and the newest records wait behind what is
-read, copied and sent for it. So while records arrive, a pause follows every read of old ones, in
-proportion to the time that the read took: on an idle machine that is little, on a busy one it
-leaves the processors to the new records. Without new records there are no pauses.
+A consumer that is catching up reads as fast as the broker allows, which delays the newest records.
+So while records arrive, each cold read is followed by a pause that is proportional to the duration
+of the read. The pause is short on an idle machine. On a busy machine it leaves the CPUs to the new
+records. There are no pauses while no records arrive.
 """
 
-# Pauses in relation to reads. `make backlog` shows what it does to both sides.
+# The length of a pause as a multiple of the read's duration. `make backlog` measures the effect on
+# both old and new records.
 _PAUSES = 10
-# However busy the machine is, old records are read at this rate, and at twice the rate of the new
-# ones: otherwise a consumer would never catch up.
+# However busy the machine is, old records may be read at this rate, and at twice the rate of new
+# records. Otherwise a consumer would never catch up.
 _BYTES_PER_S_MIN = 16 * 1024 * 1024
 _TIMES_NEW = 2
 _LATELY_S = 1.0
 
 
 class ColdReads:
-    """The pauses of one broker. Pure; times are monotonic seconds, given by the owner."""
+    """One broker's budget for cold reads. No I/O: the caller passes in monotonic seconds."""
 
     def __init__(self) -> None:
         self._free_at_s = 0.0
-        # Bytes of new records since a moment, and how many a second came before it.
+        # The bytes of new records in the current interval, and their rate in the previous one.
         self._new_bytes = 0
         self._new_since_s = 0.0
         self._new_per_s = 0.0
         self._written_at_s = 0.0
 
     def written(self, size_bytes: int, now_s: float) -> None:
-        """So many bytes of new records were written."""
+        """Count the bytes of newly written records."""
         self._written_at_s = now_s
         self._new_bytes += size_bytes
 
     def new_bytes_per_s(self, now_s: float) -> float:
-        """How many bytes of new records arrived lately."""
+        """Return the recent rate of new records, in bytes per second."""
         passed_s = now_s - self._new_since_s
         if passed_s >= _LATELY_S:
             self._new_per_s = self._new_bytes / passed_s
@@ -40,11 +41,11 @@ class ColdReads:
         return self._new_per_s if now_s - self._written_at_s <= _LATELY_S else 0.0
 
     def wait_s(self, now_s: float) -> float:
-        """Seconds until old records may be read; 0: now."""
+        """Return the seconds until the next cold read is allowed, or 0 if it is allowed now."""
         return max(0.0, self._free_at_s - now_s) if self.new_bytes_per_s(now_s) else 0.0
 
     def took(self, size_bytes: int, began_s: float, now_s: float) -> None:
-        """A read of old records is done."""
+        """Record a completed cold read, and schedule the pause after it."""
         longest_s = size_bytes / max(_BYTES_PER_S_MIN, _TIMES_NEW * self._new_per_s)
         pause_s = min(_PAUSES * (now_s - began_s), longest_s)
         self._free_at_s = max(self._free_at_s, now_s) + pause_s

@@ -1,4 +1,4 @@
-"""What all parts of a broker share. Knows no replica."""
+"""The state that all parts of a broker share. It does not depend on replicas."""
 
 import asyncio
 
@@ -17,7 +17,7 @@ from millstream_server.storage.writer import DirectoryWriter
 
 
 class BrokerContext:
-    """See the module's docstring."""
+    """The configuration, cluster view, storage, threads and caches of one broker."""
 
     def __init__(
         self,
@@ -40,7 +40,7 @@ class BrokerContext:
         self.directory = directory
         self.writer = writer
         self.reads = reads
-        # One thread: the payloads of compressed batches are checked there, in order.
+        # A single thread that validates the payloads of compressed batches, in order.
         self.checks = checks
         loop = asyncio.get_running_loop()
         self.loop_time = loop.time
@@ -58,7 +58,8 @@ class BrokerContext:
         )
 
     def check_session(self) -> None:
-        """Refuse outside of the session: another leader may exist already (invariant 3)."""
+        """Raise ServiceError if the broker has no controller session, because another broker may
+        already be the leader (invariant 3, node sessions)."""
         if not self.cluster.in_session():
             raise ServiceError(
                 Reason.NOT_LEADER,

@@ -1,8 +1,8 @@
-"""Gives readers the batches of a run in their own format, and keeps what was converted lately.
+"""Converts batches to the format of a consumer's protocol, and caches recent conversions.
 
-A batch is known by its partition and its whole header: offset, leader epoch, time of the append
-and checksum. So nothing needs to be dropped when a log is cut, compacted or made again. Everything
-here is safe on any thread.
+The cache key is the partition and the batch's whole header: offset, leader epoch, append time and
+checksum. So the cache needs no invalidation when a log is truncated, compacted or recreated.
+Everything in this module is thread-safe.
 """
 
 from bisect import bisect_right
@@ -28,16 +28,16 @@ from millstream_server.storage.batches.kafka_batches import unwrap
 from millstream_server.storage.log.log import Log
 from millstream_server.storage.model.log_key import LogKey
 
-# Uncompressed batches of this size together are converted sooner than a thread is asked.
+# Up to this total size, converting uncompressed batches is faster than handing them to a thread.
 _AT_ONCE_BYTES = 4096
-# What one call converts for a Kafka client, beyond the first batch.
+# Limits on the work of one call for a Kafka client. The first batch is always converted.
 _CALL_BYTES = 1024 * 1024
 _CALL_RECORDS = 1 << 15
-# Memory beside the bytes themselves.
+# The memory overhead of a cache entry and of each of its parts.
 _ENTRY_BYTES = 700
 _PART_BYTES = 200
 
-# The last: whether records have the time of their append.
+# The last element is True if the timestamp of the records is their append time.
 _Key = tuple[LogKey, BatchHeader, bool]
 
 
@@ -49,20 +49,20 @@ class Source(Protocol):
 
 
 class Conversions:
-    """See the module's docstring."""
+    """Converts runs between Kafka's format and the columnar format, with an LRU cache."""
 
     def __init__(self, bytes_max: int) -> None:
         self._bytes_max = bytes_max
         self.size_bytes = 0
         self._kept: OrderedDict[_Key, list[Part]] = OrderedDict()
-        # Readers at the end of a log all want the same batch at once: one of them converts it.
+        # Consumers at the end of a log all request the same batch at once. Only one converts it.
         self._under_way: dict[_Key, Lock] = {}
         self._lock = Lock()
 
     def for_kafka(self, replica: Source, run: Run) -> tuple[list[bytes | memoryview], int]:
-        """The run as Kafka's batches, in pieces, and the offset after them: only its first batches
-        if it is much work. They may be larger than the run. Raises StorageError and
-        ServiceError."""
+        """Return the run as Kafka batches, in pieces, and the offset after them. If the conversion
+        is expensive, only the first batches are returned. The result may be larger than the run.
+        Raises StorageError and ServiceError."""
         log, dated = replica.log, run.has_append_time(replica.settings)
         pieces: list[bytes | memoryview] = []
         size = records = 0
@@ -79,7 +79,7 @@ class Conversions:
         return pieces, run.next_offset
 
     def is_quick(self, replica: Source, run: Run) -> bool:
-        """True if ``for_grpc`` is fit for the event loop. Raises as that does."""
+        """Return True if ``for_grpc`` is fast enough for the event loop. Raises the same errors."""
         size = 0
         for _, header in _batches(replica.log, run):
             if header.is_kafka and (replica.log.key, header, False) not in self._kept:
@@ -89,8 +89,9 @@ class Conversions:
         return True
 
     def for_grpc(self, replica: Source, run: Run, bytes_max: int, stop_offset: int) -> Run:
-        """The run as columnar batches, from the one that was asked for: at most ``bytes_max``
-        bytes, but at least one batch. Raises StorageError and ServiceError."""
+        """Return the run as columnar batches, starting with the batch that contains the requested
+        offset. The result has at most ``bytes_max`` bytes, but at least one batch. Raises
+        StorageError and ServiceError."""
         taken: list[Part] = []
         for part in self._columnar(replica.log, run):
             bytes_max -= len(part.data)
@@ -130,7 +131,8 @@ class Conversions:
         with self._lock:
             if self._kept.setdefault(key, parts) is parts:
                 self.size_bytes += _memory(parts)
-            # The newest stays however large it is: its reader comes back for each of its parts.
+            # Keep the newest entry however large it is, because its consumer returns for each of
+            # its parts.
             while self.size_bytes > self._bytes_max and len(self._kept) > 1:
                 self.size_bytes -= _memory(self._kept.popitem(last=False)[1])
         return parts
@@ -152,7 +154,8 @@ def _convert(log: Log, run: Run, frame: Frame, key: _Key) -> list[Part]:
     _, header, dated = key
     batch = run.data[frame.batch_start : frame.end]
     try:
-        verify_batch(batch, header)  # or damage would go out under a new, correct checksum
+        # Otherwise corrupt data would be sent with a new, valid checksum.
+        verify_batch(batch, header)
         if header.is_kafka:
             return to_columnar(batch, header)
         return to_kafka(batch, header, log_append_time=dated)
@@ -166,7 +169,8 @@ def _convert(log: Log, run: Run, frame: Frame, key: _Key) -> list[Part]:
 
 
 def _damaged(log: Log, run: Run) -> NoReturn:
-    """Let the log find the damage itself, so that it goes offline as after any read."""
+    """Reread the run with verification, so that the log detects the corruption itself and goes
+    offline, as it does after any other read."""
     log.read(run.read_offset, len(run.data), log.written_end_offset, verified=True)
     raise ServiceError(
         Reason.STORAGE_ERROR,

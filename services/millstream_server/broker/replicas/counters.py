@@ -1,9 +1,9 @@
-"""What the broker counts while it works: plain numbers, read by ``metrics`` at each scrape."""
+"""The broker's counters. They are plain numbers, which ``metrics`` reads at each scrape."""
 
 from bisect import bisect_left
 from collections import defaultdict
 
-# Seconds; the buckets of conventions: 0.5 ms to 10 s.
+# Histogram buckets in seconds, from 0.5 ms to 10 s.
 BUCKETS_S = (0.0005, 0.001, 0.002, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
 
 
@@ -53,16 +53,16 @@ APIS = (
 
 
 class BrokerCounters:
-    """Everything that one broker counts."""
+    """All counters of one broker."""
 
     def __init__(self) -> None:
-        # By topic name; entries go when the topic leaves this broker.
+        # By topic name. An entry is removed when the topic leaves this broker.
         self.topics: dict[str, TopicCounters] = {}
         self.durations = {api: Histogram() for api in APIS}
         self.stages = {stage: Histogram() for stage in STAGES}
-        # By (api, reason); both come from fixed tables.
+        # By (api, reason). Both come from fixed tables, so the number of entries is bounded.
         self.errors: dict[tuple[str, str], int] = defaultdict(int)
-        # Open streams by api, and how many of them each peer has.
+        # The number of open streams, by api.
         self.streams: dict[str, int] = defaultdict(int)
         self.throttle_ms = 0
         self.isr_shrinks = 0
@@ -73,20 +73,21 @@ class BrokerCounters:
         self.scrubbed_bytes = 0
         # Bytes of old records that compaction has read.
         self.compacted_bytes = 0
-        # Pushes that did not continue the log or were damaged (invariants 13, 31).
+        # Pushes that were rejected because they did not continue the log or were corrupt
+        # (invariants 13 and 31, epoch checks and checksums).
         self.refused_pushes = 0
 
     def topic(self, name: str) -> TopicCounters:
-        """The counters of a topic, made when missing."""
+        """Return the counters of a topic, and create them if necessary."""
         found = self.topics.get(name)
         if found is None:
             found = self.topics[name] = TopicCounters()
         return found
 
     def stream_opened(self, api: str) -> None:
-        """A stream begins."""
+        """Count a new stream."""
         self.streams[api] += 1
 
     def stream_closed(self, api: str) -> None:
-        """A stream of ``stream_opened`` ends."""
+        """Stop counting a stream that has closed."""
         self.streams[api] -= 1

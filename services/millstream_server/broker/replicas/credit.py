@@ -1,10 +1,10 @@
-"""How many bytes a peer is ready to take.
+"""Flow control: how many bytes a peer is ready to receive.
 
-Credit is counted in bytes of framed batches, the tag and length of each batch included. The peer
-gives back what it has consumed or dropped.
+Credit is counted in bytes of framed batches, including the tag and length of each batch. The peer
+returns credit for the batches that it has consumed or dropped.
 """
 
-# Peers return credit late, but only so late that a batch of this size can still be pushed.
+# Peers may delay the return of credit, but must always allow a batch of this size to be pushed.
 _ALWAYS_RETURNED_BYTES = 8 * 1024 * 1024
 
 
@@ -15,16 +15,16 @@ class Credit:
 
     def __init__(self) -> None:
         self.bytes_left = 0
-        # What is left when nothing is outstanding: the most that there ever was.
+        # The credit when nothing is outstanding, which is the highest balance so far.
         self._full = 0
 
     @property
     def nothing_outstanding(self) -> bool:
-        """True if the peer gave back everything that was pushed."""
+        """True if the peer has returned the credit for everything that was pushed."""
         return self.bytes_left >= self._full > 0
 
     def grant(self, size: int) -> None:
-        """The peer takes so many bytes more."""
+        """Add credit that the peer has granted."""
         self.bytes_left += size
         self._full = max(self._full, self.bytes_left)
 
@@ -38,5 +38,5 @@ class Credit:
         )
 
     def spend(self, size: int) -> None:
-        """A run of this size is pushed."""
+        """Charge a pushed run to the credit."""
         self.bytes_left -= size

@@ -1,8 +1,9 @@
-"""The disk of the log directory as the broker sees it: room, refusals, failure.
+"""Tracks the free space, write errors and failure of the log directory's disk.
 
-Appends are refused before the disk is really full. The last of it is a reserve for what must go on
-then: checkpoints, committed offsets and, where a node shares its disk with a metadata node, the
-Raft journal, which has to stop its process when it cannot write.
+Appends are rejected before the disk is completely full. The remaining space is reserved for writes
+that must continue: checkpoints, committed offsets and, if the broker shares its disk with a
+metadata node, the Raft journal. A metadata node must stop its process if it cannot write its
+journal.
 """
 
 from collections.abc import Callable
@@ -17,53 +18,56 @@ from millstream_server.storage.directory import LogDirectory
 from millstream_server.storage.model.errors import DiskFullError, DiskRefusedError, StorageError
 
 _log = structlog.get_logger()
-# A small disk is not all reserve.
+# The reserve is at most this fraction of the disk, so that a small disk remains usable.
 _RESERVE_PARTS_MAX = 20
-# After a refused write, the disk counts as refusing for this long, or leaders would come and go.
+# After a rejected write, the disk is reported as rejecting writes for this long. Otherwise
+# leadership would move back and forth.
 _REFUSED_MS = 5_000
 
 
 class DiskRoom:
-    """Whether there is room to append. Pure: the owner passes in usage, errors and times."""
+    """Decides whether there is space to append. No I/O: the caller passes in the disk usage, errors
+    and times."""
 
     def __init__(self, reserve_bytes: int, retry_ms: int, look_after_bytes: int) -> None:
         self._reserve_bytes = reserve_bytes
         self._retry_ms = retry_ms
         self._look_after_bytes = look_after_bytes
         self._appended_bytes = 0
-        # Why appends are refused; empty while they are not.
+        # The reasons why appends are rejected. They are empty while appends are accepted.
         self._low = ""
         self._full = ""
         self._full_until_ms = 0
         self._refused_until_ms = 0
 
     def check(self, now_ms: int, *, essential: bool) -> None:
-        """Refuse while there is no room. ``essential`` appends may use the reserve."""
+        """Raise ServiceError if there is no space. ``essential`` appends may use the reserve."""
         if self._full_until_ms > now_ms:
             raise ServiceError(Reason.DISK_FULL, self._full, retry_after_ms=self._retry_ms)
         if self._low and not essential:
             raise ServiceError(Reason.DISK_FULL, self._low, retry_after_ms=self._retry_ms)
 
     def note_full(self, message: str, now_ms: int) -> bool:
-        """The disk refused a write: try again later. True if it had not before."""
+        """Record that a write failed on a full disk, and reject appends until the next retry.
+        Return True if they were not already being rejected for this reason."""
         changed = now_ms >= self._full_until_ms
         self._full = message
         self._full_until_ms = now_ms + self._retry_ms
         return changed
 
     def note_refused(self, now_ms: int) -> None:
-        """The disk refused a write for another reason, such as being read-only."""
+        """Record that the disk rejected a write for another reason, such as being read-only."""
         self._refused_until_ms = now_ms + _REFUSED_MS
 
     def refuses(self, now_ms: int) -> bool:
-        """True while appends of clients are refused, or were within the last seconds."""
+        """Return True if client appends are rejected, or were in the last few seconds."""
         lately_ms = now_ms - _REFUSED_MS + self._retry_ms
         full = self._full_until_ms > lately_ms and self._full_until_ms > 0
         return bool(self._low) or full or self._refused_until_ms > now_ms
 
     def note_usage(self, total_bytes: int, free_bytes: int) -> bool:
-        """Take in the usage of the file system. True if that changes whether appends are
-        refused."""
+        """Record the usage of the file system. Return True if this changes whether appends are
+        rejected."""
         self._appended_bytes = 0
         reserve = min(self._reserve_bytes, total_bytes // _RESERVE_PARTS_MAX)
         low = free_bytes < reserve
@@ -77,22 +81,22 @@ class DiskRoom:
         return changed
 
     def refusal(self, now_ms: int) -> str:
-        """Why appends of clients are refused; empty: they are not."""
+        """Return why client appends are rejected, or an empty string if they are accepted."""
         return self._low or (self._full if self.refuses(now_ms) else "")
 
     @property
     def is_low(self) -> bool:
-        """True while appends of clients are refused to keep the reserve."""
+        """True while client appends are rejected to protect the reserve."""
         return bool(self._low)
 
     def note_append(self, size_bytes: int) -> bool:
-        """Count appended bytes. True if so many were appended that the usage is worth a look."""
+        """Count appended bytes. Return True if it is time to check the disk usage again."""
         self._appended_bytes += size_bytes
         return self._appended_bytes >= self._look_after_bytes
 
 
 class Disk:
-    """Everything runs on the event loop."""
+    """The state of the broker's disk. All methods run on the event loop."""
 
     def __init__(
         self, config: BrokerConfig, clock: Clock, directory: LogDirectory, reads: ReadPool
@@ -103,15 +107,16 @@ class Disk:
         self._room = DiskRoom(
             config.disk_reserve_bytes, config.disk_retry_ms, config.disk_look_after_bytes
         )
-        # True while a thread asks for the usage.
+        # True while a thread reads the disk usage.
         self._asking = False
-        # Why the whole log directory failed: nothing here works then (invariant 32).
+        # The error with which the whole log directory failed. No partition is served after that
+        # (invariant 32, syncs).
         self.offline: StorageError | None = None
-        # Called once, when that happens.
+        # Called once, when the log directory fails.
         self.on_offline: Callable[[StorageError], None] | None = None
 
     def take_room(self, size_bytes: int, *, essential: bool) -> None:
-        """Refuse an append at once while the disk is known to be full; see ``DiskRoom``."""
+        """Count an append, or raise ServiceError if the disk is known to be full."""
         self._room.check(self._clock.monotonic_ms(), essential=essential)
         if self._room.note_append(size_bytes) and not self._asking:
             self._asking = True
@@ -123,7 +128,7 @@ class Disk:
             self.note_usage(usage)
 
     def note_usage(self, usage: tuple[int, int]) -> None:
-        """Take in (total, free) bytes of the disk."""
+        """Record the disk's total and free bytes."""
         if not self._room.note_usage(*usage):
             return
         facts = {"free_bytes": usage[1], "total_bytes": usage[0]}
@@ -134,16 +139,17 @@ class Disk:
 
     @property
     def refuses(self) -> bool:
-        """True while appends are refused for lack of space or rights: others should lead."""
+        """True while appends are rejected for lack of space or permissions. Other brokers should
+        then lead the partitions."""
         return self._room.refuses(self._clock.monotonic_ms())
 
     @property
     def refusal(self) -> str:
-        """Why appends are refused for lack of space; empty: they are not."""
+        """Why appends are rejected for lack of space, or an empty string if they are not."""
         return self._room.refusal(self._clock.monotonic_ms())
 
     def note_refusal(self, error: StorageError) -> bool:
-        """True if the error says that the disk refused something for lack of space or rights."""
+        """Record the error and return True if it was caused by a lack of space or permissions."""
         now_ms = self._clock.monotonic_ms()
         if isinstance(error, DiskFullError):
             if self._room.note_full(str(error), now_ms):
@@ -155,7 +161,7 @@ class Disk:
         return False
 
     def go_offline(self, error: StorageError) -> None:
-        """The log directory failed."""
+        """Record that the log directory has failed."""
         if self.offline is not None:
             return
         self.offline = error

@@ -1,7 +1,8 @@
-"""How far the followers of a partition have copied, as its leader knows it, and how long they lag.
+"""The leader's view of its followers: their log end offsets and their lag.
 
-Pure. Times are monotonic milliseconds. "The end that counts" is the synced one in fsync mode
-(invariant 10).
+No I/O. Times are monotonic milliseconds. A replica's *effective end offset* is the offset that
+counts for the high watermark: its synced end offset in fsync mode, and otherwise its written end
+offset (invariant 10, the high watermark).
 """
 
 from collections.abc import Iterable, Mapping
@@ -12,13 +13,14 @@ _NEVER = 1 << 63
 
 
 class FollowerProgress:
-    """One follower under one leader epoch.
+    """The progress of one follower in one leader epoch.
 
-    A follower is caught up at a moment if it has what the leader had then. The leader learns that
-    late: when a report reaches the end that the leader had at an earlier report. In Kafka that is
-    the previous one, since a follower fetches again only after its answer. Here reports follow one
-    another while batches are on their way, so a follower that is only a round trip behind may never
-    reach the end of the previous report. So an older end is kept until it is reached.
+    A follower is caught up as of a given time if it has every record that the leader had at that
+    time. The leader learns this later, when a report reaches the leader's end offset at the time of
+    an earlier report. Kafka uses the previous report, since a follower fetches again only after it
+    has received a response. Here, reports arrive while batches are in flight, so a follower that is
+    only a round trip behind might never reach the end offset of the previous report. The leader
+    therefore keeps an older end offset until the follower reaches it.
     """
 
     __slots__ = (
@@ -35,35 +37,38 @@ class FollowerProgress:
     )
 
     def __init__(self, now_ms: int) -> None:
-        # Node epoch that the last report was sent under; 0 before the first one.
+        # The node epoch of the last report, or 0 before the first report.
         self.node_epoch = 0
-        # Partition epoch that it knew when it began to copy.
+        # The partition epoch that the follower knew when it began to replicate.
         self.begun_at = NO_EPOCH
         self.end_offset = NO_END
         self.synced_end_offset = NO_END
-        # First offset of its log; None if it does not tell.
+        # The follower's log start offset, or None if it does not report one.
         self.start_offset: int | None = None
-        # When it was last known to be caught up; before that, when the leader first checked.
+        # When the follower was last known to be caught up. Initially, when the leader first
+        # checked.
         self.caught_up_ms = now_ms
-        # True while its session lasts and copies the partition; and if it caught up in it.
+        # Whether the follower's session is replicating the partition, and whether the follower has
+        # caught up during that session.
         self.connected = False
         self.caught_up_once = False
-        # The leader's end at the last report, and when that was; the same of an earlier report,
-        # whose end was not reached yet.
+        # The leader's end offset and the time of the last report, and the same pair for an earlier
+        # report whose end offset the follower has not reached yet.
         self._latest = self._earlier = (_NEVER, 0)
 
     def counting_end(self, fsync: bool) -> int:
-        """The end that counts; ``NO_END`` before the first report."""
+        """Return the effective end offset, or ``NO_END`` before the first report."""
         return self.synced_end_offset if fsync else self.end_offset
 
     def report(
         self, node_epoch: int, begun_at: int, end_offset: int, synced_end_offset: int
     ) -> None:
-        """Take in a report. An end may be below the one before: after a restart the follower may
-        have lost something."""
+        """Record a report. Its offsets may be lower than the previous ones, because the follower
+        may have lost records in a restart."""
         if node_epoch != self.node_epoch:
             self.disconnect()
-            self.start_offset = None  # an older version may run now, which does not tell it
+            # The node may now run an older version that does not report this offset.
+            self.start_offset = None
         self.node_epoch = node_epoch
         self.begun_at = begun_at
         self.end_offset = end_offset
@@ -71,12 +76,13 @@ class FollowerProgress:
         self.connected = True
 
     def disconnect(self) -> None:
-        """It stopped copying. When it comes back it may have much to copy, even if it had all."""
+        """Record that the follower has stopped replicating. It may be far behind when it returns,
+        even if it was caught up."""
         self.connected = self.caught_up_once = False
         self._latest = self._earlier = (_NEVER, 0)
 
     def compare(self, end: int, leader_end: int, now_ms: int) -> None:
-        """After a report: note whether, and when, the follower was caught up."""
+        """After a report, record whether and when the follower was caught up."""
         now = (leader_end, now_ms)
         if end >= leader_end:
             self._caught_up(now_ms)
@@ -92,8 +98,8 @@ class FollowerProgress:
         self._latest = now
 
     def look(self, end: int, leader_end: int, now_ms: int) -> None:
-        """To be called at intervals: a follower that has everything does not report, but is caught
-        up."""
+        """Mark an idle follower as caught up. Call this periodically, because a follower that has
+        all records sends no reports."""
         if self.connected and end >= leader_end:
             self._caught_up(now_ms)
 
@@ -102,7 +108,8 @@ class FollowerProgress:
         self.caught_up_once = True
 
     def lag_ms(self, end: int, leader_end: int, now_ms: int) -> int:
-        """For how long it has been behind; 0 at the leader's end."""
+        """Return how long the follower has been behind, or 0 if it is at the leader's end
+        offset."""
         return 0 if end >= leader_end else max(0, now_ms - self.caught_up_ms)
 
 
@@ -114,19 +121,19 @@ class Followers:
     def __init__(self) -> None:
         self._by_id: dict[int, FollowerProgress] = {}
         self._fsync = True
-        # The ends that count; the leader puts its own beside them.
+        # The effective end offsets of the followers. The leader adds its own.
         self.ends: dict[int, int] = {}
-        # When the leader first looked at them.
+        # When the leader first checked the followers.
         self.looked_ms: int | None = None
 
     def clear(self) -> None:
-        """Another leader epoch (invariant 9)."""
+        """Forget all progress when the leader epoch changes (invariant 9, durable epochs)."""
         self._by_id.clear()
         self.ends.clear()
         self.looked_ms = None
 
     def count_synced(self, fsync: bool) -> None:
-        """Go by synced ends from now on, or by written ones."""
+        """Use synced end offsets from now on if ``fsync`` is true, and written ones otherwise."""
         if fsync != self._fsync:
             self._fsync = fsync
             self.ends = {
@@ -141,8 +148,8 @@ class Followers:
         leader_end: int,
         now_ms: int,
     ) -> None:
-        """A follower reported ``ends`` (end, synced end). ``epochs`` are its registration and the
-        partition epoch at which its round began."""
+        """Record a follower's report. ``ends`` is its log end offset and its synced end offset.
+        ``epochs`` is its node epoch and the partition epoch at which its round began."""
         follower = self._by_id.get(node_id)
         if follower is None:
             follower = self._by_id[node_id] = FollowerProgress(now_ms)
@@ -151,29 +158,29 @@ class Followers:
         follower.compare(end, leader_end, now_ms)
 
     def begins_at(self, node_id: int, start_offset: int) -> None:
-        """A follower reported the first offset of its log."""
+        """Record the log start offset that a follower has reported."""
         follower = self._by_id.get(node_id)
         if follower is not None:
             follower.start_offset = start_offset
 
     def still_have(self, node_ids: Iterable[int], offset: int) -> list[int]:
-        """Those of the followers that still have records before an offset."""
+        """Return the followers in ``node_ids`` that may still have records below ``offset``."""
         return [one for one in node_ids if self._may_have(self._by_id.get(one), offset)]
 
     @staticmethod
     def _may_have(follower: FollowerProgress | None, offset: int) -> bool:
         if follower is None or not follower.node_epoch:
-            return True  # it has not reported in this epoch
+            return True  # The follower has not reported in this epoch.
         return follower.start_offset is not None and follower.start_offset < offset
 
     def left(self, node_id: int) -> None:
-        """A follower stopped copying for now."""
+        """Record that a follower has stopped replicating for now."""
         follower = self._by_id.get(node_id)
         if follower is not None:
             follower.disconnect()
 
     def look(self, node_ids: Iterable[int], leader_end: int, now_ms: int) -> None:
-        """See ``Partition.look_at_followers``."""
+        """Update the lag of the followers, for ``Partition.look_at_followers``."""
         if self.looked_ms is None:
             self.looked_ms = now_ms
         for node_id in node_ids:
@@ -184,24 +191,26 @@ class Followers:
                 follower.look(follower.counting_end(self._fsync), leader_end, now_ms)
 
     def lag_ms(self, node_id: int, leader_end: int, now_ms: int) -> int:
-        """For how long a follower has been behind; 0 for one that is not looked at yet."""
+        """Return how long a follower has been behind, or 0 if it has not been checked yet."""
         follower = self._by_id.get(node_id)
         if follower is None:
             return 0
         return follower.lag_ms(follower.counting_end(self._fsync), leader_end, now_ms)
 
     def node_epoch(self, node_id: int) -> int:
-        """Registration under which a follower last reported; 0 if it did not."""
+        """Return the node epoch of a follower's last report, or 0 if it has not reported."""
         follower = self._by_id.get(node_id)
         return follower.node_epoch if follower is not None else 0
 
     def begun_at(self, node_id: int) -> int:
-        """Partition epoch that a follower knew when it began to copy; ``NO_EPOCH`` before that."""
+        """Return the partition epoch that a follower knew when it began to replicate, or
+        ``NO_EPOCH`` if it has not begun."""
         follower = self._by_id.get(node_id)
         return follower.begun_at if follower is not None else NO_EPOCH
 
     def is_known(self, node_id: int, eligible: Mapping[int, int]) -> bool:
-        """True if an eligible follower reported in this epoch under its present registration."""
+        """Return True if the follower is eligible, and has reported in this leader epoch with its
+        current node epoch."""
         return node_id in eligible and self.node_epoch(node_id) == eligible[node_id]
 
     def about_to_join(
@@ -212,8 +221,8 @@ class Followers:
         now_ms: int,
         lag_ms_max: int,
     ) -> frozenset[int]:
-        """Those of the followers outside of the in-sync set that copy so closely that they should
-        be in it before long."""
+        """Return the followers outside the ISR that are so close to the leader that they should
+        join the ISR soon."""
         return frozenset(
             node_id
             for node_id in outsiders

@@ -1,8 +1,8 @@
-"""Which replicas count for the high watermark (invariants 8, 10, 12 and KIP-497).
+"""The ISR and the high watermark (invariants 8, 10 and 12, and KIP-497).
 
-A leader asks the controller for changes of the in-sync set and must stay safe while the answer is
-on its way: a joiner counts from the moment it is proposed, a leaver counts until the leader's own
-image has passed the change.
+A leader asks the controller to change the ISR, and must stay safe while the request is in flight.
+So a joining replica counts for the high watermark as soon as it is proposed, and a leaving replica
+counts until the change appears in the leader's own image.
 """
 
 from collections.abc import Iterable, Mapping
@@ -11,7 +11,7 @@ _NOBODY: frozenset[int] = frozenset()
 
 
 class InSyncSet:
-    """The committed in-sync set of one partition, and what is proposed instead of it."""
+    """The committed ISR of one partition, and the pending proposals to change it."""
 
     __slots__ = (
         "_joiners",
@@ -25,58 +25,61 @@ class InSyncSet:
 
     def __init__(self) -> None:
         self.committed = _NOBODY
-        # Committed, or proposed, or about to be: what the high watermark must wait for.
+        # The maximal ISR, for which the high watermark must wait: the replicas that are committed,
+        # proposed, or about to be proposed.
         self.maximal = _NOBODY
         self.min_size = 1
         self.partition_epoch = -1
-        # Everybody in a proposal against the present partition epoch; at most one of them can be
-        # accepted, and against older epochs none.
+        # The members of all proposals for the current partition epoch. The controller accepts at
+        # most one of these proposals, and none for an older epoch.
         self._proposed = _NOBODY
-        # True if it is not known whether a proposal was accepted: only the image will show it.
+        # True if the outcome of a proposal is unknown. Only the image will show it.
         self.in_doubt = False
         self._joiners = _NOBODY
 
     @property
     def enough(self) -> bool:
-        """True if the committed set has at least ``min.insync.replicas`` members."""
+        """True if the committed ISR has at least ``min.insync.replicas`` members."""
         return len(self.committed) >= self.min_size
 
     @property
     def proposed(self) -> bool:
-        """True while a proposal may be accepted, or was and the image does not show it yet."""
+        """True while a proposal is pending, or is accepted but not in the image yet."""
         return bool(self._proposed)
 
     def propose(self, members: Iterable[int]) -> int:
-        """Note a proposal made against the present partition epoch; returns that epoch."""
+        """Record a proposal for the current partition epoch, and return that epoch."""
         self._proposed |= frozenset(members)
         self._recompute()
         return self.partition_epoch
 
     def withdraw(self, partition_epoch: int) -> None:
-        """A proposal was definitely refused: forget it. While another one against the same epoch
-        is in doubt nothing is forgotten: that one may be what made this one fail."""
+        """Forget a proposal that was definitely rejected. Nothing is forgotten while another
+        proposal for the same epoch is in doubt, because its success may have caused the rejection.
+        """
         if partition_epoch == self.partition_epoch and not self.in_doubt:
             self._proposed = _NOBODY
             self._recompute()
 
     def doubt(self, partition_epoch: int) -> None:
-        """Nobody knows what became of a proposal: it stands until the image passes its epoch."""
+        """Record that a proposal's outcome is unknown. It counts until the image has a newer
+        partition epoch."""
         if partition_epoch == self.partition_epoch and self._proposed:
             self.in_doubt = True
 
     def set_joiners(self, node_ids: frozenset[int]) -> None:
-        """Let the high watermark wait for followers that are about to be proposed. Otherwise it
-        would stay ahead of them where the other members are faster (as in Kafka)."""
+        """Make the high watermark wait for followers that are about to be proposed, as Kafka does.
+        Otherwise it would stay ahead of them whenever the other members are faster."""
         if node_ids != self._joiners:
             self._joiners = node_ids
             self._recompute()
 
     def committed_change(self, members: Iterable[int], partition_epoch: int, min_size: int) -> bool:
-        """Take over the set in the image; False if the image is older than what is known."""
+        """Apply the ISR from the image. Return False if the image has an older partition epoch."""
         if partition_epoch < self.partition_epoch:
             return False
         if partition_epoch > self.partition_epoch:
-            # A proposal against an older epoch was either this change or can never be accepted.
+            # A proposal for an older epoch either caused this change or can never be accepted.
             self._proposed = _NOBODY
             self.in_doubt = False
         self.committed = frozenset(members)
@@ -90,10 +93,10 @@ class InSyncSet:
 
 
 def high_watermark(current: int, ends: Mapping[int, int], in_sync: InSyncSet) -> int:
-    """The new high watermark, given the log ends of the members; never below ``current``.
+    """Return the new high watermark for the members' end offsets. It is never below ``current``.
 
-    In fsync mode the ends are the *synced* ends. A member without a known end holds everything
-    back.
+    In fsync mode, ``ends`` are the *synced* end offsets. The high watermark does not advance while
+    the end offset of a member is unknown.
     """
     if not in_sync.enough or not in_sync.maximal:
         return current
@@ -102,5 +105,6 @@ def high_watermark(current: int, ends: Mapping[int, int], in_sync: InSyncSet) ->
 
 
 def may_join(end_offset: int, high_watermark: int, epoch_start: int) -> bool:
-    """True if a follower with this (synced) end may be proposed for the in-sync set (12)."""
+    """Return True if a follower with this effective end offset may be proposed for the ISR
+    (invariant 12, joining the ISR)."""
     return end_offset >= high_watermark and end_offset >= epoch_start

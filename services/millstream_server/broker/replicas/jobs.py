@@ -1,4 +1,4 @@
-"""Awaiting a job of an executor, for the rare paths where a future per job does not matter."""
+"""Awaits an executor's job. This is for rare paths, where a future per job is cheap enough."""
 
 import asyncio
 from collections.abc import Callable
@@ -8,16 +8,16 @@ from millstream_server.runtime.system.interfaces import T
 
 
 class Submits(Protocol):
-    """What runs jobs: an ``Executor``, or several behind one face."""
+    """Runs jobs. This is an ``Executor`` or a pool of them."""
 
     def submit(
         self, job: Callable[[], T], done: Callable[[T | None, BaseException | None], None]
     ) -> None:
-        """See ``Executor``."""
+        """Run ``job`` on a thread, then call ``done`` with its result or exception."""
 
 
 async def run_job(executor: Submits, job: Callable[[], T]) -> T:
-    """Run a job and wait for its result; raises what it raises."""
+    """Run a job and return its result, or raise its exception."""
     future: asyncio.Future[T] = asyncio.get_running_loop().create_future()
 
     def done(result: T | None, error: BaseException | None) -> None:

@@ -1,4 +1,4 @@
-"""The broker's metrics: plain numbers become series at each scrape."""
+"""The broker's metrics. The counters are converted to Prometheus series at each scrape."""
 
 from collections.abc import Callable, Iterable, Iterator
 
@@ -18,7 +18,7 @@ from millstream_server.broker.replicas.replica import Replica
 from millstream_server.runtime.identity import NodeIdentity
 
 _PARTITION = ("topic", "partition")
-# Name, help, and how to read it from a replica.
+# The name, the help text, and a function that reads the value from a replica.
 _PARTITION_GAUGES: tuple[tuple[str, str, Callable[[Replica], float]], ...] = (
     ("log_start_offset", "First offset that may be read.", lambda r: r.log.start_offset),
     ("log_end_offset", "Offset after the last record.", lambda r: r.state.written_end_offset),
@@ -65,7 +65,8 @@ class BrokerMetrics(Collector):
         self._replicas: Replicas | None = None
         self._path = ""
         self.flushes = Histogram()
-        # (total, free) bytes, refreshed by the upkeep: a scrape must not wait for a disk.
+        # Total and free bytes. ``Upkeep`` refreshes them, because a scrape must not wait for a
+        # disk.
         self.disk_usage: tuple[int, int] | None = None
         self._level = "partition"
         registry.register(self)
@@ -77,11 +78,11 @@ class BrokerMetrics(Collector):
         self._level = replicas.context.config.metrics_level
 
     def describe(self) -> Iterable[Metric]:
-        """Nothing in advance: the names are this broker's alone."""
+        """Declare no metrics in advance, since no other collector uses these names."""
         return ()
 
     def collect(self) -> Iterator[Metric]:
-        """All series."""
+        """Yield all series."""
         identity = self._identity
         info = GaugeMetricFamily(
             "millstream_broker_info",
@@ -217,7 +218,7 @@ class BrokerMetrics(Collector):
         here = tuple(replicas.by_key.values())
         if self._level != "partition":
             return
-        # The event loop waits meanwhile: the labels of a partition are made once for all series.
+        # This blocks the event loop, so each partition's labels are built once for all series.
         labelled = [
             (replica, {"topic": replica.state.topic, "partition": str(replica.state.number)})
             for replica in here

@@ -1,14 +1,14 @@
-"""One replica of a partition as a state machine: who leads, what is acknowledged, what is readable.
+"""The state machine of one replica: leadership, acknowledgements and the high watermark.
 
-The replica is in one of four roles; all changes of role are the entries of ``TRANSITIONS``::
+A replica has one of four roles. ``TRANSITIONS`` lists all changes of role::
 
-    IDLE       holds the log and does nothing: no leader, or another one at replication factor 1
-    STARTING   elected; the leader epoch is being written to the disk (invariant 9)
-    LEADING    appends, acknowledges, is read from
-    FOLLOWING  copies from the leader
+    IDLE       holds the log, but neither leads nor has a leader to follow
+    STARTING   is elected, and is writing the leader epoch to disk (invariant 9, durable epochs)
+    LEADING    appends, acknowledges and serves reads
+    FOLLOWING  replicates the leader's log
 
-Nothing here reads clocks, files or networks: the owner passes in log ends and times, and delivers
-the outcomes that the methods return.
+This module does not use clocks, files or networks. The caller passes in offsets and times, and
+delivers the outcomes that the methods return.
 """
 
 import enum
@@ -22,7 +22,7 @@ from millstream_server.broker.replicas.in_sync import InSyncSet, high_watermark,
 
 
 class Role(enum.Enum):
-    """See the module's docstring."""
+    """The role of a replica in its partition."""
 
     IDLE = "idle"
     STARTING = "starting"
@@ -31,7 +31,7 @@ class Role(enum.Enum):
 
 
 class Event(enum.Enum):
-    """What changes a role."""
+    """An event that changes a replica's role."""
 
     ELECTED = "elected"
     EPOCH_BEGUN = "epoch begun"
@@ -48,11 +48,11 @@ TRANSITIONS: dict[tuple[Role, Event], Role] = {
 
 
 class IllegalTransitionError(RuntimeError):
-    """An event that the role does not know; nothing was changed."""
+    """The event is not allowed in the current role. The state is unchanged."""
 
 
 class Partition:
-    """The state of one replica. Offsets and epochs in the terms of the invariants."""
+    """The state of one replica. docs/invariants.md defines its offsets and epochs."""
 
     def __init__(self, topic_id: bytes, topic: str, number: int, node_id: int) -> None:
         self.topic_id = topic_id
@@ -63,24 +63,26 @@ class Partition:
         self.leader_id: int | None = None
         self.leader_epoch = 0
         self.replicas: tuple[int, ...] = ()
-        # Those known to hold everything committed: in sync, or eligible leaders (invariant 6).
+        # The ISR and the ELR, which are known to have every committed record (invariant 6, eligible
+        # replicas).
         self.complete: frozenset[int] = frozenset()
-        # Those replicas that stay; all, unless the partition is reassigned.
+        # The replicas that remain after a reassignment, or all replicas if there is none.
         self.target: frozenset[int] = frozenset()
-        # How many of those must be in sync before the others leave.
+        # How many target replicas must be in the ISR before the other replicas are removed.
         self.target_in_sync_min = 0
         self.in_sync = InSyncSet()
-        # True: every end that counts is a synced one (invariant 10).
+        # If true, only synced records count for the high watermark (invariant 10).
         self.fsync = True
-        # Elected although records may be missing (invariant 7).
+        # True if the leader was elected although it may lack records (invariant 7, unclean
+        # restarts).
         self.recovering = False
         self.end_offset = 0
         self.written_end_offset = 0
         self.synced_end_offset = 0
         self.high_watermark = 0
-        # Log end at the start of this leader epoch (LESO).
+        # The log end offset at the start of this leader epoch (LESO).
         self.epoch_start_offset = 0
-        # The other replicas, under this leader epoch.
+        # The progress of the other replicas in this leader epoch.
         self.followers = Followers()
         self._waiting = WaitingAppends()
 
@@ -94,18 +96,18 @@ class Partition:
 
     @property
     def leading(self) -> bool:
-        """True while this replica may append and answer."""
+        """True while this replica may append records and serve requests as the leader."""
         return self.role is Role.LEADING
 
     @property
     def waiting(self) -> int:
-        """Appends that wait to be acknowledged."""
+        """The number of appends that wait to be acknowledged."""
         return len(self._waiting)
 
     @property
     def counting_end_offset(self) -> int:
-        """The own end that acknowledgements go by: the synced one in fsync mode,
-        else what is in the file."""
+        """This replica's effective end offset, which decides acknowledgements: the synced end
+        offset in fsync mode, and otherwise the written end offset."""
         return self.synced_end_offset if self.fsync else self.written_end_offset
 
     # Leadership
@@ -119,7 +121,8 @@ class Partition:
     def elect(
         self, state: PartitionState, end_offset: int, synced_end_offset: int
     ) -> list[Outcome]:
-        """This replica was elected under a newer leader epoch. Serve after ``begin_epoch``."""
+        """Record that this replica was elected in a newer epoch. It serves after
+        ``begin_epoch``."""
         self._step(Event.ELECTED)
         outcomes = self._lose_leadership(state)
         self._take_state(state)
@@ -129,12 +132,13 @@ class Partition:
     def begin_epoch(
         self, leader_epoch: int, start_offset: int, end_offset: int, synced_end_offset: int
     ) -> list[Outcome]:
-        """(leader epoch, its start offset) is durable now: start to lead (invariant 9)."""
+        """Start to lead, now that the leader epoch and its start offset are durable (invariant 9,
+        durable epochs)."""
         if leader_epoch != self.leader_epoch or self.role is not Role.STARTING:
-            return []  # another election overtook this one
+            return []  # A later election has superseded this one.
         self._step(Event.EPOCH_BEGUN)
         self._set_ends(end_offset, synced_end_offset)
-        # Before the end if this epoch was begun before the log was last opened.
+        # This is below the log end offset if the epoch began before the log was last opened.
         self.epoch_start_offset = start_offset
         return self._advance()
 
@@ -145,14 +149,15 @@ class Partition:
         self.epoch_start_offset = end_offset
 
     def follow(self, state: PartitionState) -> list[Outcome]:
-        """Another replica leads, and this one copies from it."""
+        """Become a follower of the partition's leader."""
         self._step(Event.FOLLOW)
         outcomes = self._lose_leadership(state)
         self._take_state(state)
         return outcomes
 
     def resign(self, state: PartitionState | None) -> list[Outcome]:
-        """Stop leading or following; there is no leader to follow. None: the partition is gone."""
+        """Become idle, because there is no leader to follow. ``state`` is None if the partition is
+        gone."""
         self._step(Event.RESIGN)
         outcomes = self._lose_leadership(state)
         if state is not None:
@@ -160,7 +165,8 @@ class Partition:
         return outcomes
 
     def update(self, state: PartitionState) -> list[Outcome]:
-        """Something but the leader epoch changed: in-sync set, minimum, flush mode."""
+        """Apply a change within the leader epoch, such as of the ISR, its minimum size or the flush
+        mode."""
         self._take_state(state)
         if not self.leading:
             return []
@@ -192,7 +198,8 @@ class Partition:
         self.followers.clear()
         self.in_sync.set_joiners(frozenset())
         epoch = self.leader_epoch if state is None else state.leader_epoch
-        # Never completed by a later high watermark of another epoch (invariant 11).
+        # The high watermark of a later epoch must never acknowledge these appends (invariant 11,
+        # acknowledgements).
         failure = ServiceError(
             Reason.NOT_LEADER,
             f"leadership was lost while the append waited; the leader epoch is {epoch} now",
@@ -201,13 +208,14 @@ class Partition:
         return self.fail_waiting(failure)
 
     def fail_waiting(self, failure: ServiceError) -> list[Outcome]:
-        """Fail everything that waits."""
+        """Fail all pending appends."""
         return self._waiting.fail(failure)
 
     # Producing
 
     def check_epoch(self, leader_epoch: int | None) -> None:
-        """Refuse unless this replica leads under the epoch that the caller believes in (13)."""
+        """Raise ServiceError unless this replica leads in the caller's epoch (invariant 13, epoch
+        checks)."""
         if leader_epoch is not None and leader_epoch != self.leader_epoch:
             if leader_epoch < self.leader_epoch:
                 raise ServiceError(
@@ -229,8 +237,9 @@ class Partition:
         raise ServiceError(Reason.NOT_LEADER, f"node {self.leader_id} leads the partition")
 
     def check_produce(self, leader_epoch: int | None, acks_all: bool) -> None:
-        """Refuse a produce before anything is appended (invariants 11, 13)."""
-        # If another node leads, say that rather than that the epoch is over.
+        """Raise ServiceError if a produce request must be rejected before anything is appended
+        (invariants 11 and 13, acknowledgements and epoch checks)."""
+        # If another node is the leader, report that instead of a stale epoch.
         self.check_epoch(leader_epoch if self.leading else None)
         if acks_all and not self.in_sync.enough:
             raise ServiceError(
@@ -240,23 +249,25 @@ class Partition:
             )
 
     def appended(self, end_offset: int) -> None:
-        """Offsets up to here are assigned; nothing counts before it is written."""
+        """Record that offsets up to ``end_offset`` are assigned. They count only once written."""
         if end_offset < self.end_offset:
             raise ValueError(f"log end went back from {self.end_offset} to {end_offset}")
         self.end_offset = end_offset
 
     def written(self, written_end_offset: int, synced_end_offset: int) -> list[Outcome]:
-        """The log is in the file, and on the disk, up to these offsets; may acknowledge."""
+        """Record the written and synced end offsets, and return the appends that this completes."""
         self.written_end_offset = written_end_offset
         self.synced_end_offset = max(self.synced_end_offset, synced_end_offset)
-        # What another role writes counts only after its own election.
+        # Records that a replica writes in another role count only after it is elected.
         return self._advance() if self.leading else []
 
     def truncate(self, end_offset: int, failure: ServiceError) -> list[Outcome]:
-        """A failed append was taken back: nothing beyond ``end_offset`` was ever counted.
+        """Undo a failed append. No offset from ``end_offset`` on has counted for the high
+        watermark.
 
-        Whoever waits for an offset there fails, repeats of the append too: the next append gets
-        the same offsets, and would answer them (invariant 21).
+        All appends that wait for those offsets fail, including duplicates of the failed append. The
+        next append gets the same offsets, and would otherwise acknowledge them (invariant 21,
+        duplicate detection).
         """
         if end_offset < self.high_watermark:
             raise ValueError(
@@ -267,11 +278,11 @@ class Partition:
         return self._waiting.truncate(end_offset, failure)
 
     def forget(self, append: Append) -> bool:
-        """Stop waiting for one append; False if it was decided already."""
+        """Remove one pending append. Return False if it already has an outcome."""
         return self._waiting.forget(append)
 
     def await_ack(self, append: Append) -> bool:
-        """True if the append is acknowledged already; else it waits for an outcome."""
+        """Return True if the append is already acknowledged. Otherwise queue it for an outcome."""
         if append.acks_all:
             if append.last_offset < self.high_watermark and self.in_sync.enough:
                 return True
@@ -281,7 +292,7 @@ class Partition:
         return False
 
     def expire(self, now_ms: int) -> list[Outcome]:
-        """Fail what waited beyond its deadline."""
+        """Fail the appends whose deadline has passed."""
         return self._waiting.expire(now_ms)
 
     # Following
@@ -289,16 +300,16 @@ class Partition:
     def copied(
         self, end_offset: int, written_end_offset: int, synced_end_offset: int, mark: int
     ) -> None:
-        """The log of this follower grew, or its leader's high watermark did. What is committed
-        here is what the leader reports as committed, as far as this log has it."""
+        """Record this follower's end offsets and its leader's high watermark. The follower's high
+        watermark is the leader's, limited to the follower's written end offset."""
         self.end_offset = end_offset
         self.written_end_offset = written_end_offset
         self.synced_end_offset = synced_end_offset
         self.high_watermark = max(self.high_watermark, min(mark, written_end_offset))
 
     def cut_copy(self, start_offset: int, end_offset: int) -> None:
-        """The log of this follower was truncated to agree with its leader's; a log that was
-        restarted begins with everything before it committed (KAFKA-9491)."""
+        """Record that this follower's log was truncated to match the leader's. If the log restarted
+        at a new offset, everything below that offset is committed (KAFKA-9491)."""
         self.end_offset = self.written_end_offset = end_offset
         self.synced_end_offset = min(self.synced_end_offset, end_offset)
         self.high_watermark = min(max(self.high_watermark, start_offset), end_offset)
@@ -316,9 +327,12 @@ class Partition:
         begun_at: int,
         now_ms: int,
     ) -> list[Outcome]:
-        """A follower of this epoch reported its log end; older reports count for nothing (12).
-        ``node_epoch`` is its registration, ``begun_at`` the partition epoch that it knew when it
-        began this round of its copy, ``now_ms`` monotonic."""
+        """Record a follower's end offsets. Reports from other leader epochs are ignored (invariant
+        12, joining the ISR).
+
+        ``node_epoch`` identifies the follower's registration. ``begun_at`` is the partition epoch
+        that it knew when it began this round of replication. ``now_ms`` is monotonic.
+        """
         if not self.leading or leader_epoch != self.leader_epoch or node_id not in self.replicas:
             return []
         epochs, ends = (node_epoch, begun_at), (end_offset, synced_end_offset)
@@ -328,10 +342,13 @@ class Partition:
     def look_at_followers(
         self, eligible: Mapping[int, int], now_ms: int, lag_ms_max: int
     ) -> list[Outcome]:
-        """Update how long followers have lagged, and let the high watermark wait for those that are
-        about to join (10). To be called at intervals while leading, since silent followers lag too,
-        and when a follower reports that has just begun or is not in sync. ``eligible``: see
-        ``in_sync_changes``."""
+        """Update the lag of the followers, and make the high watermark wait for those that are
+        about to join the ISR (invariant 10).
+
+        Call this periodically while leading, since silent followers also lag. Also call it after a
+        report from a follower that has just begun or is outside the ISR. For ``eligible``, see
+        ``in_sync_changes``.
+        """
         leader_end = self.counting_end_offset
         others = [node_id for node_id in self.replicas if node_id != self.node_id]
         self.followers.look(others, leader_end, now_ms)
@@ -339,14 +356,16 @@ class Partition:
         self.in_sync.set_joiners(
             self.followers.about_to_join(outsiders, eligible, leader_end, now_ms, lag_ms_max)
         )
-        # Most partitions are quiet. A withdrawn proposal may let the mark of the others pass.
+        # Most partitions are idle. In the others, a withdrawn proposal may allow the high watermark
+        # to advance.
         return self._advance() if self.high_watermark < self.end_offset else []
 
     def may_join(self, node_id: int) -> bool:
-        """True if a follower is caught up enough to be proposed for the in-sync set (12).
+        """Return True if a follower may be proposed for the ISR (invariant 12, joining the ISR).
 
-        Reports of a round that began at an older partition epoch prove nothing: the follower may
-        have lost its log since, to rot, or by losing its place and getting it back.
+        Reports from a round that began at an older partition epoch prove nothing. The follower may
+        have lost its log since then, through corruption, or because it was removed from the
+        partition and added again.
         """
         end = self.followers.ends.get(node_id)
         if end is None or self.followers.begun_at(node_id) != self.in_sync.partition_epoch:
@@ -354,18 +373,19 @@ class Partition:
         return may_join(end, self.high_watermark, self.epoch_start_offset)
 
     def propose_in_sync(self, members: Iterable[int]) -> int:
-        """Ask for another in-sync set; returns the partition epoch to send along (4)."""
+        """Propose a new ISR. Return the partition epoch for the request (invariant 4, ISR
+        changes)."""
         return self.in_sync.propose(members)
 
     def lag_records(self, node_id: int) -> int:
-        """How far a replica is behind the log end, by what it reported."""
+        """Return how many records a replica is behind the log end offset, by its last report."""
         if node_id == self.node_id:
             return 0
         return max(0, self.end_offset - max(0, self.followers.ends.get(node_id, 0)))
 
     def lag_ms(self, node_id: int, now_ms: int) -> int:
-        """For how long a replica has been behind the end of what counts here; 0 for one that is
-        not looked at yet."""
+        """Return how long a replica has been behind the leader's effective end offset, or 0 if it
+        has not been checked yet."""
         return self.followers.lag_ms(node_id, self.counting_end_offset, now_ms)
 
     # Reading
@@ -391,5 +411,6 @@ class Partition:
         if mark > self.end_offset:
             raise ValueError(f"high watermark {mark} passes the log end {self.end_offset}")
         self.high_watermark = mark
-        # Below the minimum the mark may stand beyond what waits: it is not acknowledged (11).
+        # While the ISR is below its minimum size, appends are not acknowledged even if the high
+        # watermark has passed them (invariant 11, acknowledgements).
         return self._waiting.acknowledge(mark if self.in_sync.enough else 0, own)

@@ -1,7 +1,8 @@
-"""High watermarks and log starts that a peer does not know yet.
+"""Tracks the high watermarks and log start offsets that a peer has not received yet.
 
-They travel with records. Where no records follow, they are sent alone a little later, for all
-partitions at once (invariant 13: at most 5 ms)."""
+These offsets are normally sent with records. If no records follow, they are sent on their own after
+a short delay, for all partitions at once (invariant 13: at most 5 ms).
+"""
 
 import asyncio
 from collections.abc import Callable
@@ -11,7 +12,8 @@ T = TypeVar("T")
 
 
 class PendingProgress(Generic[T]):
-    """What has moved since one peer was last sent its progress. On the event loop."""
+    """The partitions whose offsets have changed since they were last sent to one peer. All methods
+    run on the event loop."""
 
     __slots__ = ("_call_later", "_stale", "_timer", "_wake", "due")
 
@@ -29,19 +31,19 @@ class PendingProgress(Generic[T]):
         self.due = False
 
     def note(self, one: T, delay_s: float) -> None:
-        """Send the progress of this one, at the latest after so many seconds."""
+        """Schedule a partition's offsets to be sent within ``delay_s``."""
         self._stale[one] = None
         if self._timer is None and not self.due:
             self._timer = self._call_later(delay_s, self._elapsed)
 
     def sent(self, one: T) -> None:
-        """It went along with records, or is no longer needed."""
+        """Remove a partition whose offsets were sent with records, or are no longer needed."""
         self._stale.pop(one, None)
         if not self._stale:
             self.close()
 
     def take(self) -> list[T]:
-        """Those whose progress has to be sent now."""
+        """Remove and return the partitions whose offsets must be sent now."""
         self.due = False
         taken, self._stale = list(self._stale), {}
         return taken

@@ -6,7 +6,7 @@ from millstream_server.runtime.system.interfaces import Executor, T
 
 
 class ReadPool:
-    """Several executors behind one face; a job goes to the one with the least to do."""
+    """A pool of executors. Each job goes to the executor with the fewest pending jobs."""
 
     def __init__(self, executors: Sequence[Executor]) -> None:
         self._executors = executors
@@ -14,10 +14,10 @@ class ReadPool:
     def submit(
         self, job: Callable[[], T], done: Callable[[T | None, BaseException | None], None]
     ) -> None:
-        """See ``Executor``."""
+        """Run ``job`` on a thread, then call ``done`` with its result or exception."""
         min(self._executors, key=lambda executor: executor.pending()).submit(job, done)
 
     def close(self) -> None:
-        """Finish the jobs submitted so far, then end."""
+        """Finish the submitted jobs, then stop the threads."""
         for executor in self._executors:
             executor.close()

@@ -1,4 +1,4 @@
-"""Whether the times that a producer gave its records can be right. Pure."""
+"""Checks whether a producer's record timestamps are plausible. No I/O."""
 
 from collections.abc import Sequence
 
@@ -7,10 +7,11 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.storage.batches.payloads import times_of, uncompressed
 from millstream_server.storage.model.appends import IncomingBatch
 
-# What Kafka's producers send for a record without a time.
+# Kafka's producers send this for a record without a timestamp.
 _NONE = -1
 _AHEAD_MS_MAX = 3600 * 1000
-# 1973 in milliseconds, and the year 5138 in seconds: no log is that old, nor a clock that wrong.
+# This is 1973 in milliseconds and the year 5138 in seconds, so any smaller timestamp is not a real
+# time in milliseconds.
 _SECONDS_MAX = 100_000_000_000
 
 
@@ -33,7 +34,8 @@ def check_times(batches: Sequence[IncomingBatch], bounds: TimestampBounds, now_m
 
 
 def doubt_times(batches: Sequence[IncomingBatch], now_ms: int, retention_ms: int) -> str:
-    """What is odd about them; empty if nothing is. ``retention_ms`` is negative without a limit."""
+    """Describe what is suspicious about the timestamps, or return an empty string. ``retention_ms``
+    is negative if retention is unlimited."""
     for _, header in batches:
         first_ms, last_ms = header.base_timestamp_ms, header.max_timestamp_ms
         if first_ms == _NONE:

@@ -6,33 +6,34 @@ from millstream_server.broker.replicas.reader import Reader
 from millstream_server.broker.replicas.replica import Replica, service_error
 from millstream_server.storage.model.errors import StorageError
 
-# About how long it takes to open one of the waiting partitions, and the longest time after which
-# clients are asked to try again. Thousands of them that ask every quarter of a second would keep
-# the broker from opening partitions.
+# The approximate time to open one waiting partition, and the longest retry delay that clients are
+# given. Thousands of clients that retry every 250 ms would keep the broker from opening partitions.
 _OPENING_MS = 2
 _OPENING_MS_MAX = 2_000
 
 
 class Replicas:
-    """Finds a replica, or refuses with the reason why it is not here. On the event loop."""
+    """Finds a replica, or raises an error that explains why this broker cannot serve it. All
+    methods run on the event loop."""
 
     def __init__(self, context: BrokerContext) -> None:
         self.context = context
         self.reader = Reader(context)
         # By (topic id, partition).
         self.by_key: dict[tuple[bytes, int], Replica] = {}
-        # Partitions that wait to be opened or taken over.
+        # The number of partitions that wait to be opened or to change their leader.
         self.opening = 0
         context.disk.on_offline = self._disk_failed
 
     def find(self, topic_id: bytes, partition: int) -> Replica:
-        """The replica if it may serve as leader. Raises ServiceError with the reason if not."""
+        """Return the replica if it can serve as the leader. Otherwise raise ServiceError."""
         replica = self.find_any(topic_id, partition)
         replica.check_readable()
         return replica
 
     def find_any(self, topic_id: bytes, partition: int) -> Replica:
-        """The replica, whatever its role. Raises ServiceError if it is not here."""
+        """Return the replica, whatever its role. Raises ServiceError if it is not on this
+        broker."""
         replica = self.by_key.get((topic_id, partition))
         if replica is not None:
             return replica
@@ -59,7 +60,7 @@ class Replicas:
         raise ServiceError(Reason.NOT_LEADER, f"node {state.leader_id} leads the partition")
 
     def newest_epoch(self, topic_id: bytes, partition: int) -> int:
-        """Newest leader epoch known here; 0 for a partition that is not known."""
+        """Return the newest leader epoch that this broker knows, or 0 for an unknown partition."""
         replica = self.by_key.get((topic_id, partition))
         state = self.context.cluster.image.partition(topic_id, partition)
         return max(
@@ -68,7 +69,8 @@ class Replicas:
         )
 
     def _disk_failed(self, error: StorageError) -> None:
-        """The log directory failed: lead nothing and acknowledge nothing more (invariant 32)."""
+        """Stop leading and acknowledging, because the log directory failed (invariant 32,
+        syncs)."""
         self.context.cluster.report_log_dir_offline()
         for replica in self.by_key.values():
             replica.deliver(replica.state.fail_waiting(service_error(error)))

@@ -90,14 +90,15 @@ class Replica:
         self.log = log
         self.settings = settings
         self.counters = counters
-        # True for topics of the system.
+        # True for internal topics.
         self.internal = False
         self._context = context
         self._on_log_failed = on_log_failed
         # Clients are notified in the order in which they were added.
         self.readers: dict[ClientListener, None] = {}
         self._followers: dict[FollowerListener, None] = {}
-        # Appends whose payloads are being checked on a thread; later ones queue behind.
+        # The number of appends whose payloads are being checked on a thread. Later appends queue
+        # behind them.
         self.checking = 0
         # True once a warning about odd timestamps was logged.
         self._doubted = False
@@ -440,5 +441,5 @@ class Replica:
 
     @property
     def online(self) -> bool:
-        """True if this replica serves as it should."""
+        """True if this replica is a leader or follower, and its log has not failed."""
         return self.state.role in (Role.LEADING, Role.FOLLOWING) and self.log.failure is None

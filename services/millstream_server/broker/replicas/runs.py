@@ -1,6 +1,6 @@
-"""Where a run of framed batches begins and ends in offsets, without parsing the batches.
+"""Finds the offsets of a run (a sequence of framed batches) without parsing the batches.
 
-Only the lengths of the frames are walked, and a few fixed fields are read (see
+This reads only the lengths of the frames and a few fields at fixed positions (see
 ``millstream.record.batch``).
 """
 
@@ -14,7 +14,7 @@ from millstream_metadata.topic_config import TopicSettings
 from millstream_server.storage.batches.compacted_batches import from_offset, is_joined
 from millstream_server.storage.batches.timestamp_types import RETYPED
 
-# Bytes of a read on the event loop whose checksums are verified there, a few milliseconds at most.
+# The most bytes whose checksums one read verifies on the event loop. That takes a few milliseconds.
 VERIFIED_BYTES = 32 * 1024
 _BASE_OFFSET = slice(15, 23)
 _LOW_ATTRIBUTES = 43
@@ -24,18 +24,18 @@ _BASE_SEQUENCE = slice(90, 94)
 
 
 class Run(NamedTuple):
-    """Framed batches as they stand in a file. Empty data: nothing was readable."""
+    """Framed batches as they are stored in a file. ``data`` is empty if nothing was readable."""
 
     data: bytes
     # Offset of the first record of the first batch.
     first_offset: int
     # Offset after the last record of the last batch.
     next_offset: int
-    # True if some batch holds one of Kafka's.
+    # True if any batch wraps a Kafka batch.
     has_kafka: bool = False
-    # The offset that was asked for: right even if the bytes are damaged.
+    # The requested offset. It is correct even if the data is corrupt.
     read_offset: int = 0
-    # If the batches were converted: about how many bytes of the file they stand for.
+    # For converted batches, the approximate size of the stored batches that they came from.
     stored_bytes: int = 0
     # True if its batches do not have the topic's original timestamp type.
     is_retyped: bool = False
@@ -46,7 +46,7 @@ class Run(NamedTuple):
 
 
 def measure(data: bytes, offset: int) -> Run:
-    """The run that ``data`` is; ``offset`` is where an empty one stands."""
+    """Return ``data`` as a run with its offsets. An empty run is placed at ``offset``."""
     if not data:
         return Run(data, offset, offset)
     position = 0
@@ -98,8 +98,8 @@ def _frames(data: bytes) -> Iterator[tuple[int, int]]:
 
 
 def from_within(run: Run, offset: int) -> Run:
-    """The run from an offset within its first batch on, if compaction has made that batch from
-    several: one of them began there. Otherwise the run as it is."""
+    """If compaction merged the run's first batch from several batches, return the run from
+    ``offset``, where one of them began. Otherwise return the run unchanged."""
     frame = next(iterate_frames(run.data))
     batch = run.data[frame.batch_start : frame.end]
     header = parse_header(batch)

@@ -16,7 +16,7 @@ _EPOCH_MAX = 2**31 - 1
 async def describe_producers(
     leaders: Leaders, request: describe.DescribeProducersRequest, call: Call
 ) -> describe.DescribeProducersResponse:
-    """Describe each partition once, however often it is named. Followers respond too."""
+    """Describe each partition once, even if the request repeats it. Followers also respond."""
     topics: dict[str, dict[int, describe.PartitionResponse]] = {}
     for topic in request.topics:
         results = topics.setdefault(topic.name, {})

@@ -1,11 +1,11 @@
-"""Limits how often the fetches of one connection stop waiting for the request behind them.
+"""Limits how often a connection's fetches return early for the sake of the next request.
 
-Responses are sent in order, so a fetch that waits delays the connection's next request. Answering
-it early keeps a seek or a metadata request quick. But if the next request is always there, as with
-two readers that share a connection, early answers would turn long polls into a busy loop. Pure.
+Responses are sent in order, so a waiting fetch delays the connection's next request. An early
+response keeps a seek or a metadata request fast. But if another request is always queued, as when
+two consumers share a connection, early responses would turn long polls into a busy loop. No I/O.
 """
 
-# A token bucket: so many early answers in a row, and then one per interval.
+# A token bucket that allows a burst of early responses, and then one per interval.
 _BURST = 4
 _INTERVAL_S = 0.5
 
@@ -17,8 +17,8 @@ class EarlyAnswers:
         self._full_at_s = float("-inf")
 
     def take(self, now_s: float, deadline_s: float) -> float | None:
-        """Take one early answer and return the seconds until it may be given. Returns None and
-        takes nothing if the fetch reaches its deadline before that."""
+        """Take a token for an early response, and return the seconds until it may be sent. Return
+        None and take nothing if the fetch reaches its deadline first."""
         at_s = max(now_s, self._full_at_s - (_BURST - 1) * _INTERVAL_S)
         if at_s >= deadline_s:
             return None

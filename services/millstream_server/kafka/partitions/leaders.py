@@ -1,4 +1,4 @@
-"""Finds the replicas that requests name, and tells clients where to turn if they are not here."""
+"""Finds the replicas that requests name, and redirects clients to leaders on other brokers."""
 
 import asyncio
 from collections.abc import Callable
@@ -9,17 +9,19 @@ from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.kafka.protocol.encoding.wire import NO_UUID
 
-# A client may hear of a new leader a moment before that one is ready. After an error it would wait
-# for up to half a second, so its request waits here instead.
+# A client may learn of a new leader just before that leader is ready. After an error the client
+# would back off for up to half a second, so its request waits here instead.
 _TAKE_OVER_S = 0.25
 _LOOK_S = 0.005
-# After a wait in vain, as for a deleted topic: many such waits would hold up all other requests.
+# After a wait times out, as it does for a deleted topic, requests do not wait for this long. Many
+# such waits would delay all other requests.
 _NO_WAITS_S = 5.0
 _MOVED = (ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.FENCED_LEADER_EPOCH)
 
 
 class Leaders:
-    """An ``epoch`` is the leader epoch that the client believes in; negative: any."""
+    """Finds partition leaders. An ``epoch`` argument is the client's current leader epoch, and a
+    negative value disables the check."""
 
     def __init__(self, replicas: Replicas) -> None:
         self._replicas = replicas
@@ -28,13 +30,15 @@ class Leaders:
         self._no_waits_until_s = 0.0
 
     def topic_id(self, name: str, given: bytes = NO_UUID) -> bytes:
-        """Newer requests give the id, and an empty name. An unknown name has the id of no topic."""
+        """Return a topic's id. Newer requests have the id and an empty name. An unknown name yields
+        an id that no topic has."""
         return self.context.cluster.image.topic_ids.get(name, given)
 
     def find(
         self, topic_id: bytes, number: int, epoch: int = -1, *, or_follower: bool = False
     ) -> Replica:
-        """Raises ServiceError."""
+        """Return the leader replica or, with ``or_follower``, any ISR member. Raises
+        ServiceError."""
         replica = self._replicas.find_any(topic_id, number)
         replica.check_fetchable(epoch if epoch >= 0 else None)
         if not or_follower:
@@ -42,7 +46,8 @@ class Leaders:
         return replica
 
     def is_coming(self, topic_id: bytes, number: int, epoch: int = -1) -> bool:
-        """True if this broker does not lead the partition, but may in a moment."""
+        """Return True if this broker does not lead the partition in ``epoch``, but may do
+        so soon."""
         replica = self._replicas.by_key.get((topic_id, number))
         if replica is not None and replica.state.leading:
             return epoch > replica.state.leader_epoch
@@ -54,8 +59,8 @@ class Leaders:
     def elsewhere(
         self, topic_id: bytes, number: int, code: int
     ) -> tuple[tuple[int, int], tuple[int, str, int, str | None]] | None:
-        """The leader's id and epoch, and its id, host, port and rack, for a client whose error
-        means that it should go there (KIP-951)."""
+        """If the error code redirects the client to another broker, return the leader's id and
+        epoch, and its endpoint: id, host, port and rack (KIP-951)."""
         image = self.context.cluster.image
         known = image.partition(topic_id, number)
         if code not in _MOVED or known is None or known.leader_id == self.context.node_id:
@@ -67,7 +72,7 @@ class Leaders:
         return (leader.node_id, known.leader_epoch), endpoint
 
     async def wait_for_take_over(self, is_coming: Callable[[], bool]) -> None:
-        """Wait while a leader is coming, but not for long."""
+        """Wait briefly while this broker may be about to become the leader."""
         now_s = self.context.loop_time
         looked_s = now_s()
         if looked_s < self._no_waits_until_s:
@@ -77,13 +82,14 @@ class Leaders:
             if now_s() >= deadline_s:
                 self._no_waits_until_s = deadline_s + _NO_WAITS_S
                 return
-            # A look at thousands of partitions takes a while.
+            # Checking thousands of partitions is slow, so sleep in proportion.
             await asyncio.sleep(_LOOK_S + 10 * (now_s() - looked_s))
             looked_s = now_s()
 
 
 def partition_code(error: ServiceError, *, by_id: bool = False) -> ErrorCode:
-    """``by_id``: the request names topics by their ids."""
+    """Return the Kafka code for a partition's error. ``by_id`` is true if the request identifies
+    topics by id."""
     # Java's consumer exits if a fetch returns LEADER_NOT_AVAILABLE.
     if error.reason == Reason.LEADER_NOT_AVAILABLE:
         return ErrorCode.NOT_LEADER_OR_FOLLOWER

@@ -1,8 +1,8 @@
-"""Produce: one append for each partition, through the same ``Appender`` as every other write.
+"""Produce: submits one append per partition to the ``Appender`` that handles all writes.
 
-Kafka reads a connection's next request when it has answered the last. Here the next begins as soon
-as the appends have their places, so a producer's batches share syncs and pushes to followers. A
-broker with very many unanswered requests does as Kafka does.
+Kafka reads a connection's next request only after it has responded to the previous one. Here the
+next request begins as soon as the appends are queued in order, so a producer's batches share syncs
+and pushes to followers. A broker with very many requests in flight falls back to Kafka's behavior.
 """
 
 import asyncio
@@ -31,7 +31,7 @@ from millstream_server.kafka.protocol.messages import produce
 
 _log = structlog.get_logger()
 _ACKS = {0: pb.ACKS_NONE, 1: pb.ACKS_LEADER, -1: pb.ACKS_ALL}
-# Reasons for which a batch is refused however often it is sent.
+# Reasons for rejecting a batch that a retry cannot fix.
 _FINAL = {
     Reason.CORRUPT_BATCH: ErrorCode.CORRUPT_MESSAGE,
     Reason.INTERNAL_TOPIC: ErrorCode.INVALID_TOPIC_EXCEPTION,
@@ -41,7 +41,7 @@ _FINAL = {
     Reason.UNSUPPORTED: ErrorCode.UNSUPPORTED_FOR_MESSAGE_FORMAT,
     Reason.UNSUPPORTED_CODEC: ErrorCode.UNSUPPORTED_COMPRESSION_TYPE,
 }
-# Of those, the ones that also end the connection. A program's mistake in one record does not.
+# These reasons also close the connection. An application's mistake in one record does not.
 _CLOSING = (Reason.CORRUPT_BATCH, Reason.REQUEST_TOO_LARGE)
 _FIRST_WITH_TOPIC_IDS = 13
 _ROOM_RETRY_S = 0.01
@@ -50,7 +50,7 @@ _CHECK_MS_MAX = 600_000
 
 
 class _Pending:
-    """A request with unanswered partitions."""
+    """A request with partitions that have no result yet."""
 
     __slots__ = (
         "exchange",
@@ -69,11 +69,11 @@ class _Pending:
         self.exchange = exchange
         self.received_at_s = received_at_s
         self.response = produce.ProduceResponse()
-        # One more than its partitions while these are being submitted.
+        # The pending partitions, plus one while they are still being submitted.
         self.left = 1
         self.named: set[PartitionName] = set()
-        # False if a log would take the producer's next batch with any sequence: then that has to
-        # wait for the fate of this one.
+        # False if a log would accept the producer's next batch with any sequence number. That batch
+        # must then wait for the outcome of this one.
         self.next_may_follow = True
 
 
@@ -92,7 +92,7 @@ class Producing:
         self._logged_reasons: set[str] = set()
 
     def begin(self, request: produce.ProduceRequest, exchange: Exchange) -> None:
-        """See ``DirectRoute``."""
+        """Begin to serve a Produce request. This is the handler of a ``DirectRoute``."""
         pending = _Pending(request, exchange, self._time())
         if request.acks not in _ACKS:
             exchange.answer(all_refused(request, ErrorCode.INVALID_REQUIRED_ACKS))
@@ -100,7 +100,8 @@ class Producing:
             self._submit_all(pending)
         else:
             exchange.go_on_with(self._submit_later(pending))
-            if not request.acks:  # such a client may close as soon as it has sent
+            # With acks=0, a client may close the connection right after sending.
+            if not request.acks:
                 exchange.on_abandoned = None
 
     def _is_coming(self, request: produce.ProduceRequest) -> bool:
@@ -123,14 +124,15 @@ class Producing:
         self._take_turn(pending, self._submissions(pending))
 
     def _take_turn(self, pending: _Pending, submissions: Iterator[None]) -> None:
-        """Goes on even if the connection ends, so that the budget is given back."""
+        """Submit partitions until this connection's time slice is over, and queue the rest. This
+        continues even if the connection closes, so that the budget is released."""
         share = pending.exchange.connection.share
         for number, _ in enumerate(submissions):
             if number and share.budget.time_is_up():
                 rest = partial(self._take_turn, pending, submissions)
                 share.queue(partial(pending.exchange.run, rest))
                 return
-        pending.request.topic_data = ()  # the appends have their own copies
+        pending.request.topic_data = ()  # The appends have their own copies.
         if pending.next_may_follow and self._budget.may_pipeline:
             pending.exchange.connection.let_next_begin(pending.exchange)
         self._count_down(pending)
@@ -201,7 +203,8 @@ class Producing:
                     self._gaps.note(name, sequences, refusal)
             self._refuse(pending, append.topic_id, result, refusal)
         else:
-            assert append.base_offset is not None  # a repeat of Kafka's is known, or refused
+            # A duplicate Kafka batch either has a known offset or is rejected.
+            assert append.base_offset is not None
             result.base_offset = append.base_offset
             result.log_start_offset = append.log_start_offset
             if append.log_append_time:
@@ -221,14 +224,14 @@ class Producing:
         if isinstance(refusal, InvalidTimestamp):
             result.error_code = ErrorCode.INVALID_TIMESTAMP
         result.base_offset = -1
-        if refusal.reason != Reason.UNKNOWN_TOPIC:  # that message names an id, not the topic
+        if refusal.reason != Reason.UNKNOWN_TOPIC:  # That message names an id instead of the topic.
             result.error_message = refusal.message
         if found := self._leaders.elsewhere(topic_id, result.index, result.error_code):
             leader, endpoint = found
             result.current_leader = produce.LeaderIdAndEpoch(*leader)
             if (place := produce.NodeEndpoint(*endpoint)) not in pending.response.node_endpoints:
                 pending.response.node_endpoints = (*pending.response.node_endpoints, place)
-        # With acks=0, a closed connection is all that tells a client to look for the leader.
+        # With acks=0, closing the connection is the only way to make a client look up the leader.
         if refusal.reason in _CLOSING or not pending.request.acks:
             pending.exchange.connection.refuse(f"a batch was rejected: {refusal.message}")
         elif refusal.reason in _FINAL and refusal.reason not in self._logged_reasons:
@@ -245,7 +248,7 @@ class Producing:
 
 
 def all_refused(request: produce.ProduceRequest, code: ErrorCode) -> produce.ProduceResponse:
-    """The same error for every partition."""
+    """Return a response with the same error for every partition."""
     return produce.ProduceResponse(
         [
             produce.TopicProduceResponse(

@@ -1,9 +1,10 @@
-"""Keeps the batches of an idempotent producer from overtaking one that was refused. Pure.
+"""Prevents an idempotent producer's batches from overtaking a rejected batch. No I/O.
 
-A producer has several batches on their way. If one is refused for a reason that passes, the next
-may come when it has passed. A log that knows the producer would call that one out of order, which
-ends some clients. A log that does not know it accepts any sequence, and the refused batch could
-never be stored. So a batch that directly follows a refused one is refused for the same reason.
+A producer has several batches in flight. If one is rejected for a transient reason, the next may
+arrive after the condition has cleared. A log that knows the producer would reject that batch as out
+of order, which is fatal for some clients. A log that does not know the producer accepts any
+sequence number, so the rejected batch could never be stored. Therefore a batch that directly
+follows a rejected batch is rejected for the same reason.
 """
 
 from struct import Struct
@@ -12,15 +13,15 @@ from typing import NamedTuple
 from millstream.record.batch import SEQUENCE_MODULUS
 from millstream_protocol.errors import ServiceError
 
-# The end of the header of Kafka's batch.
+# The last fields of a Kafka batch header.
 _SEQUENCES = Struct(">43xqhii")
 _PARTITIONS_MAX = 10_000
-# Its name or its id, as the client says it, and the partition's number.
+# The topic's name or id, whichever the client sent, and the partition number.
 PartitionName = tuple[str | bytes, int]
 
 
 class Sequences(NamedTuple):
-    """Where a batch stands among those of its producer."""
+    """The producer id, epoch and sequence numbers of a batch."""
 
     producer_id: int
     epoch: int
@@ -29,7 +30,7 @@ class Sequences(NamedTuple):
 
 
 def sequences_of(records: memoryview | None) -> Sequences | None:
-    """None unless the records are of an idempotent producer."""
+    """Return a batch's sequence numbers, or None if its producer is not idempotent."""
     if records is None or len(records) < _SEQUENCES.size:
         return None
     found = Sequences._make(_SEQUENCES.unpack_from(records))
@@ -37,14 +38,14 @@ def sequences_of(records: memoryview | None) -> Sequences | None:
 
 
 class SequenceGaps:
-    """Of one connection."""
+    """The last rejected batch of each partition on one connection."""
 
     def __init__(self) -> None:
-        # Producer, epoch and first sequence of the batch behind the refused one.
+        # The producer id, epoch and first sequence number of the batch after the rejected one.
         self._gaps: dict[PartitionName, tuple[tuple[int, int, int], ServiceError]] = {}
 
     def note(self, partition: PartitionName, batch: Sequences, refusal: ServiceError) -> None:
-        """The batch was not stored, and its producer will send it again."""
+        """Record that a batch was not stored, and that its producer will retry it."""
         if len(self._gaps) >= _PARTITIONS_MAX:
             del self._gaps[next(iter(self._gaps))]
         following = (batch.first + batch.record_count) % SEQUENCE_MODULUS
@@ -53,6 +54,6 @@ class SequenceGaps:
         self._gaps[partition] = (batch.producer_id, batch.epoch, following), reason
 
     def take(self, partition: PartitionName, batch: Sequences) -> ServiceError | None:
-        """Why the batch before this one was refused, if it was. Any other batch ends the gap."""
+        """Return the error of the preceding batch if it was rejected. Every call clears the gap."""
         gap = self._gaps.pop(partition, None)
         return gap[1] if gap is not None and gap[0] == batch[:3] else None

@@ -1,1 +1,1 @@
-"""What the generated messages are built from."""
+"""The building blocks of the generated message classes."""

@@ -1,4 +1,4 @@
-"""A kind of request: its versions, and how it is read and its response written."""
+"""One Kafka API: its versions, and how to decode its requests and encode its responses."""
 
 import struct
 from collections.abc import Callable, Mapping
@@ -17,10 +17,11 @@ from millstream_server.kafka.protocol.encoding.wire import (
 Request = TypeVar("Request")
 Response = TypeVar("Response")
 
-# What every request begins with: API key, version, correlation id, length of the client's id.
+# The start of every request: API key, version, correlation id and length of the client id.
 REQUEST_HEAD = struct.Struct(">hhih")
 _RESPONSE_HEAD = struct.Struct(">ii")
-# Its response has the old header in every version, for clients that do not know the versions yet.
+# ApiVersions responses always have the old header, because the client does not know the supported
+# versions yet.
 _API_VERSIONS_KEY = 18
 # These requests may have more elements: MirrorMaker names some 30 settings for each of its topics.
 _WITH_SETTINGS = frozenset(
@@ -31,7 +32,7 @@ _SETTINGS_MAX = 500_000
 
 @dataclass(frozen=True, slots=True)
 class Api(Generic[Request, Response]):
-    """Readers and writers by version."""
+    """The request readers and response writers of one API, by version."""
 
     key: int
     name: str
@@ -45,8 +46,8 @@ class Api(Generic[Request, Response]):
         return _SETTINGS_MAX if self.name in _WITH_SETTINGS else ELEMENTS_MAX
 
     def read_request(self, data: memoryview) -> tuple[str, Request]:
-        """The client's id and the request, from all that follows the request's size. Its version
-        must be among ``readers``. Raises MalformedRequestError."""
+        """Decode the bytes after a request's size field, and return the client id and the request.
+        The version must be in ``readers``. Raises MalformedRequestError."""
         room = [self.elements_max] * 2
         try:
             _, version, _, size = REQUEST_HEAD.unpack_from(data)
@@ -56,7 +57,7 @@ class Api(Generic[Request, Response]):
                 at += size
             if version >= self.first_flexible_version:
                 at = skip_tagged_fields(data, at, room) if data[at] else at + 1
-            # Bytes behind the request are ignored, as by Kafka: librdkafka sends some.
+            # Ignore trailing bytes, as Kafka does. librdkafka sends some.
             return client_id, self.readers[version](data, at, room)[0]
         except (struct.error, IndexError):
             raise MalformedRequestError("it is cut off") from None
@@ -64,7 +65,7 @@ class Api(Generic[Request, Response]):
             raise MalformedRequestError("a string is not UTF-8") from None
 
     def write_response(self, version: int, correlation_id: int, response: Response) -> Pieces:
-        """The response as it is sent, with its size."""
+        """Encode a response, including its size field and header."""
         flexible = version >= self.first_flexible_version and self.key != _API_VERSIONS_KEY
         out: Pieces = [b"", b"\0"] if flexible else [b""]
         self.writers[version](out, response)

@@ -1,21 +1,21 @@
 """The parts of Kafka's encoding that the generated readers and writers share.
 
-Older versions of a message have lengths of fixed width, and -1 for null. *Flexible* versions have
-*compact* ones: a varint of the length plus one, and 0 for null. Readers take the position in the
-data and return the position behind what they read.
+Older versions of a message have fixed-width lengths, and -1 for null. *Flexible* versions have
+*compact* lengths: a varint of the length plus one, and 0 for null. Readers take a position in the
+data, and return the position after the value that they read.
 """
 
 from collections.abc import Sequence
 from struct import Struct
 
-# What is written, in pieces, so that records are not copied.
+# Encoded output. It is kept in pieces so that records are not copied.
 Pieces = list[bytes | memoryview]
-# How many more elements of arrays and tagged fields a request may have, and how many it may have
-# in all. It is a list because all readers of the request lower the first number.
+# The remaining and the total limit on a request's array elements and tagged fields. It is a list
+# because all readers of the request decrease the first number.
 Room = list[int]
 
-# An element may take one byte to send, but takes microseconds to read and to answer. This limits
-# each array, and for most requests also all arrays together.
+# An element may take one byte to send, but takes microseconds to decode and to serve. This limit
+# applies to each array and, for most requests, also to all arrays together.
 ELEMENTS_MAX = 25_000
 NO_UUID = bytes(16)
 _STRING_BYTES_MAX = 0x7FFF
@@ -25,11 +25,11 @@ _ONE_BYTE = [bytes((number,)) for number in range(0x80)]
 
 
 class MalformedRequestError(ValueError):
-    """The bytes are no request that is served here. The message says why."""
+    """The bytes are not a valid, supported request. The message says why."""
 
 
 def read_varint(data: memoryview, at: int) -> tuple[int, int]:
-    """An unsigned number of at most five bytes."""
+    """Read an unsigned varint of at most five bytes."""
     number = 0
     for shift in (0, 7, 14, 21, 28):
         byte = data[at]
@@ -41,7 +41,7 @@ def read_varint(data: memoryview, at: int) -> tuple[int, int]:
 
 
 def take_room(count: int, room: Room) -> None:
-    """Count the elements of an array before they are read."""
+    """Charge an array's elements to the request's limit before they are read."""
     if count < 0:
         raise MalformedRequestError(f"an array has {count} elements")
     room[0] -= count
@@ -51,21 +51,21 @@ def take_room(count: int, room: Room) -> None:
 
 
 def read_bytes(data: memoryview, at: int, size: int) -> memoryview:
-    """So many bytes, not copied."""
+    """Return ``size`` bytes without copying them."""
     if size < 0 or at + size > len(data):
         raise MalformedRequestError(f"a field has {size} bytes, and {len(data) - at} are left")
     return data[at : at + size]
 
 
 def read_string(data: memoryview, at: int, size: int) -> str:
-    """A string of so many bytes, short enough to be written in every version."""
+    """Read a string of ``size`` bytes. It must be short enough to be encoded in every version."""
     if size > _STRING_BYTES_MAX:
         raise MalformedRequestError(f"a string has {size} bytes")
     return str(read_bytes(data, at, size), "utf-8")
 
 
 def skip_tagged_fields(data: memoryview, at: int, room: Room) -> int:
-    """Those that requests have so far are for Kafka's own followers; all may be ignored."""
+    """Skip tagged fields. So far, requests use them only for Kafka's own followers."""
     count, at = read_varint(data, at)
     take_room(count, room)
     for _ in range(count):
@@ -76,14 +76,14 @@ def skip_tagged_fields(data: memoryview, at: int, room: Room) -> int:
 
 
 def varint(number: int) -> bytes:
-    """An unsigned number."""
+    """Encode an unsigned varint."""
     if number < 0x80:
         return _ONE_BYTE[number]
     return bytes((number & 0x7F | 0x80,)) + varint(number >> 7)
 
 
 def string(text: str | None) -> bytes:
-    """A string with a length of two bytes."""
+    """Encode a string with a two-byte length."""
     if text is None:
         return b"\xff\xff"
     encoded = _encoded(text)
@@ -91,7 +91,7 @@ def string(text: str | None) -> bytes:
 
 
 def compact_string(text: str | None) -> bytes:
-    """A string of a flexible version."""
+    """Encode a compact string, for a flexible version."""
     if text is None:
         return b"\0"
     encoded = _encoded(text)
@@ -106,7 +106,7 @@ def _encoded(text: str) -> bytes:
 
 
 def tagged_fields(fields: Sequence[tuple[int, Pieces]]) -> bytes:
-    """The end of a structure in a flexible version, from tags and what stands under them."""
+    """Encode the tagged fields that end a structure in a flexible version."""
     out: Pieces = [varint(len(fields))]
     for tag, pieces in fields:
         out += (varint(tag), varint(sum(map(len, pieces))), *pieces)
