@@ -1,1 +1,1 @@
-"""A whole cluster in one thread: the real classes on a simulated loop, network, disk and quorum."""
+"""A whole cluster in one thread: production code on a simulated loop, network, disk and quorum."""

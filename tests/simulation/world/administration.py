@@ -1,4 +1,4 @@
-"""The operator of the simulated cluster: makes topics, and changes them while faults strike."""
+"""The operator of the simulated cluster, who creates topics and changes them during faults."""
 
 import asyncio
 from collections.abc import Awaitable
@@ -15,18 +15,18 @@ from tests.simulation.world.plan import Fault, TopicPlan
 from tests.simulation.world.world import World
 
 _RETRY_S = 0.25
-# What a write is told that took effect before, unless it is known by its request id.
+# The errors that a retried write would get if its request id were not recognized as a duplicate.
 _EXECUTED_TWICE = frozenset({"TOPIC_ALREADY_EXISTS", "UNKNOWN_TOPIC"})
 
 
 class Operator:
-    """A client with the SDK's own calls; what they do is counted."""
+    """An admin client that uses the SDK's own calls, and counts their outcomes."""
 
     def __init__(self, world: World) -> None:
         self._world = world
         self.process = client_process(world, "admin")
         self.made: set[str] = set()
-        # Offsets below which records were asked to be deleted, by topic and partition.
+        # The offsets below which the operator has requested deletion, by topic and partition.
         self.deleted_below: dict[tuple[str, int], int] = {}
         self._churned = 0
         self._client = AsyncClient(
@@ -41,7 +41,7 @@ class Operator:
         )
 
     def create(self, topic: TopicPlan) -> None:
-        """Make a topic, however often that takes."""
+        """Create a topic, retrying until it exists."""
         self.process.spawn(self._create(topic))
 
     async def _create(self, topic: TopicPlan) -> None:
@@ -67,8 +67,8 @@ class Operator:
         self.process.spawn(self._churn(f"churn{self._churned}"))
 
     async def _churn(self, name: str) -> None:
-        """Each write has a request id: however often it is tried on the way, it takes effect once,
-        and nobody else touches the name (rule 1b)."""
+        """Each write has a request id, so it takes effect once however often it is retried
+        (invariant 1, partition changes). No other client uses this topic name."""
         opening = metadata.OpenRequestSessionRequest()
         sequence = 0
         try:
@@ -98,7 +98,7 @@ class Operator:
                 self._world.decisions.found.append(("executed-twice", f"{name}: {error}"))
 
     def elect_preferred(self) -> None:
-        """Bring every partition to the first of its replicas."""
+        """Make the preferred replica the leader of every partition."""
         self.process.spawn(self._elect())
 
     async def _elect(self) -> None:
@@ -107,7 +107,7 @@ class Operator:
             self._world.count("preferred_elections")
 
     def drain(self, node_id: int) -> None:
-        """Move leaders away from a broker, which runs on."""
+        """Move all leaderships away from a broker, which keeps running."""
         self.process.spawn(self._drain(node_id))
 
     async def _drain(self, node_id: int) -> None:
@@ -116,7 +116,7 @@ class Operator:
             self._world.count("drains")
 
     def elect_unclean(self, topic_id: bytes, partition: int) -> None:
-        """Give a partition a leader although acknowledged records may be lost."""
+        """Order an unclean election, which may lose acknowledged records."""
         self.process.spawn(self._elect_unclean(topic_id, partition))
 
     async def _elect_unclean(self, topic_id: bytes, partition: int) -> None:
@@ -126,8 +126,8 @@ class Operator:
             self._world.count("unclean_elections")
 
     def reassign(self, topic: TopicPlan, fault: Fault, *, leaves: int | None = None) -> None:
-        """Have a partition replicated by other brokers, in another order; ``leaves`` is none of
-        them."""
+        """Reassign a partition to other brokers in another order, excluding the broker
+        ``leaves``."""
         brokers = [one.node_id for one in self._world.brokers if one.node_id != leaves]
         begin = fault.second % len(brokers)
         ring = brokers[begin:] + brokers[:begin]
@@ -147,7 +147,8 @@ class Operator:
             self._world.count("reassignments")
 
     def move_leader(self, topic: TopicPlan, fault: Fault) -> None:
-        """Have a partition led by another of its replicas, while all of them run."""
+        """Move a partition's leadership to another of its replicas, while all of them are
+        running."""
         self.process.spawn(self._move_leader(topic, fault.first % topic.partitions, fault.second))
 
     async def _move_leader(self, topic: TopicPlan, partition: int, number: int) -> None:
@@ -162,9 +163,9 @@ class Operator:
         await self._elect()
 
     def delete_records(self, topic: TopicPlan, fault: Fault) -> None:
-        """Have the log of a partition begin later, at times at its end."""
+        """Advance a partition's log start offset, sometimes to the end of its log."""
         partition = fault.first % topic.partitions
-        # The offset right after what is kept, as a part of all that there is.
+        # The new log start offset, as a fraction of the end offset.
         part = min(1.0, fault.amount * 1.5)
         self.process.spawn(self._delete_records(topic.name, partition, part))
 
@@ -179,7 +180,7 @@ class Operator:
         before = int(found.offset * part)
         if found.error or not before:
             return
-        # From now on: the answer may get lost.
+        # Record this before the call, because the response may be lost.
         key = (topic, partition)
         self.deleted_below[key] = max(before, self.deleted_below.get(key, 0))
         request = broker.DeleteRecordsRequest()

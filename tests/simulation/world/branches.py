@@ -1,5 +1,7 @@
-"""How often the branches of each rule ran, seen from outside: production code counts nothing for
-the simulator. What is seen are steps of the image, the brokers' own counters and their recovery.
+"""Counts how often the branches of each invariant were exercised.
+
+Production code counts nothing for the simulator, so the branches are inferred from changes of the
+image, the brokers' own counters and their recovery reports.
 """
 
 from collections import Counter
@@ -10,7 +12,7 @@ from millstream_server.broker.app import BrokerApp
 from tests.simulation.world.nodes import BrokerMachine
 from tests.simulation.world.world import World
 
-#: What a campaign must have seen at least once, by rule.
+#: The branches that a campaign must reach at least once, prefixed by invariant number.
 WANTED = (
     "1a: controller elected",
     "1a: late forward of a deposed controller",
@@ -50,7 +52,7 @@ WANTED = (
 
 
 class Branches:
-    """Counts for one world."""
+    """The branch counts of one world."""
 
     def __init__(self, world: World) -> None:
         self._world = world
@@ -60,7 +62,7 @@ class Branches:
         world.broker_observers.append(self._observe)
 
     def note(self, branch: str, times: int) -> None:
-        """A branch was seen."""
+        """Count occurrences of a branch."""
         self._counts[branch] += times
 
     def _observe(self, machine: BrokerMachine) -> None:
@@ -124,7 +126,7 @@ class Branches:
         self._counts.update(name for name, seen in steps.items() if seen)
 
     def counts(self) -> dict[str, int]:
-        """All branches seen."""
+        """Return the count of every branch that was reached."""
         counts = Counter(self._counts)
         counts["22: producer compared with its log"] = counts.pop("producers_compared", 0)
         for app in self._apps:

@@ -1,7 +1,7 @@
-"""``grpc.aio.Channel`` on the simulated network: states, reconnecting, calls.
+"""``grpc.aio.Channel`` on the simulated network: connectivity states, reconnection and calls.
 
-As gRPC does it: a call on an idle channel connects; while the channel is in TRANSIENT_FAILURE,
-calls that do not wait for it fail at once with UNAVAILABLE.
+As in gRPC, a call on an idle channel makes it connect. While the channel is in TRANSIENT_FAILURE,
+calls without ``wait_for_ready`` fail immediately with UNAVAILABLE.
 """
 
 from collections.abc import Callable, Sequence
@@ -17,7 +17,7 @@ _S = grpc.ChannelConnectivity
 
 
 class SimChannel:
-    """Belongs to one process."""
+    """A channel of one process."""
 
     def __init__(
         self,
@@ -117,10 +117,10 @@ class SimChannel:
             self._connect()
         return self.state
 
-    # What calls ask for
+    # Methods for SimCall
 
     def add(self, call: SimCall) -> None:
-        """A call begins: give it a connection now, or once there is one."""
+        """Register a new call, and give it a connection as soon as there is one."""
         self._calls[call] = None
         if self.state is _S.SHUTDOWN:
             self.process.call_soon(call.fail, grpc.StatusCode.UNAVAILABLE, "channel is closed")
@@ -138,7 +138,7 @@ class SimChannel:
                 self._connect()
 
     def remove(self, call: SimCall) -> None:
-        """A call is over."""
+        """Forget a call that has finished."""
         self._calls.pop(call, None)
         self._waiting.pop(call, None)
 
@@ -152,7 +152,7 @@ class SimChannel:
         limit_s = max(self._connect_s, self._backoff_s)
         self.process.call_in(limit_s, self._connect_failed, self._attempt)
         if not network.reaches(source, target):
-            return  # silence, until the attempt is given up
+            return  # There is no response, so the attempt times out.
         there = network.link(source, target).draw_s(network.random)
         network.loop.call_in(there, self._knock, self._attempt, source, target)
 
@@ -165,7 +165,7 @@ class SimChannel:
         if server is None or not server.process.alive:
             self.process.call_in(back, self._connect_failed, attempt)
         elif server.process.paused:
-            # The system accepts connections; nobody answers the HTTP/2 settings.
+            # The kernel accepts the connection, but the paused process sends no HTTP/2 settings.
             server.process.call_soon(self._knock, attempt, source, target)
         else:
             self.process.call_in(back, self._connected, attempt, server)

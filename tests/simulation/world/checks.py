@@ -1,5 +1,7 @@
-"""What must hold at every moment, read from the state of all nodes (invariants 1, 2, 6, 9, 10, 16,
-17, 19, 20 and 22 in docs/invariants.md). Nothing here asks production code whether all is well.
+"""Checks the state of all nodes against invariants that must hold at every moment.
+
+These are invariants 1, 2, 6, 9, 10, 16, 17, 19, 20 and 22 in docs/invariants.md. The checks do not
+rely on production code to report its own violations.
 """
 
 from collections.abc import Iterator
@@ -17,12 +19,12 @@ from tests.simulation.world.process import Process
 from tests.simulation.world.world import World
 
 LOGS_EVERY_S = 0.5
-# Two clocks may be so far apart after a session.
+# How far two clocks may drift apart during one session.
 _CLOCKS_APART_S = 0.005
 
 
 class Violation(Exception):
-    """A rule was broken. ``name`` is the kind."""
+    """An invariant was violated. ``name`` identifies the kind of violation."""
 
     def __init__(self, name: str, text: str) -> None:
         super().__init__(f"{name}: {text}")
@@ -31,44 +33,45 @@ class Violation(Exception):
 
 
 class Invariants:
-    """Looks after every event at the broker that did something, and at all brokers after one that
-    concerns all; at their logs twice a second."""
+    """Checks the affected broker after every event, or all brokers if the event affects all of
+    them. Their logs are checked twice a second."""
 
     def __init__(self, world: World, history: History) -> None:
         self._world = world
         self._history = history
         self._brokers = {machine.host: machine for machine in world.brokers}
         self._logs_at = 0.0
-        # What all brokers were looked at with.
+        # The image with which all brokers were last checked.
         self._newest: Image | None = None
         self._acknowledged_moved = False
-        # Keys whose acknowledged records may be lost: their promise was outdone.
+        # Partitions that may lose acknowledged records, because the faults exceeded their
+        # guarantee.
         self.excused: set[LogKey] = set()
-        # Brokers on whose disks something was damaged: their files prove nothing.
+        # Brokers with corrupted disks. Their files are not checked.
         self.rotten_hosts: set[str] = set()
-        # The one whose disk fails: what it reads back proves nothing either.
+        # The broker with the failing disk. The data that it reads back is not checked either.
         self.bad_disk: str | None = None
-        # Logs that were cut or begun anew.
+        # The number of times that a log was truncated or restarted.
         self.truncations = 0
-        # Topic ids by name, for the history's keys.
+        # Topic names by id, for the history's keys.
         self.topic_names: dict[bytes, str] = {}
-        # (key, leader epoch) → the broker that leads in it.
+        # (key, leader epoch) → the leader in that epoch.
         self._leaders: dict[tuple[LogKey, int], int] = {}
-        # (key, partition epoch) → the partition's state: the same in every image.
+        # (key, partition epoch) → the partition's state, which must be the same in every image.
         self._states: dict[tuple[LogKey, int], PartitionState] = {}
         self._images: dict[str, Image] = {}
-        # Of each process: (LE, HW) per key.
+        # (process, key) → (leader epoch, high watermark).
         self._marks: dict[tuple[str, LogKey], tuple[int, int]] = {}
         self._known: dict[tuple[str, LogKey], Any] = {}
-        # What is below any high watermark, for ever: key → base offset → batch.
+        # Every batch that was ever below a high watermark: key → base offset → batch.
         self._committed: dict[LogKey, dict[int, StoredBatch]] = {}
         # Every batch by (key, base offset, leader epoch).
         self._matching: dict[tuple[LogKey, int, int], StoredBatch] = {}
         self._scans: dict[tuple[str, LogKey], LogScan] = {}
-        # How far each scan was compared with what is committed.
+        # How many batches of each scan were compared with the committed batches.
         self._compared: dict[tuple[str, LogKey], int] = {}
         self.acknowledged_end: dict[tuple[str, int], int] = {}
-        # Hosts that were fenced, and since when they were seen to believe in their session.
+        # For each fenced host, since when it has wrongly believed that its session is valid.
         self._fenced_at: dict[str, float] = {}
         self.replicas_looked_at = 0
         # The highest high watermark that any replica of a partition has had.
@@ -89,7 +92,7 @@ class Invariants:
         self._watermarks[key] = max(offset, self._watermarks.get(key, 0))
 
     def after_event(self, process: Process | None) -> None:
-        """A process did something, or the simulator did. Raises Violation."""
+        """Check the invariants after an event of a process or the simulator. Raises Violation."""
         concerns_all = process is None or self._acknowledged_moved
         if concerns_all or self._newest is not self._world.decisions.newest:
             self.look()
@@ -102,7 +105,7 @@ class Invariants:
             self.look_at_logs()
 
     def acknowledge(self, key: tuple[str, int], end: int) -> None:
-        """What is below an offset was acknowledged and can be read."""
+        """Record that the offsets below ``end`` were acknowledged and are readable."""
         if end > self.acknowledged_end.get(key, 0):
             self.acknowledged_end[key] = end
             self._acknowledged_moved = True
@@ -118,7 +121,7 @@ class Invariants:
     # Images and states
 
     def look(self) -> None:
-        """Everything: every decision, every image that is new, every replica."""
+        """Check every metadata decision, every new image and every replica."""
         self._newest = self._world.decisions.newest
         self._acknowledged_moved = False
         for kind, text in self._world.decisions.found:
@@ -143,8 +146,8 @@ class Invariants:
             self._look_at_member(machine, self._newest)
 
     def _look_at_member(self, machine: BrokerMachine, newest: Image) -> None:
-        """Whoever may be elected holds what was acknowledged (rule 17); whoever was fenced knows
-        it before long (rule 3)."""
+        """Check that an electable replica has every acknowledged record (invariant 17, leader
+        completeness), and that a fenced broker soon notices it (invariant 3, node sessions)."""
         node = newest.nodes.get(machine.node_id)
         if node is None or machine.view.node_epoch != node.epoch:
             self._fenced_at.pop(machine.host, None)
@@ -162,8 +165,8 @@ class Invariants:
             state = newest.partition(*key)
             if state is None:
                 continue
-            # Who joined had synced it all (rule 12); of the others this is known once they lost
-            # what they had in memory.
+            # A replica that joined the ISR had synced all these records (invariant 12). For other
+            # replicas, missing records show only after they have lost their page cache.
             fsync = state.flush_mode == FLUSH_FSYNC
             joined = (*key, machine.node_id) in self._world.decisions.joined
             if not (fsync and joined) and log.end_offset >= end:
@@ -228,14 +231,14 @@ class Invariants:
         self._marks[name, key] = mark
         if before != mark:
             self._note_watermark(key, state.high_watermark)
-        # A replica that was moved away and back is another one, as after a restart: what is
-        # committed it learns anew.
+        # A replica that was moved away and back is a new one. As after a restart, it must learn the
+        # high watermark again.
         same = self._known.get((name, key)) is replica
         self._known[name, key] = replica
         if before is not None:
             if before[0] > mark[0]:
                 raise Violation("leader-epoch-back", f"{name}: {before} then {state}")
-            # A copy that began anew begins once more, if the leader's log begins within a batch.
+            # A restarted log restarts again if the leader's log starts within a batch.
             empty = log.start_offset == log.end_offset == mark[1]
             back = before[0] == mark[0] and mark[1] < before[1] and not empty
             if back and same and key not in self.excused:
@@ -256,13 +259,14 @@ class Invariants:
             raise Violation("leader-incomplete", text)
 
     def _is_newest(self, key: LogKey, leader_epoch: int) -> bool:
-        """A deposed leader that does not know it may lack what its successor acknowledged."""
+        """Return True if no later epoch has had a leader. A deposed leader that is not yet aware of
+        it may lack records that its successor acknowledged."""
         return not any(epoch > leader_epoch for other, epoch in self._leaders if other == key)
 
     # Logs
 
     def look_at_logs(self) -> None:
-        """Compare what stands in the files of all running brokers."""
+        """Compare the log files of all running brokers."""
         for machine in self._serving():
             assert machine.process is not None
             name = machine.process.name
@@ -288,13 +292,13 @@ class Invariants:
             self._compared[name, key] = 0
         for batch in new:
             twin = self._matching.setdefault((key, batch.base_offset, batch.leader_epoch), batch)
-            # Also where records were lost: nobody leads twice in one epoch.
+            # This holds even if records were lost, because an epoch has only one leader.
             if twin != batch:
                 raise Violation("log-matching", f"{where}: {twin} and {batch}")
         before = None
-        # From the last one known before.
+        # Start with the last batch of the previous scan.
         for batch in scan.batches[max(0, len(scan.batches) - len(new) - 1) :]:
-            # What was deleted since the last time was not looked at.
+            # Batches that were deleted since the previous scan were never seen.
             deleted = batch.base_offset <= replica.log.start_offset
             if before is not None and batch.base_offset != before.next_offset and not deleted:
                 raise Violation("offsets-not-dense", f"{where}: {before} then {batch}")
@@ -314,7 +318,8 @@ class Invariants:
         self._compared[name, key] = done
 
     def _look_at_compacted_log(self, machine: BrokerMachine, replica: Any) -> None:
-        """Its batches differ from those of other replicas, but not in what they cover."""
+        """Check that offsets are contiguous. Compaction makes the batches differ between replicas,
+        but not the offsets that they cover."""
         scan = LogScan()
         scan.take(machine.disk, replica.log)
         for before, batch in pairwise(scan.batches):
@@ -323,7 +328,8 @@ class Invariants:
                 raise Violation("offsets-not-dense", f"{where}: {before} then {batch}")
 
     def producers_match_logs(self) -> int:
-        """Producer state is a function of the log (rule 22); returns how many were compared."""
+        """Check that producer state depends only on the log (invariant 22, producer state). Return
+        the number of producers that were compared."""
         compared = 0
         for machine in self._serving():
             assert machine.process is not None
@@ -346,8 +352,8 @@ class Invariants:
 
 
 def _agree(stored: ProducerTable, known: ProducerTable, start_offset: int) -> bool:
-    """True if what a log knows of its producers is what the batches that it holds tell. What was
-    deleted may be known or forgotten."""
+    """Return True if a log's producer state matches the batches that it holds. The state of deleted
+    batches may be kept or forgotten."""
     if not start_offset:
         return list(stored) == list(known)
     for producer_id, state in stored:

@@ -1,5 +1,8 @@
-"""Programs on the simulated cluster that use committed offsets without being members: one asks for
-them, as a command line does; others commit for a group of their own, and an operator resets it."""
+"""Simulated programs that use committed offsets without being group members.
+
+One fetches the offsets, as a command-line tool does. Others commit offsets for a group of their
+own, which an operator resets.
+"""
 
 import asyncio
 
@@ -13,13 +16,13 @@ from tests.simulation.world.clients import client_process, opener
 from tests.simulation.world.group_history import NOTHING, GroupHistory, Place, Told
 from tests.simulation.world.world import World
 
-# Between two calls, on average.
+# The mean interval between two calls.
 _PAUSE_S = 0.25
 _RESETS = 0.2
 
 
 class Clerk:
-    """A process with a client, and what it does again and again."""
+    """A process with a client that repeats one piece of work."""
 
     def __init__(self, world: World, name: str, history: GroupHistory, places: list[Place]) -> None:
         self.world = world
@@ -35,12 +38,12 @@ class Clerk:
             ),
             clock=self.process,
             random=self.process.random,
-            # Without the SDK's name: nodes then pass on what is for others.
+            # Omit the SDK's user agent, so that nodes forward calls that belong to other nodes.
             open_channel=lambda address, _: opener(world, self.process)(address, ()),
         )
 
     def start(self) -> None:
-        """Begin."""
+        """Start the program."""
         self.process.spawn(self._main())
 
     async def _main(self) -> None:
@@ -53,12 +56,12 @@ class Clerk:
                 self.world.count(f"clerk_error_{error.code}")
 
     async def work(self) -> None:
-        """One piece of work: ask."""
+        """Fetch the committed offsets once."""
         await self.ask()
 
     async def ask(self) -> dict[Place, Told]:
-        """The committed offsets of the group, from any coordinator: one that has lost the group may
-        not know it."""
+        """Fetch the group's committed offsets from a random coordinator, which may have lost the
+        group without noticing."""
         coordinator = self.process.random.choice(self.world.coordinators)
         known = {place: self.history.known(place) for place in self.places}
         request = group.FetchOffsetsRequest(group_id=self.history.name)
@@ -75,12 +78,12 @@ class Clerk:
 
 
 class Committer(Clerk):
-    """Commits ever higher offsets; with ``resets`` it moves the group back at times."""
+    """Commits increasing offsets. With ``resets``, it sometimes resets the group's offsets."""
 
     resets = False
 
     async def work(self) -> None:
-        """See ``Clerk``."""
+        """Commit or reset the offset of one partition."""
         random = self.process.random
         place = random.choice(self.places)
         known = (await self.ask()).get(place, NOTHING)
@@ -112,6 +115,6 @@ class Committer(Clerk):
 
 
 class Operator(Committer):
-    """Resets the group as well."""
+    """A committer that also resets the group's offsets."""
 
     resets = True

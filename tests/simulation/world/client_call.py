@@ -1,7 +1,7 @@
-"""A call as its client sees it: the four kinds of ``grpc.aio`` calls in one class.
+"""The client side of a call. One class implements all four kinds of ``grpc.aio`` calls.
 
-Where gRPC's own behaviour is easily missed it is kept: reading or writing that is cancelled cancels
-the call; reading past an error raises it; writing to a call that is over raises InvalidStateError.
+It reproduces the gRPC behavior that is easy to overlook. Cancelling a read or write cancels the
+call, reading past an error raises it, and writing to a finished call raises InvalidStateError.
 """
 
 import asyncio
@@ -19,19 +19,19 @@ if TYPE_CHECKING:
 
 EOF = grpc.aio.EOF
 _OK = grpc.StatusCode.OK
-# Bytes that may be on their way in one direction of a stream, as HTTP/2's window.
+# The bytes that may be in flight in one direction of a stream, like HTTP/2's window.
 WINDOW_BYTES = 256 * 1024
 MetadataPairs = tuple[tuple[str, Any], ...]
 
 
 def fingerprint(method: str, data: bytes) -> int:
-    """What the trace keeps of a message. Messages of metadata hold maps, which protobuf writes in
-    an order that differs from process to process: of them it keeps the length."""
+    """Return a message's contribution to the trace. For metadata messages this is only the length,
+    because Protobuf serialises their maps in an order that differs between processes."""
     return len(data) if "Metadata" in method or "Controller" in method else crc32(data)
 
 
 class SimCall:
-    """Made by a channel; see ``grpc.aio.Call`` and its kin."""
+    """Implements ``grpc.aio.Call`` and its subclasses. A ``SimChannel`` creates it."""
 
     def __init__(
         self,
@@ -56,13 +56,13 @@ class SimCall:
         self.wait_for_ready = wait_for_ready
         self._connection: Connection | None = None
         self._server_call: Any = None
-        # What is to be sent once there is a connection.
+        # Messages to send once there is a connection.
         self._outbox: list[tuple[str, Any]] = []
         self._inbox: deque[bytes] = deque()
         self._news = asyncio.Event()
         self._status: tuple[grpc.StatusCode, str, MetadataPairs] | None = None
         self._ended = asyncio.Event()
-        # Connected, or over.
+        # Set when the call is connected or has finished.
         self._prepared = asyncio.Event()
         self._cancelled_here = False
         self._half_closed = False
@@ -86,7 +86,7 @@ class SimCall:
     # From the channel
 
     def connected(self, connection: Connection) -> None:
-        """There is a connection: begin the call on it."""
+        """Start the call on a connection."""
         if self._status is not None:
             return
         self._connection = connection
@@ -111,19 +111,19 @@ class SimCall:
             self._news.set()
 
     def on_status(self, code: grpc.StatusCode, details: str, trailing: MetadataPairs) -> None:
-        """The server ended the call."""
+        """The server finished the call."""
         self._end(code, details, trailing)
 
     def on_room(self, size: int) -> None:
-        """The server read so many bytes."""
+        """Free window space, because the server has read ``size`` bytes."""
         self._unread_bytes -= size
         if self._unread_bytes < WINDOW_BYTES:
             self._room.set()
 
-    # The end
+    # Completion
 
     def fail(self, code: grpc.StatusCode, details: str) -> None:
-        """End the call from this side."""
+        """Fail the call on the client side."""
         self._end(code, details, ())
 
     def _deadline_passed(self) -> None:

@@ -1,6 +1,6 @@
-"""Clients of the simulated cluster: the real async producer, and a reader that speaks `Fetch`.
+"""Clients of the simulated cluster: the real async producer, and a reader that uses `Fetch`.
 
-Everything that they do and see goes to the history, from which the checker judges.
+They record all their operations and results in the history, which the checker verifies.
 """
 
 import asyncio
@@ -25,7 +25,7 @@ from tests.simulation.world.world import World
 _CREDIT_BYTES = 256 * 1024
 _FETCH_PATH = "/millstream.v1.BrokerService/Fetch"
 _RETRY_S = 0.1
-# Between two questions for the end of a partition, on average.
+# The mean interval between two lookups of a partition's end offset.
 _ASK_S = 0.4
 NO_ERROR = 0
 
@@ -38,12 +38,12 @@ def client_process(world: World, name: str) -> Process:
 
 
 def opener(world: World, process: Process) -> Callable[[str, Any], Any]:
-    """Channels on the simulated network, for the SDK."""
+    """Return a channel factory for the SDK that uses the simulated network."""
     return lambda address, options: SimChannel(world.network, process, address, options)
 
 
 class Writer:
-    """Sends values that are unique per partition, and notes what became of each."""
+    """Sends values that are unique per partition, and records the outcome of each."""
 
     def __init__(
         self,
@@ -75,7 +75,7 @@ class Writer:
         self.stopping = False
         self.stopped = False
         self.fatal: MillstreamError | None = None
-        # True where records are deleted or compacted: then a broker may forget where they were.
+        # True if records are deleted or compacted. A broker may then forget a duplicate's offset.
         self.records_go = False
         self._sent = 0
         self._open = 0
@@ -110,7 +110,7 @@ class Writer:
         )
 
     async def _with_producer(self) -> None:
-        """One producer until it is fatally wrong, or all is sent."""
+        """Use one producer until it has a fatal error or the writer stops."""
         producer = self._producer()
         try:
             await producer.start()
@@ -143,7 +143,7 @@ class Writer:
             return
         self._open += 1
         task = asyncio.get_running_loop().create_task(self._note(send, receipt))
-        # Kept by the process; named for whoever looks.
+        # The process keeps a reference to the task. The name helps with debugging.
         task.set_name(f"send {value}")
 
     async def _note(self, send: Send, receipt: Any) -> None:
@@ -174,7 +174,7 @@ class Writer:
 
 
 class Reader:
-    """Reads one partition from its beginning, through whatever happens, to where it is told."""
+    """Reads one partition from its beginning to a given offset, retrying after every error."""
 
     def __init__(
         self, world: World, history: History, number: int, topic: str, partition: int
@@ -187,7 +187,7 @@ class Reader:
         self._name = f"reader{number}"
         self.process = client_process(world, self._name)
         self.next_offset = 0
-        # Read so far, and the reader may stop there.
+        # The reader may stop once it reaches this offset.
         self.until: int | None = None
         self.done = False
         self.last_error = ""
@@ -199,7 +199,7 @@ class Reader:
 
     @property
     def finished(self) -> bool:
-        """True once everything asked for was read."""
+        """True once the reader has reached ``until``."""
         return self.until is not None and self.next_offset >= self.until
 
     async def _main(self) -> None:
@@ -233,7 +233,8 @@ class Reader:
         await client.close()
 
     async def _ask_ends(self, client: AsyncClient) -> None:
-        """Ask any broker for the end of the partition, now and then; it must not go back (18)."""
+        """Periodically ask a random broker for the partition's end offset, which must never
+        decrease (invariant 18, visibility)."""
         random = self.process.random
         query = pb.OffsetQuery(
             topic=self.topic, partition=self.partition, position=pb.Position(latest=True)
@@ -294,7 +295,8 @@ class Reader:
             stream.cancel()
 
     def take(self, response: Any) -> int | None:
-        """Note what was read. Bytes of it; None if the partition cannot be read there any more."""
+        """Record a response in the history. Return the size of its batches, or None if the
+        partition can no longer be read on that broker."""
         size = 0
         for entry in response.partitions:
             if entry.error != NO_ERROR:
@@ -314,12 +316,12 @@ class Reader:
         return size
 
     def _truncated(self, offset: int) -> None:
-        """The log ends below what was read: begin anew there. The checker sees what was lost."""
+        """Continue at the offset where the log was truncated. The checker detects lost records."""
         self.world.count("truncations_seen")
         self._begin_at(offset)
 
     def _begin_at(self, offset: int) -> None:
-        """Go on elsewhere: below what was read, or behind what was deleted before it was."""
+        """Seek to ``offset``, after a truncation or after unread records were deleted."""
         self.next_offset = offset
         self._last_epoch = None
         self.history.assign(self._name, (self._key,))
@@ -340,7 +342,7 @@ class Reader:
         seen = [
             (one.offset, (one.value or b"").decode().rstrip("-"))
             for one in decoded.records
-            if one.key is None  # see ``compacted_logs`` for the others
+            if one.key is None  # ``compacted_logs`` checks the records with keys.
         ]
         if seen:
             self.history.poll(self._name, {self._key: seen}, self.world.loop.now)

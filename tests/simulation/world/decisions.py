@@ -1,6 +1,7 @@
-"""Judges every committed step of the metadata by invariants 1 to 7 (docs/invariants.md), from the
-image before and after it. It knows the commands, and nothing of how production code decides on
-them.
+"""Checks every committed metadata change against invariants 1 to 7 (docs/invariants.md).
+
+The checks use the images before and after the change. They know the metadata commands, but not how
+production code decides to issue them.
 """
 
 from collections.abc import Callable, Iterator
@@ -14,16 +15,16 @@ _Found = tuple[str, str]
 
 
 class Decisions:
-    """Told of each step by whichever voter makes it first."""
+    """Checks each change when the first voter applies it."""
 
     def __init__(self) -> None:
-        # (name, text) of what may not be.
+        # The violations, as (name, text).
         self.found: list[_Found] = []
         # The newest state of the metadata.
         self.newest: Image | None = None
         # Called after each step with the images before and after it.
         self.observers: list[Callable[[Image, Image], None]] = []
-        # Replicas that came into an in-sync set: (topic id, partition, node id).
+        # Replicas that have joined an ISR: (topic id, partition, node id).
         self.joined: set[tuple[bytes, int, int]] = set()
         # Requests that were executed: (session, sequence).
         self._executed: set[tuple[int, int]] = set()
@@ -31,7 +32,7 @@ class Decisions:
     def stepped(self, data: bytes, before: Image, after: Image) -> None:
         """A voter applied an entry."""
         if after.version <= (self.newest.version if self.newest is not None else 0):
-            return  # refused, answered from memory, or known from another voter
+            return  # The entry was rejected, was a duplicate, or was checked for another voter.
         self.newest = after
         entry = pb.MetadataEntry.FromString(data)
         self.found += self._judge_entry(entry, before)
@@ -73,7 +74,7 @@ class Decisions:
 
 
 class JudgedMachine:
-    """The state machine of a voter, each of whose steps is told. See ``consensus.StateMachine``."""
+    """A voter's ``consensus.StateMachine`` that reports each change to ``Decisions``."""
 
     def __init__(self, machine: MetadataStateMachine, decisions: Decisions) -> None:
         self._machine = machine
@@ -96,7 +97,7 @@ class JudgedMachine:
 
 
 class _Step:
-    """One entry, as the partitions see it."""
+    """The effect of one entry on the partitions."""
 
     def __init__(self, entry: Any, before: Image, after: Image) -> None:
         self.before = before
@@ -114,7 +115,7 @@ class _Step:
     def judge(
         self, topic_id: bytes, was: PartitionState, now: PartitionState
     ) -> Iterator[tuple[str, str]]:
-        """What is wrong with a partition's step."""
+        """Yield the violations in one partition's change."""
         own = [
             (kind, body)
             for kind, body in self.commands
@@ -154,8 +155,9 @@ class _Step:
     def _put_out(
         self, own: list[tuple[str, Any]], gone: set[int], was: PartitionState, now: PartitionState
     ) -> Iterator[tuple[str, str]]:
-        """A live broker, the former leader perhaps, answers on until it hears. It leaves the
-        in-sync set as its leader proposes, or when nobody is elected and all stay eligible."""
+        """Check that no live broker is removed from the ISR, because it keeps serving, perhaps as
+        the former leader, until it learns of the change. It may leave only at its leader's request,
+        or if no leader is elected and it joins the ELR."""
         if any(kind == "change_partition" for kind, _ in own):
             return
         left = set(was.isr) - set(now.isr) - gone
@@ -181,7 +183,8 @@ class _Step:
                     yield "ineligible-joiner", f"{node} as {epochs.get(node_id)}"
 
     def _gone(self, own: list[tuple[str, Any]], was: PartitionState) -> set[int]:
-        """Replicas that lose their places by rules 6 and 7 in this step."""
+        """Return the replicas that must leave the ISR and the ELR in this change (invariants 6 and
+        7, eligible replicas and unclean restarts)."""
         gone = {body.replica.node_id for kind, body in own if kind == "remove_damaged_replica"}
         gone |= self._offline & set(was.replicas)
         for node_id in was.replicas:
@@ -233,7 +236,8 @@ class _Step:
         members = set(was.last_known_elr)
         if leader not in members:
             members |= gone
-        # Whoever tells of damage is compared with no more, and may have been the last to wait for.
+        # A replica that reports corruption no longer takes part in the comparison of logs. It may
+        # have been the last one that the controller was waiting for.
         members -= self._offline.union(
             body.replica.node_id for kind, body in own if kind == "remove_damaged_replica"
         )

@@ -1,4 +1,4 @@
-"""Faults of the simulated disks. See ``faults.py``, which calls them by their kind."""
+"""Faults of the simulated disks. ``faults.py`` calls the method that a fault's kind names."""
 
 import errno
 from collections.abc import Callable, Sequence
@@ -11,8 +11,8 @@ from tests.simulation.world.world import World
 
 
 class DiskFaults:
-    """Each tells what it did in words, and undoes it when its time is over. ``boot`` starts a
-    node unless it runs."""
+    """Each method injects a fault, returns its description, and undoes it after its duration.
+    ``boot`` starts a node unless it is running."""
 
     def __init__(
         self,
@@ -25,10 +25,10 @@ class DiskFaults:
         self._topics = topics
         self._promises = promises
         self._boot = boot
-        # Brokers of which something on the disk was damaged or taken away.
+        # Brokers whose disk was corrupted or wiped.
         self.rotten_hosts: set[str] = set()
-        # The broker with the bad disk. Only one has it: the rules promise nothing once the disks
-        # of several fail, but to wait for an operator.
+        # The broker with the bad disk. There is only one, because if several disks fail, the
+        # invariants guarantee only that the partition waits for an operator.
         self.bad_disk: str | None = None
 
     def slow_disk(self, fault: Fault) -> str | None:
@@ -49,20 +49,20 @@ class DiskFaults:
         return self._fail_disk(fault, DiskFault("sync", skip=fault.second % 3, times=1))
 
     def write_error(self, fault: Fault) -> str | None:
-        """A write fails half-way."""
+        """A write fails after a part of its data."""
         short = fault.second * 7
         return self._fail_disk(
             fault, DiskFault("write", skip=fault.second % 3, times=1, short_bytes=short)
         )
 
     def rename_error(self, fault: Fault) -> str | None:
-        """A file gets no new name."""
+        """A rename fails."""
         if fault.first % 2:
             return self._fail_disk(fault, DiskFault("rename", skip=fault.second % 3, times=1))
         machine = self._world.running_broker(fault.first)
         if machine is None:
             return None
-        # No room for a name: the disk is not bad for that.
+        # A rename that fails for lack of space does not make this the bad disk.
         refusal = DiskFault("rename", error=errno.ENOSPC, skip=fault.second % 3, times=1)
         self._refuse(machine, fault, refusal)
         return f"{machine.host} will have no room for the new name of a file"
@@ -85,7 +85,7 @@ class DiskFaults:
         self._world.loop.call_in(fault.lasts_s, end)
 
     def disk_full(self, fault: Fault) -> str | None:
-        """There is hardly any room left."""
+        """The disk is almost full."""
         machine = self._world.running_broker(fault.first)
         if machine is None or machine.disk.capacity_bytes is not None:
             return None
@@ -104,7 +104,7 @@ class DiskFaults:
         return self.bad_disk == machine.host
 
     def _may_rot(self, machine: BrokerMachine) -> bool:
-        """Only what is replicated survives a disk."""
+        """Return True if this disk may lose data, which requires that all topics are replicated."""
         replicated = all(topic.replication_factor >= 3 for topic in self._topics)
         return replicated and not self.rotten_hosts and self._take_bad_disk(machine)
 
@@ -121,11 +121,12 @@ class DiskFaults:
         return f"{machine.host} loses its disk and gets an empty one"
 
     def rot(self, fault: Fault) -> str | None:
-        """A byte flips."""
+        """A byte on the disk is corrupted."""
         machine = self._world.running_broker(fault.first)
         if machine is None or not self._may_rot(machine):
             return None
-        # Either somebody reads the disk, or the node is killed: else it would hardly be noticed.
+        # Either evict the page from the cache or kill the node. Otherwise the corruption would
+        # rarely be noticed.
         lives = fault.second % 3 == 0
         path = machine.rot(fault.second, fault.amount, cached=not lives)
         if path is None:

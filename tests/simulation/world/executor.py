@@ -1,8 +1,9 @@
-"""The threads of a process, in virtual time: a job takes a while, then happens at one moment.
+"""The threads of a process in virtual time. A job is delayed, and then runs at a single instant.
 
-The writer of logs is different: when it tells the event loop what is written (``post``), its sync
-is still to come. So some of its jobs run on a real thread that stops there and is let on when the
-disk has taken its time; never more than one thread runs. Whoever dies in between never syncs.
+The log writer is different. It notifies the event loop of a write (``post``) before it syncs. So
+some of its jobs run on a real thread, which pauses at that point and resumes when the disk's
+latency has passed. Only one thread runs at a time. A process that dies during the pause never
+syncs.
 """
 
 import threading
@@ -18,24 +19,26 @@ _WRITER = "log-writer"
 
 
 class Speed:
-    """How long the steps of jobs take, seconds; changed by faults."""
+    """The durations of a job's steps, in seconds. Faults change them."""
 
     def __init__(self) -> None:
-        # Part of the writer's jobs that stop before their sync; those of the others take no time.
-        # More would find little more where syncs are quick, and changing threads costs most.
+        # The fraction of the writer's jobs that pause before their sync. The other syncs take no
+        # time. With fast syncs, a higher fraction would find few more bugs, and thread switches are
+        # the main cost.
         self.stopping = 0.35
-        # Until a thread has time, and until the event loop hears of it; at times the loop is busy.
+        # The delay until a thread starts a job, or until the event loop receives its result. The
+        # loop is sometimes busy, which makes the delay longer.
         self.start_s = (0.000_02, 0.000_2)
         self.busy = 0.05
         self.busy_s = (0.001, 0.02)
-        # A sync.
+        # The duration of a sync.
         self.work_s = (0.000_1, 0.002)
-        # Slow disk: added to every job.
+        # The delay that a slow disk adds to every job.
         self.extra_s = 0.0
 
 
 class SimExecutor:
-    """See ``runtime.ports.Executor``. One job at a time, in order."""
+    """An ``Executor`` that runs one job at a time, in order."""
 
     def __init__(self, process: Process, name: str, speed: Speed) -> None:
         self._process = process
@@ -43,7 +46,7 @@ class SimExecutor:
         self._jobs: deque[tuple[Callable[[], Any], Callable[..., None]]] = deque()
         self._pending = 0
         self._busy = False
-        # What the event loop is yet to hear, in order.
+        # Callbacks that the event loop has yet to run, in order.
         self._told: deque[Callable[[], None]] = deque()
         self._thread = _JobThread(process) if name == _WRITER else None
 
@@ -56,7 +59,7 @@ class SimExecutor:
         self._start()
 
     def post(self, callback: Callable[[], None]) -> None:
-        """See ``Executor``: from within a job to the event loop."""
+        """Schedule a callback on the event loop from within a job."""
         self._tell(callback)
         if self._thread is not None and self._thread.running:
             self._thread.pause()
@@ -87,7 +90,7 @@ class SimExecutor:
             self._process.call_in(delay, self._run)
 
     def _run(self) -> None:
-        if not self._jobs:  # closed meanwhile
+        if not self._jobs:  # The executor was closed in the meantime.
             return
         job, done = self._jobs.popleft()
         if self._thread is None or self._process.random.random() >= self._speed.stopping:
@@ -105,14 +108,14 @@ class SimExecutor:
 
     def _go_on(self, done: Callable[..., None]) -> None:
         assert self._thread is not None
-        if self._thread.paused:  # not, if it was closed meanwhile
+        if self._thread.paused:  # It is not paused if it was closed in the meantime.
             self._thread.go_on()
         self._look(done)
 
     def _finished(
         self, done: Callable[..., None], result: Any, error: BaseException | None
     ) -> None:
-        """The thread goes on before the event loop has heard."""
+        """Queue the result for the event loop, and start the next job without waiting for it."""
 
         def heard() -> None:
             self._pending -= 1
@@ -131,7 +134,7 @@ class SimExecutor:
         )
 
     def _hear(self) -> None:
-        # Whoever is told later is not heard earlier.
+        # Callbacks run in the order in which they were posted, whatever their delays.
         if self._told:
             self._told.popleft()()
 
@@ -182,7 +185,7 @@ class _JobThread:
             raise killed
 
     def pause(self) -> None:
-        """Called by the job: wait for ``go_on``. Raises Killed if it never comes."""
+        """Pause the calling job until ``go_on``. Raises Killed if the thread is stopped instead."""
         self.paused = True
         self._others.release()
         self._mine.acquire()
@@ -191,7 +194,7 @@ class _JobThread:
             raise Killed
 
     def end(self) -> None:
-        """End the thread; a paused job never goes on."""
+        """Stop the thread. A paused job is never resumed."""
         if self._thread is not None and not self._ending:
             self._ending = True
             self._mine.release()

@@ -1,4 +1,4 @@
-"""Makes the planned faults happen to a world, and undoes them when their time is over."""
+"""Injects the planned faults into a world, and undoes them after their duration."""
 
 from collections.abc import Callable, Iterator
 from dataclasses import replace
@@ -16,21 +16,21 @@ from tests.simulation.world.process import Process
 from tests.simulation.world.promises import Promises
 from tests.simulation.world.world import World
 
-# How often the supervisor of the brokers looks after them.
+# How often the supervisor checks the brokers.
 _SUPERVISED_S = 1.0
-# For how long a drained broker runs on.
+# How long a drained broker keeps running.
 _DRAINED_S = 3.0
-# How far apart brokers come back that all went down, and after how long the metadata nodes do at
-# the latest: those find out which brokers are dead.
+# After all nodes went down: the spread of the brokers' restart times, and the latest restart of the
+# metadata nodes, which detect the brokers that are still down.
 _APART_S = (0.0, 0.0, 0.5, 3.0)
 _METADATA_BACK_S = 0.5
-# By then a broker has registered after a start; and so soon it starts again.
+# The time that a broker needs to register after a start, and the delay of its next start.
 _REGISTERED_S = 0.5
 _AGAIN_S = 0.02
 
 
 class FaultInjector:
-    """Called by the schedule; every fault that struck is counted and told."""
+    """Injects the schedule's faults. Each fault that takes effect is counted and described."""
 
     def __init__(
         self, world: World, plan: Plan, operator: Operator, promises: Promises, groups: Groups
@@ -44,15 +44,15 @@ class FaultInjector:
         self._promises = promises
         world.loop.call_in(_SUPERVISED_S, self._supervise)
         self.struck: dict[str, int] = {}
-        # Records acknowledged before the last cut of power.
+        # Records acknowledged before the last power failure.
         self._acknowledged = 0
-        # What happened, in words.
+        # A readable list of the events.
         self.story: list[str] = []
-        # Since when processes of brokers have been drained.
+        # When each broker process was first seen to be drained.
         self._drained_since_s: dict[Process, float] = {}
 
     def strike(self, fault: Fault) -> None:
-        """Make a fault happen now."""
+        """Inject a fault now."""
         others = (self._network, self.disks, self._groups)
         elsewhere = next((one for one in others if hasattr(one, fault.kind)), None)
         name = fault.kind if elsewhere is not None else f"_{fault.kind}"
@@ -70,7 +70,7 @@ class FaultInjector:
         self._world.loop.call_in(fault.lasts_s, action)
 
     def boot(self, machine: Machine) -> None:
-        """Start a node unless it runs."""
+        """Start a node unless it is running."""
         if not machine.running:
             self.tell(f"{machine.host} starts")
             machine.boot()
@@ -103,8 +103,8 @@ class FaultInjector:
         return f"{machine.host} {how} after {machine.dies_in} more operations of its disk"
 
     def _restart_twice(self, fault: Fault) -> str | None:
-        """What a start found must not be forgotten by the next one, though nobody has heard of it:
-        the second time the broker may not have registered yet."""
+        """Restart a broker twice, the second time possibly before it has registered. The second
+        start must not forget what the first recovery found, even though that was never reported."""
         machine = self._world.running_broker(fault.first)
         if machine is None:
             return None
@@ -154,8 +154,8 @@ class FaultInjector:
         return "all nodes are killed"
 
     def _each_for_itself(self, fault: Fault) -> Iterator[tuple[Machine, Fault]]:
-        """Machines lose different parts of their memory. The brokers come back at different times:
-        at once, or one while others are taken for dead."""
+        """Yield a variant of the fault for each machine. Machines lose different parts of their
+        page cache. Brokers return together, or so far apart that some are fenced."""
         chance = Random(f"{self._plan.seed}/{fault.at}")
         apart_s = chance.choice(_APART_S)
         for machine in self._world.machines:
@@ -165,7 +165,7 @@ class FaultInjector:
             yield machine, replace(fault, amount=chance.random(), lasts_s=back_s)
 
     def _count_cut(self, what: str) -> None:
-        """Those before which nothing was acknowledged since the last one show little."""
+        """Count a power failure, as idle if nothing was acknowledged since the previous one."""
         acknowledged = self._world.counts.get("acknowledged", 0)
         self._world.count(what if acknowledged > self._acknowledged else f"idle_{what}")
         self._acknowledged = acknowledged
@@ -188,7 +188,7 @@ class FaultInjector:
         return f"{machine.host} is asked to stop"
 
     def _drain(self, fault: Fault) -> str | None:
-        """Every other time the broker hears of it late. The supervisor restarts it."""
+        """Drain a broker, which learns of it late half of the time. The supervisor restarts it."""
         machine = self._world.running_broker(fault.first)
         if machine is None:
             return None
@@ -228,8 +228,8 @@ class FaultInjector:
         return f"{machine.host} is paused for {fault.lasts_s:.2f} s"
 
     def _supervise(self) -> None:
-        """Restart brokers whose log directory is offline or which were drained, and those that gave
-        up by themselves."""
+        """Restart brokers that have an offline log directory, were drained, or exited with an
+        error."""
         self._world.loop.call_in(_SUPERVISED_S, self._supervise)
         for machine in self._world.brokers:
             process = machine.process
@@ -248,7 +248,7 @@ class FaultInjector:
                 self.boot(machine)
 
     def _is_drained(self, machine: BrokerMachine) -> bool:
-        """True if it has been told to stop for a while, and goes on."""
+        """Return True if the broker was drained some time ago and is still running."""
         image = self._world.decisions.newest
         node = image.node(machine.node_id) if image is not None else None
         if node is None or not node.shutting_down or machine.process is None:
@@ -259,7 +259,7 @@ class FaultInjector:
     # Clocks and metadata
 
     def _wall_jump(self, fault: Fault) -> str | None:
-        # Of every broker, each to its own time.
+        # The clocks of consecutive brokers jump in opposite directions.
         jump_ms = int((fault.amount - 0.5) * 2 * 3_600_000)
         for machine in self._world.brokers:
             jump_ms = -jump_ms
@@ -313,10 +313,10 @@ class FaultInjector:
         self._operator.delete_records(topic, fault)
         return f"records of a partition of {topic.name} are to be deleted"
 
-    # The end
+    # The end of the schedule
 
     def heal(self) -> None:
-        """Undo everything and start what does not run."""
+        """Undo all faults, and start every node that is down."""
         world = self._world
         world.network.heal_all()
         world.quorum.faults.lose_entry = world.quorum.faults.lose_outcome = 0.0

@@ -1,4 +1,4 @@
-"""Faults of members and coordinators. See ``faults.py``, which calls them by their kind."""
+"""Faults of members and coordinators. ``faults.py`` calls the method that a fault's kind names."""
 
 from collections.abc import Callable
 
@@ -12,7 +12,7 @@ from tests.simulation.world.world import World
 
 
 class GroupFaults:
-    """Each tells what it did in words, and undoes it when its time is over."""
+    """Each method injects a fault, returns its description, and undoes it after its duration."""
 
     def __init__(self, world: World, groups: Groups, boot: Callable[[Machine], None]) -> None:
         self._world = world
@@ -21,7 +21,7 @@ class GroupFaults:
         self._boot = boot
 
     def heal(self) -> None:
-        """Let every member go on."""
+        """Resume or restart every member."""
         for member in self._groups.members:
             if member.process.paused:
                 member.process.resume()
@@ -32,7 +32,7 @@ class GroupFaults:
         return running[fault.first % len(running)] if running else None
 
     def kill_coordinator(self, fault: Fault) -> str | None:
-        """A coordinator is gone at once."""
+        """A coordinator is killed."""
         machine = self._coordinator(fault)
         if machine is None:
             return None
@@ -41,7 +41,7 @@ class GroupFaults:
         return f"{machine.host} is killed"
 
     def stop_coordinator(self, fault: Fault) -> str | None:
-        """A coordinator hands over its groups and ends."""
+        """A coordinator hands over its groups and exits."""
         machine = self._coordinator(fault)
         if machine is None or machine.stopping or machine.process is None:
             return None
@@ -55,7 +55,7 @@ class GroupFaults:
         return f"{machine.host} is asked to stop"
 
     def pause_coordinator(self, fault: Fault) -> str | None:
-        """A coordinator stands still, and does not know it."""
+        """A coordinator's process is paused."""
         machine = self._coordinator(fault)
         if machine is None or machine.process is None:
             return None
@@ -69,7 +69,7 @@ class GroupFaults:
         return f"{name} is paused for {fault.lasts_s:.2f} s"
 
     def kill_member(self, fault: Fault) -> str | None:
-        """A member is gone at once, and comes back."""
+        """A member is killed, and restarts later."""
         member = self._groups.members[fault.first % len(self._groups.members)]
         if not member.process.alive:
             return None
@@ -78,7 +78,7 @@ class GroupFaults:
         return f"{member.name} is killed"
 
     def pause_member(self, fault: Fault) -> str | None:
-        """A member stands still, with all that it had."""
+        """A member's process is paused while it owns partitions."""
         member = self._groups.members[fault.first % len(self._groups.members)]
         return self._pause(member.process, member.name, fault)
 
@@ -91,7 +91,7 @@ class GroupFaults:
         return f"{member.name} is cut off from the coordinators for {fault.lasts_s:.2f} s"
 
     def deafen_member(self, fault: Fault) -> str | None:
-        """Coordinators hear a member, but it does not hear them."""
+        """Coordinators receive a member's messages, but it does not receive theirs."""
         member = self._groups.members[fault.first % len(self._groups.members)]
         links = [(machine.host, member.name) for machine in self._world.coordinators]
         self._network.cut_links(links, fault)

@@ -1,11 +1,11 @@
-"""What members of groups did and saw, judged as it happens.
+"""Records the operations of a group's members, and checks them as they happen.
 
-- Nobody gets records of a partition that somebody else may still use, nor one that somebody else
-  has got since it was assigned (rule 25).
-- A committed offset, once told or acknowledged, does not go back but by a reset, which counts up
-  its generation (rules 28 and 29).
-- Nothing is committed that no member of the group was given.
-- In the end every record was given to somebody.
+- No member receives records of a partition that another member may still use, or from which another
+  member has received records since the assignment (invariant 25, one owner per partition).
+- A committed offset that was returned or acknowledged never decreases, except by a reset, which
+  increments its generation (invariants 28 and 29, shard ownership and committed offsets).
+- No offset is committed beyond the records that were delivered to the group.
+- By the end, every record was delivered to some member.
 """
 
 from collections.abc import Callable
@@ -16,7 +16,7 @@ Place = tuple[str, int]
 
 
 class Told(NamedTuple):
-    """A committed offset, in the order in which offsets may follow one another."""
+    """A committed offset. Tuple order is the order in which committed offsets may change."""
 
     generation: int
     offset: int
@@ -27,14 +27,14 @@ NOTHING = Told(0, 0)
 
 @dataclass
 class _Partition:
-    # Who was given records last, and when.
+    # The last member that received records, and when.
     last: tuple[str, float] = ("", -1.0)
-    # When it was assigned to each member last.
+    # When the partition was last assigned to each member.
     assigned_at: dict[str, float] = field(default_factory=dict)
-    # Offset after the last record that somebody was given.
+    # The offset after the last record that was delivered to any member.
     delivered_end: int = 0
     delivered: set[int] = field(default_factory=set)
-    # The newest committed offset that somebody knows of.
+    # The newest committed offset that any client has seen.
     committed: Told = NOTHING
 
 
@@ -44,11 +44,11 @@ class GroupHistory:
     def __init__(self, name: str, *, has_members: bool = True) -> None:
         self.name = name
         self.has_members = has_members
-        # What broke, as (name, text).
+        # The violations, as (name, text).
         self.found: list[tuple[str, str]] = []
         # Names of the members that may use a partition now, by their own clocks.
         self.holders: Callable[[Place], list[str]] = lambda _: []
-        # Partitions that lost records against which nothing helps: commits go back there too.
+        # Partitions that were allowed to lose records. Their committed offsets may also decrease.
         self.excused: set[Place] = set()
         self._partitions: dict[Place, _Partition] = {}
 
@@ -56,11 +56,11 @@ class GroupHistory:
         return self._partitions.setdefault(place, _Partition())
 
     def assigned(self, member: str, place: Place, now_s: float) -> None:
-        """A member was told that it has a partition."""
+        """Record that a member received the assignment of a partition."""
         self._of(place).assigned_at[member] = now_s
 
     def delivered(self, member: str, place: Place, offsets: list[int], now_s: float) -> None:
-        """A member was given records."""
+        """Record that a member received records."""
         known = self._of(place)
         other, at_s = known.last
         if other and other != member and known.assigned_at.get(member, -1.0) < at_s:
@@ -79,11 +79,12 @@ class GroupHistory:
 
     @property
     def committed(self) -> dict[Place, Told]:
-        """The newest committed offsets that anybody knows of."""
+        """The newest committed offsets that any client has seen."""
         return {place: known.committed for place, known in self._partitions.items()}
 
     def known(self, place: Place) -> Told:
-        """The newest committed offset that anybody knows of; what is asked for now is no older."""
+        """Return the newest committed offset seen so far. A later fetch must not return an older
+        one."""
         return self._of(place).committed
 
     def acknowledged(self, place: Place, told: Told) -> None:
@@ -92,7 +93,8 @@ class GroupHistory:
         known.committed = max(known.committed, told)
 
     def told(self, place: Place, told: Told, since: Told) -> None:
-        """Somebody was told a committed offset; ``since`` was known when the call began."""
+        """Check a committed offset that a client fetched. ``since`` is the newest one that was
+        known when the call began."""
         known = self._of(place)
         if place in self.excused:
             known.committed = told
@@ -108,8 +110,8 @@ class GroupHistory:
         known.committed = max(known.committed, told)
 
     def late_commit(self, place: Place, told: Told, since: Told) -> None:
-        """A commit was acknowledged. Nobody may commit for a generation that was reset when the
-        call began."""
+        """Check an acknowledged commit. Its generation must not have been reset before the call
+        began."""
         if told.generation < since.generation:
             self.note("late-commit", f"{self.name} {place}: {told} is stored after {since}")
         self.acknowledged(place, told)
@@ -119,5 +121,5 @@ class GroupHistory:
         self.found.append((name, text))
 
     def missing(self, place: Place, offset: int) -> bool:
-        """True if nobody was given the record."""
+        """Return True if the record was not delivered to any member."""
         return offset not in self._of(place).delivered

@@ -1,12 +1,12 @@
-"""Schedules with groups: the same faults of brokers, disks and links, and members and coordinators
-that die, hang and come back."""
+"""Schedules with consumer groups. In addition to the usual faults of brokers, disks and links,
+members and coordinators crash, hang and return."""
 
 from dataclasses import replace
 from random import Random
 
 from tests.simulation.world.plan import Fault, MemberPlan, Plan, draw_plan
 
-# Fault classes beside those of ``plan.CLASSES``: see there.
+# Additional fault classes, in the same format as ``plan.CLASSES``.
 GROUP_CLASSES: dict[str, tuple[float, float]] = {
     "kill_member": (0.7, 2.0),
     "pause_member": (0.5, 5.0),

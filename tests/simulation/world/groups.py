@@ -1,5 +1,8 @@
-"""The groups of a schedule: one with members that read everything, one whose offsets programs
-commit for themselves. Without coordinators there are none."""
+"""The consumer groups of a schedule, which exist only if it has coordinators.
+
+One group has members that read all topics. The other has no members, and programs commit its
+offsets directly.
+"""
 
 from typing import cast
 
@@ -22,7 +25,7 @@ _LOOK_S = 0.05
 
 
 class Groups:
-    """All programs that use groups, and what must hold of them."""
+    """All programs that use groups, and the checks of their behavior."""
 
     def __init__(self, world: World, plan: Plan, findings: Findings) -> None:
         self._world = world
@@ -60,7 +63,8 @@ class Groups:
         world.loop.call_in(_LOOK_S, self._look)
 
     def excuse(self, places: set[Place]) -> None:
-        """Records of these partitions were lost by more than what they are to survive."""
+        """Mark partitions that may have lost records because the faults exceeded their
+        guarantee."""
         self._readers.excused |= places
         self._batch.excused |= places
 
@@ -71,11 +75,11 @@ class Groups:
 
     @property
     def found(self) -> list[tuple[str, str]]:
-        """What broke, as (name, text)."""
+        """The violations, as (name, text)."""
         return [*self._readers.found, *self._batch.found]
 
     def _look(self) -> None:
-        """What a coordinator thinks of its groups must make sense at any moment."""
+        """Periodically check that each coordinator's group state is consistent."""
         self._world.loop.call_in(_LOOK_S, self._look)
         for machine in self._world.coordinators:
             if not machine.serves:
@@ -92,20 +96,20 @@ class Groups:
             raise Violation("group-rule", f"{host} {group.group_id}: {error}") from None
 
     def finished(self, ends: dict[Place, int]) -> bool:
-        """True once the members have been given everything, and have committed it."""
+        """Return True once the members have received and committed all records."""
         return not self.members or all(
             self._readers.known(place).offset >= end for place, end in ends.items()
         )
 
     def __str__(self) -> str:
-        """Who has what, for people."""
+        """Describe the assignments and committed offsets, for a failure report."""
         lines = [f"{one.name} {one.process.alive=} has {one}" for one in self.members]
         for place, known in self._readers.committed.items():
             lines.append(f"readers {place}: {known}")
         return "\n    ".join(lines)
 
     def look_for(self, send: Send) -> None:
-        """Somebody must have been given an acknowledged record."""
+        """Raise Violation if an acknowledged record was not delivered to any member."""
         place = cast("Place", send.key)
         if self.members and send.offset is not None and self._readers.missing(place, send.offset):
             raise Violation("skipped-record", f"{place}: nobody was given {send}")

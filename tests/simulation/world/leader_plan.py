@@ -1,7 +1,8 @@
-"""Schedules in which leaders move again and again between brokers that all run.
+"""Schedules in which leadership moves repeatedly between running brokers.
 
-Links and disks are uneven, and writers write fast: whoever leads next lacks what others hold, who
-have to cut it off, and a broker leads anew that remembers how it led before.
+Links and disks have uneven speeds, and writers are fast. So a new leader lacks records that other
+replicas have, and those replicas must truncate. A broker also becomes the leader again while it
+still has state from an earlier leadership.
 """
 
 from random import Random
@@ -10,9 +11,9 @@ from tests.simulation.world.plan import Fault, Plan, TopicPlan, WriterPlan, draw
 
 _MOVES = 20
 _FIRST_S = 2.2
-# Beside moves: how often, and the longest time that each lasts, seconds.
+# Faults that accompany the moves: how many per ten moves, and their longest duration in seconds.
 _BESIDE = {"delay": (6, 2.0), "cut": (1, 0.5), "cut_one_way": (1, 0.5)}
-# How often a schedule disturbs metadata and clocks too, and with what.
+# The probability that a schedule also disturbs metadata and clocks, and the faults that it uses.
 _DISTURBED = 0.4
 _DISTURBANCES = {
     "step_down": (1, 0.0),
@@ -23,8 +24,8 @@ _DISTURBANCES = {
     "restart_twice": (1, 1.0),
     "wall_jump": (1, 0.0),
 }
-# How often a disk rots or is replaced: its broker gives up what it leads, and its places, in the
-# midst of it.
+# The probability that a disk is corrupted or replaced, so that its broker loses its leaderships and
+# leaves its ISRs during the moves.
 _BAD_DISK = 0.5
 
 
@@ -73,7 +74,7 @@ def _faults(random: Random, beside: dict[str, tuple[int, float]]) -> tuple[Fault
     found = []
     at = _FIRST_S
     for _ in range(_MOVES):
-        # At times before whoever leads next has begun.
+        # A move sometimes comes before the previous new leader has started.
         at += random.choice((0.02, 0.2, 0.2, 0.6)) * random.random()
         found.append(_fault(random, at, "move_leader", 0.0))
         for kind, (often, lasts_s) in beside.items():
@@ -88,6 +89,6 @@ def _faults(random: Random, beside: dict[str, tuple[int, float]]) -> tuple[Fault
 
 def _fault(random: Random, at: float, kind: str, lasts_s: float) -> Fault:
     first = random.randrange(60)
-    # Links between brokers: see ``NetworkFaults``.
+    # A multiple of three selects a link between brokers in ``NetworkFaults``.
     first -= first % 3 if kind in _BESIDE else 0
     return Fault(at, kind, first, random.randrange(60), random.random() ** 2, lasts_s)

@@ -1,5 +1,5 @@
-"""Reads the logs of a broker straight from its disk, without a line of the storage's code that
-finds, checks or caches anything."""
+"""Reads a broker's logs directly from its disk, without using the storage layer's code for lookups,
+checks or caching."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -15,7 +15,7 @@ LogKey = tuple[bytes, int]
 
 @dataclass(frozen=True, slots=True)
 class StoredBatch:
-    """One batch, without what each replica sets for itself (synced end, header_crc)."""
+    """One batch, without the fields that each replica sets itself (synced end, header_crc)."""
 
     base_offset: int
     next_offset: int
@@ -28,7 +28,7 @@ class StoredBatch:
 
     @classmethod
     def of(cls, header: BatchHeader) -> "StoredBatch":
-        """From its header."""
+        """Create it from a batch header."""
         return cls(
             header.base_offset,
             header.next_offset,
@@ -43,7 +43,7 @@ class StoredBatch:
 
 @dataclass
 class LogScan:
-    """How far one log was read, and what was found; goes on where it ended."""
+    """An incremental scan of one log: its position, and the batches found so far."""
 
     batches: list[StoredBatch] = field(default_factory=list)
     headers: list[BatchHeader] = field(default_factory=list)
@@ -53,7 +53,7 @@ class LogScan:
     _end_offset: int = 0
 
     def take(self, disk: MemoryFiles, log: Any) -> list[StoredBatch]:
-        """The batches that were written since the last time."""
+        """Return the batches that were written since the previous call."""
         if log.files.generation != self.generation or log.written_end_offset < self._end_offset:
             self.__init__(generation=log.files.generation)  # type: ignore[misc]
         if log.written_end_offset == self._end_offset:
@@ -105,8 +105,8 @@ def stored_records(disk: MemoryFiles, log: Any) -> Iterator[StoredRecord]:
 
 
 def _in_use(names: list[str]) -> Iterator[str]:
-    """The segments of a log, without those that a compacted one, ``first-end-round.log``, has
-    replaced. Of several with the same first offset, the last round counts."""
+    """Yield a log's segments, except those that a compacted segment, ``first-end-round.log``, has
+    replaced. Among segments with the same first offset, the latest round wins."""
     end_offset = 0
     found = [name.removesuffix(".log").split("-") for name in names if name.endswith(".log")]
     for parts in sorted(found, key=lambda one: (one[0], -int(one[2]) if len(one) > 1 else 0)):
@@ -118,5 +118,5 @@ def _in_use(names: list[str]) -> Iterator[str]:
 def _frames(data: bytes) -> Iterator[Any]:
     try:
         yield from iterate_frames(data)
-    except ValueError:  # a torn tail, beyond what counts
+    except ValueError:  # This is a torn write beyond the log end offset.
         return

@@ -1,8 +1,8 @@
-"""An asyncio event loop in virtual time: no threads, no selectors, one seed gives one run.
+"""A deterministic asyncio event loop in virtual time, without threads or selectors.
 
-Everything that happens belongs to a ``Process`` or, with none, to the simulator itself. What is
-scheduled from within a process belongs to it; a process that died runs no more, and one that is
-paused runs its backlog when it goes on. Time passes only when nothing is left to do now.
+Every event belongs to a ``Process`` or to the simulator itself. A callback that a process schedules
+belongs to that process. A dead process runs no more callbacks, and a paused one runs its backlog
+when it resumes. Time advances only when no callback is ready.
 """
 
 import asyncio
@@ -22,11 +22,11 @@ CURRENT: contextvars.ContextVar["Process | None"] = contextvars.ContextVar("proc
 
 
 class Deadlock(Exception):
-    """Something is waited for, and nothing will ever happen again."""
+    """A task is waiting, but no event is scheduled that could wake it."""
 
 
 class Scheduled:
-    """A call that is to be made; see ``asyncio.Handle``."""
+    """A scheduled callback, like ``asyncio.Handle``."""
 
     __slots__ = ("_cancelled", "args", "at", "callback", "context", "number", "process")
 
@@ -58,7 +58,7 @@ class Scheduled:
         return self._cancelled
 
     def when(self) -> float:
-        """See ``asyncio.TimerHandle``: by the clock of the process."""
+        """Return the scheduled time on the process's clock, like ``asyncio.TimerHandle.when``."""
         return self.at if self.process is None else self.process.local_s(self.at)
 
 
@@ -67,10 +67,10 @@ class SimLoop(asyncio.AbstractEventLoop):
 
     def __init__(self) -> None:
         self.now = 0.0
-        # Calls made so far, and a number that two equal runs have in common.
+        # The number of callbacks run so far, and a hash that is equal for two identical runs.
         self.events = 0
         self.trace = 0
-        # What broke that nobody caught: message, exception, name of the process.
+        # Unhandled errors: message, exception and process name.
         self.failures: list[tuple[str, BaseException | None, str]] = []
         # Called after every event with the process that it belonged to.
         self.after_event: Callable[[Process | None], None] | None = None
@@ -84,7 +84,7 @@ class SimLoop(asyncio.AbstractEventLoop):
     # Running
 
     def run_until(self, at: float) -> None:
-        """Let everything happen that is due up to a time, then be at that time."""
+        """Run all events that are due by ``at``, then advance the clock to that time."""
         with self._run():
             while self._ready or (self._later and self._later[0][0] <= at):
                 self._step()
@@ -106,7 +106,7 @@ class SimLoop(asyncio.AbstractEventLoop):
         return task.result()
 
     def run_forever(self) -> None:
-        """Until ``stop``. Raises Deadlock."""
+        """Run until ``stop`` is called. Raises Deadlock."""
         with self._run():
             while not self._stopping:
                 if not self._ready and not self._later:
@@ -156,14 +156,14 @@ class SimLoop(asyncio.AbstractEventLoop):
         except Exception as error:  # noqa: BLE001 - as asyncio does
             self.call_exception_handler({"message": f"{callback!r} raised", "exception": error})
         except BaseException:
-            # ``Killed``: whoever raised it has ended the process.
+            # This is ``Killed``. The code that raised it has already killed the process.
             if process is None or process.alive:
                 raise
         if self.after_event is not None:
             self.after_event(process)
 
     def note(self, *numbers: float) -> None:
-        """Make something visible in the trace."""
+        """Mix numbers into the trace hash."""
         self.trace = hash((self.trace, *numbers))
 
     # Scheduling
@@ -208,17 +208,17 @@ class SimLoop(asyncio.AbstractEventLoop):
     def call_in(
         self, delay: float, callback: Callable[..., object], *args: Any, context: Any = None
     ) -> Scheduled:
-        """Call after so many seconds of the simulator."""
+        """Schedule a callback after ``delay`` seconds of simulator time."""
         at = self.now + delay if delay > 0 else self.now
         scheduled = self._schedule(at, callback, args, context)
         heappush(self._later, (at, scheduled.number, scheduled))
         return scheduled
 
     def resume(self, backlog: list[Scheduled]) -> None:
-        """Run what a paused process could not."""
+        """Run the callbacks that accumulated while a process was paused."""
         self._ready.extend(backlog)
 
-    # The rest of what asyncio asks of a loop
+    # The rest of asyncio's event loop interface
 
     def time(self) -> float:
         """Seconds by the monotonic clock of the current process."""
@@ -233,7 +233,8 @@ class SimLoop(asyncio.AbstractEventLoop):
         self, coro: Coroutine[Any, Any, Any], *, name: str | None = None, context: Any = None
     ) -> "asyncio.Task[Any]":
         """See ``asyncio``."""
-        # A name of its own: that of asyncio counts tasks of the whole process.
+        # Use a fixed name, because asyncio's default has a counter that is global to the
+        # interpreter.
         task = asyncio.Task(coro, loop=self, name=name or "task", context=context)
         process = CURRENT.get()
         if process is not None:
@@ -241,7 +242,7 @@ class SimLoop(asyncio.AbstractEventLoop):
         return task
 
     def run_in_executor(self, executor: Any, func: Callable[..., Any], *args: Any) -> Any:
-        """See ``asyncio``: a thread that takes a millisecond."""
+        """Run ``func`` after a millisecond, as if on a thread."""
         future = self.create_future()
 
         def run() -> None:
@@ -256,7 +257,7 @@ class SimLoop(asyncio.AbstractEventLoop):
         return future
 
     def call_exception_handler(self, context: dict[str, Any]) -> None:
-        """Remember what went wrong; the checks find it."""
+        """Record an unhandled error, which the checks report later."""
         process = CURRENT.get()
         self.failures.append(
             (
@@ -279,7 +280,7 @@ class SimLoop(asyncio.AbstractEventLoop):
         return self._closed
 
     def close(self) -> None:
-        """Forget all that was scheduled."""
+        """Drop all scheduled callbacks."""
         self._closed = True
         self._ready.clear()
         self._later.clear()

@@ -1,4 +1,4 @@
-"""Members of a group on the simulated cluster: the SDK's consumer, in programs that come and go."""
+"""Group members on the simulated cluster: the SDK's consumer, in programs that stop and restart."""
 
 import asyncio
 from abc import ABC, abstractmethod
@@ -20,7 +20,7 @@ _RETRY_S = 0.2
 
 
 class MemberProgram(ABC):
-    """A program that reads as a member, and starts again whenever it ended."""
+    """A program that consumes as a group member, and is restarted whenever it exits."""
 
     def __init__(self, world: World, history: GroupHistory, number: int, plan: MemberPlan) -> None:
         self.world = world
@@ -42,7 +42,7 @@ class MemberProgram(ABC):
         self.process.spawn(self._main(self.process))
 
     def start_again(self) -> None:
-        """Start the program again after its end."""
+        """Restart the program if it has exited."""
         if self.process.alive:
             return
         self.world.clients.remove(self.process)
@@ -51,11 +51,11 @@ class MemberProgram(ABC):
 
     @property
     def program(self) -> str:
-        """This start of it."""
+        """The name of the program's current run."""
         return f"{self.name}#{self._starts}"
 
     def leave(self) -> None:
-        """Close the consumer, then end."""
+        """Close the consumer, then exit."""
         self.leaving = True
 
     async def _main(self, process: Process) -> None:
@@ -65,7 +65,7 @@ class MemberProgram(ABC):
 
     @abstractmethod
     def may_use(self, place: Place) -> bool:
-        """True if it has a partition, and a session by its own clock."""
+        """Return True if it owns the partition and, by its own clock, its session is valid."""
 
     @abstractmethod
     async def run(self, process: Process) -> None:
@@ -139,7 +139,7 @@ class Member(MemberProgram):
                 if taken and not plan.auto_commit:
                     await self._commit(consumer)
             except LogTruncatedError as error:
-                # Records were lost for good, and this member had read some of them.
+                # Records were permanently lost, and this member had read some of them.
                 topic, _, number = error.details["partition"].rpartition("-")
                 place = TopicPartition(topic, int(number))
                 consumer.seek(place, int(error.details["truncated_offset"]))

@@ -1,7 +1,8 @@
-"""The network between hosts: delays, cuts, resets, and the connections that run over it.
+"""The simulated network: connections between hosts, with delays, link failures and resets.
 
-Bytes of one connection arrive in order, as with TCP: a cut link holds them until it heals or one
-side gives the connection up. Hosts that lost power say nothing; killed processes reset.
+As with TCP, the bytes of a connection arrive in order. A failed link holds them until it heals or
+one side closes the connection. A host without power is silent, and a killed process resets its
+connections.
 """
 
 from collections.abc import Callable
@@ -15,7 +16,7 @@ if TYPE_CHECKING:
     from tests.simulation.world.kafka.port import SimKafkaPort
     from tests.simulation.world.server import SimServer
 
-# A silent peer is given up after keepalive_time and keepalive_timeout of the channels.
+# A connection to a silent peer is closed after the channels' keepalive time plus timeout.
 KEEPALIVE_S = 40.0
 
 
@@ -26,7 +27,7 @@ class Link:
 
     def __init__(self, delay_s: tuple[float, float], spike: float, spike_s: float) -> None:
         self.delay_s = delay_s
-        # How often a message takes up to ``spike_s``: a lost packet.
+        # The probability that a message is delayed by up to ``spike_s``, as after a lost packet.
         self.spike = spike
         self.spike_s = spike_s
         # Added by a fault.
@@ -34,7 +35,7 @@ class Link:
         self.cut = False
 
     def draw_s(self, random: Random) -> float:
-        """How long the next message takes."""
+        """Draw the delay of the next message."""
         delay = random.uniform(*self.delay_s) + self.extra_s * random.random()
         if self.spike and random.random() < self.spike:
             delay += random.uniform(0, self.spike_s)
@@ -57,7 +58,7 @@ class Pipe:
         self._held: list[tuple[Callable[..., object], tuple[Any, ...]]] = []
 
     def send(self, deliver: Callable[..., object], *args: Any) -> None:
-        """Have ``deliver(*args)`` called at the other end, after all that was sent before."""
+        """Call ``deliver(*args)`` at the other end, after all messages that were sent earlier."""
         if self.connection.broken or not self.sender.alive:
             return
         link = self._network.link(self.sender.host, self.receiver.host)
@@ -79,14 +80,15 @@ class Pipe:
             deliver(*args)
 
     def healed(self) -> None:
-        """The link is there again."""
+        """Send the messages that were held while the link was down."""
         held, self._held = self._held, []
         for deliver, args in held:
             self.send(deliver, *args)
 
 
 class Connection:
-    """Between a client's channel and a server. ``on_broken`` are told once, on both sides."""
+    """Connects a client's channel to a server. The ``on_broken`` callbacks run once, when it
+    breaks."""
 
     def __init__(
         self, network: "Network", number: int, client: Process, server: "SimServer | SimKafkaPort"
@@ -97,14 +99,15 @@ class Connection:
         self.broken = False
         self.up = Pipe(network, self, client, server.process)
         self.down = Pipe(network, self, server.process, client)
-        # Calls in order of their beginning, on both sides: called with a reason.
+        # The calls on each side, in the order in which they began. They are notified if the
+        # connection breaks.
         self.client_calls: dict[Any, None] = {}
         self.server_calls: dict[Any, None] = {}
         self.on_broken: list[Callable[[], None]] = []
         self._network = network
 
     def break_up(self, why: str) -> None:
-        """Both sides learn that it is gone, now."""
+        """Break the connection, and notify both sides immediately."""
         if self.broken:
             return
         self.broken = True
@@ -127,11 +130,11 @@ class Network:
     def __init__(self, loop: SimLoop, random: Random) -> None:
         self.loop = loop
         self.random = random
-        # What links start with; set before the first use.
+        # The initial delays of all links. Set them before the first use.
         self.delay_s = (0.000_1, 0.001)
         self.spike, self.spike_s = 0.002, 0.05
         self.servers: dict[str, SimServer | SimKafkaPort] = {}
-        # Hosts without power: they answer nothing, not even with a refusal.
+        # Hosts without power. They send nothing, not even a connection refusal.
         self.dark: set[str] = set()
         self.connections: dict[Connection, None] = {}
         # Messages that arrived.
@@ -148,7 +151,7 @@ class Network:
         return link
 
     def reaches(self, source: str, target: str) -> bool:
-        """True if what a host sends arrives at the other, and back."""
+        """Return True if messages can pass between two hosts in both directions."""
         return (
             source not in self.dark
             and target not in self.dark
@@ -157,12 +160,12 @@ class Network:
         )
 
     def free_port(self) -> int:
-        """A port that nobody used before."""
+        """Return a port that has never been used."""
         self._next_port += 1
         return self._next_port
 
     def connect(self, client: Process, server: "SimServer | SimKafkaPort") -> Connection:
-        """Make a connection; it is there on both sides at once."""
+        """Create a connection, which is established on both sides immediately."""
         self._numbers += 1
         connection = Connection(self, self._numbers, client, server)
         self.connections[connection] = None
@@ -171,7 +174,7 @@ class Network:
     # Faults
 
     def cut(self, source: str, target: str) -> None:
-        """Let nothing through from a host to another until ``heal``."""
+        """Block all messages from one host to another until ``heal``."""
         link = self.link(source, target)
         if link.cut:
             return
@@ -185,7 +188,7 @@ class Network:
             connection.break_up("keepalive watchdog timeout")
 
     def heal(self, source: str, target: str) -> None:
-        """Let everything through again."""
+        """Restore a link."""
         link = self.link(source, target)
         link.extra_s = 0.0
         if not link.cut:
@@ -209,7 +212,7 @@ class Network:
         return len(hit)
 
     def process_died(self, process: Process) -> None:
-        """Its sockets are closed by the system, and the other sides hear of it."""
+        """Close a dead process's sockets, as the kernel does, so that its peers notice."""
         for connection in [one for one in self.connections if one.touches(process)]:
             pipe = connection.up if process is connection.client else connection.down
             link = self.link(pipe.sender.host, pipe.receiver.host)
@@ -220,7 +223,7 @@ class Network:
                 self.loop.call_in(delay, connection.break_up, "connection reset by peer")
 
     def host_returned(self, host: str) -> None:
-        """A machine that lost power answers again: with resets, to what it does not know."""
+        """Restore a host's power. It resets the connections from before the failure."""
         self.dark.discard(host)
         for connection in tuple(self.connections):
             for process in (connection.client, connection.server.process):

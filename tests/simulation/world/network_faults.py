@@ -1,4 +1,4 @@
-"""Faults of the simulated network. See ``faults.py``, which calls them by their kind."""
+"""Faults of the simulated network. ``faults.py`` calls the method that a fault's kind names."""
 
 from collections.abc import Sequence
 
@@ -8,13 +8,13 @@ from tests.simulation.world.world import World
 
 
 class NetworkFaults:
-    """Each tells what it did in words, and undoes it when its time is over."""
+    """Each method injects a fault, returns its description, and undoes it after its duration."""
 
     def __init__(self, world: World) -> None:
         self._world = world
 
     def _hosts(self, fault: Fault) -> tuple[str, str]:
-        """Every third time two brokers, which have the most to tell each other."""
+        """Choose two hosts. A third of the time both are brokers, which exchange the most data."""
         hosts = [machine.host for machine in self._world.brokers]
         if fault.first % 3:
             hosts += [machine.host for machine in self._world.coordinators]
@@ -24,19 +24,19 @@ class NetworkFaults:
         return first, hosts[fault.second % len(hosts)]
 
     def cut(self, fault: Fault) -> str:
-        """Nothing goes between two hosts."""
+        """Block the link between two hosts in both directions."""
         first, second = self._hosts(fault)
         self.cut_links([(first, second), (second, first)], fault)
         return f"{first} and {second} are cut off from each other for {fault.lasts_s:.2f} s"
 
     def cut_one_way(self, fault: Fault) -> str:
-        """Nothing goes from one host to another."""
+        """Block the link from one host to another."""
         first, second = self._hosts(fault)
         self.cut_links([(first, second)], fault)
         return f"nothing goes from {first} to {second} for {fault.lasts_s:.2f} s"
 
     def isolate(self, fault: Fault) -> str:
-        """A node is alone, or does without the metadata nodes; clients still reach it."""
+        """Isolate a node from all nodes, or from the metadata nodes. Clients can still reach it."""
         machines = self._world.machines
         machine = machines[fault.first % len(machines)]
         others = machines if fault.amount < 0.5 else self._world.metadata
@@ -52,13 +52,13 @@ class NetworkFaults:
         return f"the readers are cut off from the brokers for {fault.lasts_s:.2f} s"
 
     def cut_off(self, machine: Machine, others: Sequence[Machine], fault: Fault) -> None:
-        """Nothing goes between a node and others, for the time of the fault."""
+        """Block the links between a node and others for the duration of the fault."""
         hosts = [other.host for other in others if other is not machine]
         links = [link for host in hosts for link in ((machine.host, host), (host, machine.host))]
         self.cut_links(links, fault)
 
     def cut_links(self, links: list[tuple[str, str]], fault: Fault) -> None:
-        """Nothing goes from the first host of each pair to the second, while the fault lasts."""
+        """Block each (source, target) link for the duration of the fault."""
         network = self._world.network
         for source, target in links:
             network.cut(source, target)

@@ -1,6 +1,6 @@
 """Brokers and metadata nodes of the simulated cluster: production's classes, wired as in a node.
 
-``Machine`` outlives the processes on it: it has the host name, the disk and the address.
+A ``Machine`` outlives its processes. It has the host name, the disk and the address.
 """
 
 import asyncio
@@ -46,14 +46,14 @@ CLUSTER_ID = "simulated"
 _PORT = 9092
 _LOG_PATH = "/data/log"
 _STOP_S = 30.0
-# Rot is to be found while a schedule lasts.
+# The scrub must find corruption before the schedule ends.
 _SCRUB_MS = 1_500
 _COMPACTION_MS = 300
 _SHARDS = 3
 
 
 class Machine(ABC):
-    """A computer with a disk, on which one node runs, again and again."""
+    """A computer with a disk, on which one node runs and restarts."""
 
     def __init__(self, world: "World", node_id: int, host: str) -> None:
         self.world = world
@@ -65,14 +65,15 @@ class Machine(ABC):
         self.disk.before = self._before_operation
         self.speed = Speed()
         self.process: Process | None = None
-        # Parts per million that its monotonic clock is off, and how far its wall clock is.
+        # The drift of its monotonic clock in parts per million, and the offset of its wall clock.
         self.drift_ppm = 0
         self.wall_offset_ms = 0
-        # The machine dies before so many more operations of its disk, by loss of power or not.
+        # If set, the machine dies after this many more disk operations. ``dies_dark`` makes that a
+        # power failure.
         self.dies_in: int | None = None
         self.dies_dark = False
         self.died: Callable[[], None] = lambda: None
-        # Why the program ended by itself the last time.
+        # The error with which the program last exited.
         self.gave_up: BaseException | None = None
         self._starts = 0
         self._kafka: SimKafkaPort | None = None
@@ -102,7 +103,7 @@ class Machine(ABC):
         return process
 
     def forget(self) -> None:  # noqa: B027 - not every kind of node keeps some
-        """Forget the objects of the process before."""
+        """Drop the objects of the previous process."""
 
     def _clean_up(self) -> None:
         self.disk.release_locks()
@@ -111,7 +112,7 @@ class Machine(ABC):
         try:
             await self.start(process)
         except (StorageError, ServiceError, OSError) as error:
-            # As the real program does: it says why, and ends.
+            # Like the real program, report the error and exit.
             self.gave_up = error
             process.loop.call_in(0, process.kill, context=contextvars.Context())
 
@@ -121,9 +122,9 @@ class Machine(ABC):
 
     @abstractmethod
     async def stop_roles(self) -> None:
-        """Stop them as on SIGTERM."""
+        """Stop the roles, as on SIGTERM."""
 
-    # What happens to it
+    # Faults
 
     def kill(self) -> None:
         """kill -9."""
@@ -142,7 +143,7 @@ class Machine(ABC):
             if self.dies_dark:
                 self.world.network.dark.add(self.host)
             self.kill()
-            # The disk loses what it loses once the call is over.
+            # Drop the unsynced data after the current call has returned.
             self.world.loop.call_in(0, self._gone_dark, context=contextvars.Context())
             raise Killed
 
@@ -152,7 +153,7 @@ class Machine(ABC):
         self.died()
 
     def lose_power(self, keep: float) -> None:
-        """Cut the power: of what was not synced, each page stays with this probability."""
+        """Cut the power. Each unsynced page survives with probability ``keep``."""
         self.world.network.dark.add(self.host)
         if self.running:
             self.kill()
@@ -166,9 +167,11 @@ class Machine(ABC):
         self.disk.before = before
 
     def rot(self, number: int, where: float, *, cached: bool) -> str | None:
-        """Flip a byte of a log on the disk; returns which file, None if no log has anything on the
-        disk yet. If it is not ``cached``, a byte that was written long ago, which is read from the
-        disk; what was written lately is in memory, and trusted."""
+        """Corrupt a byte of a log on the disk. Return the file, or None if no log has durable data.
+
+        Unless ``cached`` is true, the byte is in an older segment, which is read from the disk.
+        Recently written data is in memory and is trusted.
+        """
         found = sorted(path for path in self.disk.paths() if path.endswith(".log"))
         if not cached:
             newest = {path.rpartition("/")[0]: path for path in found}
@@ -182,15 +185,15 @@ class Machine(ABC):
         return path
 
     def terminate(self) -> None:
-        """SIGTERM: stop in an orderly way, then end."""
+        """Shut down cleanly and exit, as on SIGTERM."""
         assert self.process is not None
         self.process.spawn(self._terminate(self.process))
 
     async def _terminate(self, process: Process) -> None:
-        # As the real program: the signal is heard once the start is over.
+        # Like the real program, handle the signal only after startup has finished.
         await asyncio.wait((self._starting,))
         if self.gave_up is not None:
-            return  # it ends by itself
+            return  # The process exits by itself.
         try:
             async with asyncio.timeout(_STOP_S):
                 await self.stop_roles()
@@ -312,7 +315,7 @@ class BrokerMachine(Machine):
 
     @property
     def stopped_cleanly(self) -> bool:
-        """True while the disk says that the last process closed its logs."""
+        """True if the disk has the marker of a clean shutdown."""
         return self.disk.exists(f"{_LOG_PATH}/clean-shutdown")
 
 
@@ -336,7 +339,7 @@ class SimReconnectProbe:
 
 
 class MetadataMachine(Machine):
-    """A metadata node; what it must not forget is in the world's quorum."""
+    """A metadata node. Its durable state is in the world's quorum."""
 
     app: MetadataApp
     consensus: ModelConsensus
@@ -395,7 +398,8 @@ class Settings:
             ),
         )
         self.coordinator = CoordinatorConfig(
-            # Of Kafka's members with group.protocol=consumer. All others ask for their own.
+            # This applies to Kafka members with group.protocol=consumer. All others request their
+            # own.
             session_timeout_ms=3_000,
             session_timeout_ms_min=500,
             shards=ShardConfig(log_retry_ms_max=500, stop_timeout_ms=5_000),

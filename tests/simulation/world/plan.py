@@ -1,13 +1,13 @@
-"""What happens in a schedule: drawn from its seed before it begins, so that it can be shrunk.
+"""The plan of a schedule. It is drawn from the seed in advance, so that it can be shrunk.
 
-Swarm testing: each seed draws its own subset of the fault classes and its own weights, since
-faults of all kinds at once hide one another.
+This is swarm testing: each seed draws its own subset of the fault classes and its own weights,
+since faults of all kinds at once mask one another.
 """
 
 from dataclasses import dataclass, replace
 from random import Random
 
-# Fault classes, by name: how often a seed has it, and the longest time that one lasts, seconds.
+# For each fault class: the probability that a seed uses it, and its longest duration in seconds.
 CLASSES: dict[str, tuple[float, float]] = {
     "kill": (0.6, 4.0),
     "power": (0.5, 6.0),
@@ -40,21 +40,21 @@ CLASSES: dict[str, tuple[float, float]] = {
     "wipe": (0.3, 2.0),
     "rot": (0.4, 1.0),
 }
-# How often a schedule has a slow disk, and how long its syncs take.
+# The probability that a schedule has a slow disk, and how long its syncs take.
 _SLOW_BROKER = 0.3
 SLOW_SYNC_S = (0.05, 0.3)
 
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """One planned fault. What it strikes is found by number among what there is then."""
+    """One planned fault. Its target is selected by index when the fault is injected."""
 
     at: float
     kind: str
-    # Numbers of what it strikes, modulo how many there are.
+    # The indexes of its targets, modulo the number of candidates.
     first: int = 0
     second: int = 0
-    # 0 to 1: how hard.
+    # The severity, from 0 to 1.
     amount: float = 0.0
     lasts_s: float = 0.0
 
@@ -81,7 +81,7 @@ class TopicPlan:
 
     @property
     def fsync(self) -> bool:
-        """True if acknowledged means on the disk."""
+        """True if records are synced before they are acknowledged."""
         return dict(self.configs).get("flush.mode", "fsync") == "fsync"
 
     @property
@@ -102,11 +102,11 @@ class WriterPlan:
     acks: str
     idempotent: bool
     pause_s: float
-    # Largest value, bytes: with large ones the logs roll.
+    # The largest value in bytes. Large values make segments roll.
     bytes_max: int
-    # With 0 as many batches are under way as may be.
+    # With 0, the maximum number of batches is in flight.
     linger_in_flight_ms: int = 0
-    # True if it uses Kafka's protocol. Such a writer may give records one of so many keys.
+    # True if it uses Kafka's protocol. Such a writer may use up to ``keys`` distinct keys.
     kafka: bool = False
     keys: int = 0
 
@@ -118,7 +118,7 @@ class MemberPlan:
     session_timeout_ms: int
     # Longest time between two polls.
     max_poll_interval_ms: int
-    # Longest time that it takes for what a poll returned, seconds.
+    # The longest time to process the records of one poll, in seconds.
     work_s: float
     auto_commit: bool
     is_static: bool
@@ -138,14 +138,14 @@ class Plan:
     topics: tuple[TopicPlan, ...]
     writers: tuple[WriterPlan, ...]
     faults: tuple[Fault, ...]
-    # Of the network: usual delay, seconds.
+    # The range of the usual network delay, in seconds.
     delay_s: tuple[float, float]
-    # Of a sync, by broker.
+    # The range of a sync's duration, by broker.
     sync_s: tuple[tuple[float, float], ...]
     drift_ppm: tuple[int, ...]
     lose_outcome: float
     lose_entry: float
-    # After so long a follower that is behind leaves the in-sync set.
+    # A follower that lags for this long leaves the ISR.
     lag_ms: int
     # Longest time that a voter of the quorum lags behind, seconds.
     voter_lag_s: float
@@ -156,12 +156,12 @@ class Plan:
     kafka: bool = False
 
     def with_faults(self, faults: tuple[Fault, ...]) -> "Plan":
-        """The same with other faults."""
+        """Return the same plan with other faults."""
         return replace(self, faults=faults)
 
 
 def draw_plan(seed: int, *, faults: bool = True, replication_factor: int = 0) -> Plan:
-    """The schedule of a seed. Without a replication factor the seed draws one, mostly three."""
+    """Draw the plan of a seed. If no replication factor is given, it is drawn, and is usually 3."""
     random = Random(f"{seed}/plan")
     drawn = random.choice((1, 3, 3, 3))
     replication_factor = replication_factor or drawn
@@ -192,8 +192,11 @@ def draw_plan(seed: int, *, faults: bool = True, replication_factor: int = 0) ->
 
 
 def with_compaction(plan: Plan) -> Plan:
-    """The same schedule, but logs are compacted all the time. The records have no keys, so none of
-    them may go, while segments are replaced and batches joined below those who read and copy."""
+    """Return the same schedule with continuous compaction.
+
+    The records have no keys, so none may be removed. But segments are replaced and batches are
+    merged while consumers and followers read them.
+    """
     configs = {
         "cleanup.policy": "compact",
         "min.cleanable.dirty.ratio": "0.0",
@@ -205,8 +208,8 @@ def with_compaction(plan: Plan) -> Plan:
 
 
 def draw_sync_s(random: Random, brokers: int) -> tuple[tuple[float, float], ...]:
-    """How long syncs take, by broker. At times one has a disk that is far slower than the others':
-    what it was told to sync and has not is what it loses."""
+    """Draw each broker's sync duration. Sometimes one disk is far slower than the others, so that
+    its broker has pending syncs to lose."""
     usual = random.choice(((0.0001, 0.002), (0.001, 0.01), (0.005, 0.05)))
     slow = random.randrange(brokers) if random.random() < _SLOW_BROKER else None
     return tuple(SLOW_SYNC_S if number == slow else usual for number in range(brokers))
@@ -217,7 +220,7 @@ def _topic(random: Random, number: int, replication_factor: int) -> TopicPlan:
     if random.random() < 0.3:
         configs["flush.mode"] = "page_cache"
     if replication_factor >= 3:
-        # Said, not left to the default: a partition that is reassigned to two keeps the promise.
+        # Set this explicitly, so that a partition reassigned to two replicas keeps its guarantee.
         configs["min.insync.replicas"] = "2"
     return TopicPlan(
         f"topic{number}", random.choice((1, 2, 3)), replication_factor, tuple(configs.items())

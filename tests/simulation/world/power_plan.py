@@ -1,23 +1,23 @@
-"""Schedules that cut the power, again and again and soon after one another, while clients write.
+"""Schedules with repeated power failures in quick succession, while clients write.
 
-In most of them all nodes lose it at once; in the others one node after the other does, which
-records in the memory of a quorum must survive.
+In most of them, all nodes lose power at once. In the others, one node loses power at a time, which
+records that are replicated only in memory must survive.
 """
 
 from random import Random
 
 from tests.simulation.world.plan import Fault, Plan, TopicPlan, WriterPlan, draw_sync_s
 
-#: Cuts of a schedule.
+#: The number of power failures in a schedule.
 CUTS = 8
 _FIRST_S = 2.2
-# Who is killed before a cut stays down until after it.
+# A broker that is killed before a power failure stays down until after it.
 _KILLED_S = 0.8
-# So shortly before a cut a disk is replaced that its broker is not missed yet.
+# A disk is replaced so shortly before a power failure that its broker is not fenced yet.
 _WIPED_S = 0.15
-# A broker loses power so long before a cut or after it, and for so long, and stops again.
+# The window around a power failure, and the downtime, for a broker that restarts twice.
 _AGAIN_S = 0.4
-# A sync fails so long before a cut at most: what it was to write is on no disk.
+# A sync fails at most this long before a power failure, so its data is not on the disk.
 _SYNC_FAILS_S = 0.6
 
 
@@ -26,7 +26,7 @@ def draw_power_plan(seed: int) -> Plan:
     random = Random(f"{seed}/power")
     faults = _faults(random, "power_all" if random.random() < 0.75 else "power")
     alone = random.random() < 0.5
-    if not alone:  # else a disk that is replaced takes what nobody else has
+    if not alone:  # Without replication, a replaced disk would take the only replica with it.
         before_s = random.uniform(0.0, _WIPED_S)
         cut = random.choice(faults)
         wipe = _fault(random, cut.at - before_s, "wipe", _KILLED_S)
@@ -78,7 +78,7 @@ def _faults(random: Random, kind: str) -> tuple[Fault, ...]:
     found = []
     at = _FIRST_S
     for _ in range(CUTS):
-        # Mostly once clients are served again, sometimes in the midst of recovery.
+        # Usually wait until clients are served again, but sometimes interrupt the recovery.
         at += random.uniform(0.05, 0.8) if random.random() < 0.2 else random.uniform(1.2, 2.5)
         if random.random() < 0.3:
             before_s = random.uniform(0.0, 0.3)
@@ -95,7 +95,7 @@ def _faults(random: Random, kind: str) -> tuple[Fault, ...]:
         if random.random() < 0.8:
             found.append(_fault(random, at, kind, random.uniform(0.02, 0.4)))
             continue
-        # So long that whoever is gone is taken for dead.
+        # This is long enough for the nodes that are down to be fenced.
         found.append(_fault(random, at, kind, random.uniform(3.0, 5.0)))
         at += random.uniform(5.0, 9.0)
     return tuple(found)

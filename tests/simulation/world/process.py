@@ -1,4 +1,4 @@
-"""One start of one program on a simulated machine: its clocks, its threads, its life and death.
+"""One run of a program on a simulated machine, with its clocks, threads and lifecycle.
 
 States::
 
@@ -18,15 +18,15 @@ T = TypeVar("T")
 
 
 class Killed(BaseException):
-    """The process dies here, in the middle of a call. No exception for its code to handle."""
+    """The process dies in the middle of a call. Its code must not handle this exception."""
 
 
-# A wall clock of the simulation begins here: 2026-01-01.
+# The simulation's wall clocks start at 2026-01-01.
 _WALL_MS = 1_767_225_600_000
 
 
 class Process:
-    """``name`` tells starts of one node apart, ``host`` is where it runs."""
+    """A simulated process on ``host``. ``name`` distinguishes the runs of one node."""
 
     def __init__(
         self,
@@ -44,25 +44,26 @@ class Process:
         self.random = random
         # Seconds that its monotonic clock counts in one second of the simulator.
         self.rate = rate
-        # How far its wall clock is ahead of the simulator's; jumps.
+        # How far its wall clock is ahead of the simulator's. Faults make it jump.
         self.wall_offset_ms = wall_offset_ms
         self.alive = True
         self.paused = False
         self.tasks: list[Any] = []
         self._started_at = loop.now
-        # Its monotonic clock began at some other moment than those of others.
+        # Each monotonic clock has its own origin.
         self._base_s = random.uniform(10, 100_000)
-        # What is never run because the process died; kept, so that nothing is finalised early.
+        # Callbacks that could not run. They are kept after death, so that nothing is finalised
+        # early.
         self._backlog: list[Scheduled] = []
         self._on_death: list[Callable[[], None]] = []
         self._on_burial: list[Callable[[], None]] = []
         self.context = contextvars.copy_context()
         self.context.run(CURRENT.set, self)
 
-    # Clock (see ``runtime.ports.Clock``, and the SDK's)
+    # The Clock interfaces of the server and the SDK
 
     def local_s(self, now: float) -> float:
-        """Its monotonic clock at a time of the simulator, seconds."""
+        """Convert simulator time to this process's monotonic time, in seconds."""
         return self._base_s + (now - self._started_at) * self.rate
 
     def monotonic_ms(self) -> int:
@@ -80,38 +81,38 @@ class Process:
     # Running
 
     def may_run(self, scheduled: Scheduled) -> bool:
-        """Asked by the loop; keeps what may not run."""
+        """Return True if the loop may run the callback. Otherwise add it to the backlog."""
         if self.alive and not self.paused:
             return True
         self._backlog.append(scheduled)
         return False
 
     def run(self, function: Callable[..., T], *args: Any) -> T:
-        """Call on behalf of the process, now."""
+        """Call a function immediately, in the context of this process."""
         if CURRENT.get() is self:
             return function(*args)
         return self.context.copy().run(function, *args)
 
     def call_soon(self, function: Callable[..., object], *args: Any) -> Scheduled:
-        """Call on its event loop."""
+        """Schedule a callback in this process."""
         return self.loop.call_soon(function, *args, context=self.context.copy())
 
     def call_in(self, delay_s: float, function: Callable[..., object], *args: Any) -> Scheduled:
-        """Call on its event loop after so many seconds of the simulator."""
+        """Schedule a callback in this process after ``delay_s`` seconds of simulator time."""
         return self.loop.call_in(delay_s, function, *args, context=self.context.copy())
 
     def spawn(self, work: Coroutine[Any, Any, T]) -> Any:
         """Start a task of the process."""
         return self.run(self.loop.create_task, work)
 
-    # Life
+    # Lifecycle
 
     def on_death(self, callback: Callable[[], None]) -> None:
-        """Call when it dies, as the operating system would clean up after it."""
+        """Register a callback for the process's death, for the operating system's cleanup."""
         self._on_death.append(callback)
 
     def on_burial(self, callback: Callable[[], None]) -> None:
-        """Call after the simulation."""
+        """Register a callback for the end of the simulation."""
         self._on_burial.append(callback)
 
     def pause(self) -> None:
@@ -119,23 +120,23 @@ class Process:
         self.paused = True
 
     def resume(self) -> None:
-        """Let it go on; its timers that came meanwhile are late."""
+        """Resume the process. Timers that expired during the pause fire late."""
         self.paused = False
         backlog, self._backlog = self._backlog, []
         if self.alive:
             self.loop.resume(backlog)
 
     def kill(self) -> None:
-        """End it without a word: no code of it runs any more."""
+        """Kill the process immediately. None of its code runs afterwards."""
         if not self.alive:
             return
         self.alive = False
         for callback in self._on_death:
-            # What follows happens to the world, even where the process brought it about.
+            # The cleanup belongs to the simulator, even if the process caused its own death.
             contextvars.Context().run(callback)
 
     def bury(self) -> None:
-        """Take its tasks apart, after the simulation; what they do then is without effect."""
+        """Close the process's tasks after the simulation. Their cleanup code has no effect."""
         self.alive = False
         hook = sys.unraisablehook
         sys.unraisablehook = lambda _: None

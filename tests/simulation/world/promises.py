@@ -1,10 +1,12 @@
-"""Whether the faults outdid what an acknowledgement promised, by the durability that it named.
+"""Decides whether faults exceeded the guarantee of an acknowledgement, so that a loss is excused.
 
-- On the disks of a quorum: never, but for an operator who has somebody elected.
-- In the memory of a quorum: if since the record was sent as many of the partition's brokers as
-  must be in sync were gone at a time, and one of them lost what it had in memory. The others are
-  not asked for what they still have, since nobody can tell that they lost nothing (rule 7).
-- By a leader alone: if the partition had another leader since.
+The answer depends on the durability that the acknowledgement named:
+
+- Replicated on disk: never, unless an operator orders an unclean election.
+- Replicated in memory: if, since the record was sent, ``min.insync.replicas`` of the partition's
+  brokers were down at once, and one of them lost its page cache. The others are not asked for their
+  records, since they cannot prove that they lost nothing (invariant 7, unclean restarts).
+- On the leader only: if the partition's leader has changed since.
 """
 
 from collections import defaultdict
@@ -18,24 +20,24 @@ from tests.simulation.world.nodes import BrokerMachine
 from tests.simulation.world.plan import TopicPlan
 from tests.simulation.world.world import World
 
-# A deposed leader may acknowledge until its session is over.
+# A deposed leader may acknowledge records until its session expires.
 _DEPOSED_S = 5.0
 _ALWAYS = 1 << 62
 
 
 class _Event(NamedTuple):
-    """A broker is gone, or has come back into an in-sync set."""
+    """A broker went down, or rejoined an ISR."""
 
     at: float
     node_id: int
-    # Of its registration: who joins under a later one has all that is committed.
+    # A broker that joins the ISR with a later node epoch has all committed records.
     node_epoch: int
     joins: bool = False
     lossy: bool = False
 
 
 class Promises:
-    """Told of brokers that end, by the fault injector, and of every step of the metadata."""
+    """Observes broker failures, the fault injector and every metadata change."""
 
     def __init__(self, world: World, topics: Sequence[TopicPlan]) -> None:
         self._world = world
@@ -43,33 +45,34 @@ class Promises:
         self._names: dict[bytes, str] = {}
         self._gone: list[_Event] = []
         self._joined: dict[LogKey, list[_Event]] = defaultdict(list)
-        # What happened to a partition, in order, while it was so much.
+        # A cache of each partition's sorted events, with the sizes of the inputs that it was built
+        # from.
         self._sorted: dict[LogKey, tuple[tuple[int, int, int], list[_Event]]] = {}
-        # Every broker that ever was to have the partition.
+        # Every broker that the partition was ever assigned to.
         self._replicas: dict[LogKey, set[int]] = defaultdict(set)
-        # When it had a new leader, and when an operator had one elected.
+        # When each partition last changed its leader, and when it last had an unclean election.
         self._led_at: dict[LogKey, float] = {}
         self._operated_at: dict[LogKey, float] = {}
         self._died_at: dict[int, float] = {}
-        # Brokers whose disks are bad: what they do not end in order, they may have lost.
+        # Brokers with bad disks. They may lose data in any unclean shutdown.
         self.bad_disks: set[int] = set()
         world.decisions.observers.append(self._stepped)
         world.broker_observers.append(self._broker_starts)
 
-    # What happens
+    # Events
 
     def lost_memory(self, machine: BrokerMachine) -> None:
-        """What the machine had not synced is gone. It is down."""
+        """Record that a machine is down and has lost its unsynced data."""
         self._note_gone(machine.node_id, lossy=True)
 
     def disk_damaged(self, machine: BrokerMachine) -> None:
-        """Something that was on its disk is gone, and may be found missing at any time."""
+        """Record that a disk lost data, which may be discovered at any later time."""
         self.bad_disks.add(machine.node_id)
         now = self._world.loop.now
         self._gone.append(_Event(now, machine.node_id, _ALWAYS, lossy=True))
 
     def operator_elects(self, key: LogKey) -> None:
-        """An operator has a leader elected, come what may."""
+        """Record that an operator ordered an unclean election."""
         self._operated_at[key] = self._world.loop.now
 
     def _broker_starts(self, machine: BrokerMachine) -> None:
@@ -86,7 +89,8 @@ class Promises:
             self._note_gone(machine.node_id, lossy=False)
 
     def _note_gone(self, node_id: int, *, lossy: bool) -> None:
-        """What is sent after a broker died is not on it: so the time is that of its death."""
+        """Record the event at the time of the broker's death, since it has no records
+        sent later."""
         newest = self._world.decisions.newest
         node = newest.nodes.get(node_id) if newest is not None else None
         at = self._died_at.get(node_id, self._world.loop.now)
@@ -118,15 +122,15 @@ class Promises:
             event = _Event(at, node_id, after.nodes[node_id].epoch, joins=True)
             self._joined[key].append(event)
 
-    # What follows from it
+    # Conclusions
 
     @property
     def keys(self) -> Iterable[LogKey]:
-        """The partitions that there are."""
+        """All known partitions."""
         return self._replicas
 
     def outdone(self, key: LogKey, sent_at: float = 0.0) -> bool:
-        """True if what was in the memory of a quorum then, or later, may be lost."""
+        """Return True if records replicated in memory at or after ``sent_at`` may be lost."""
         topic = self._topics[self._names[key[0]]]
         gone: dict[int, _Event] = {}
         lossy: set[int] = set()
@@ -158,8 +162,8 @@ class Promises:
         return events
 
     def needs_operator(self, key: LogKey) -> bool:
-        """True if the rules allow that the partition waits for an operator: nothing else is
-        promised where replicas lose their places while a bad disk takes another's."""
+        """Return True if the invariants allow the partition to wait for an operator. That is the
+        only guarantee if replicas leave the ISR and the ELR while another has a bad disk."""
         return bool(self.bad_disks & self._replicas[key])
 
     def excuses(self, key: LogKey, send: Send) -> bool:
@@ -172,7 +176,7 @@ class Promises:
         return send.durability.endswith("MEMORY") and self.outdone(key, send.invoked_at)
 
     def broken(self) -> set[LogKey]:
-        """Partitions that may have lost what a quorum acknowledged."""
+        """Return the partitions that may have lost records that were acknowledged with acks=all."""
         return {
             key
             for key in self._replicas

@@ -1,9 +1,9 @@
-"""A metadata quorum as its users see it, with everything that a quorum may do to them.
+"""A model of the metadata quorum, with every behavior that its users must tolerate.
 
-One committed log, which no fault touches; voters that apply it with a lag; one leader at a time by
-right, and others that still believe. Faults, drawn from the seed: two that believe to lead, entries
-of a deposed leader that are committed late, outcomes that are lost although the entry is committed
-or is not, voters that lag, elections, loss of the majority.
+There is one committed log, which no fault affects, and voters apply it with a lag. There is one
+true leader at a time, although deposed leaders may still believe that they lead. The seed draws
+these faults: two apparent leaders, late commits of a deposed leader's entries, lost outcomes of
+both committed and dropped entries, lagging voters, elections, and loss of the majority.
 """
 
 from collections.abc import Callable
@@ -21,15 +21,15 @@ TICK_S = 0.05
 class QuorumFaults:
     """Probabilities, each drawn once per seed."""
 
-    # A proposal is committed, and its proposer never hears of it.
+    # A proposal is committed, but its proposer never learns the outcome.
     lose_outcome: float = 0.0
-    # A proposal is dropped, and its proposer never hears of it.
+    # A proposal is dropped, and its proposer never learns the outcome.
     lose_entry: float = 0.0
-    # What a deposed leader proposes is committed all the same, later.
+    # A deposed leader's proposal is still committed later.
     forward_late: float = 0.5
     # Longest time that a voter lags behind, seconds.
     lag_s: float = 0.02
-    # Longest time that a deposed leader believes to lead on, seconds.
+    # Longest time that a deposed leader still believes that it leads, in seconds.
     belief_s: float = 2.0
     # Time without a leader before the next is elected, seconds.
     election_s: tuple[float, float] = (0.15, 1.0)
@@ -38,27 +38,27 @@ class QuorumFaults:
 
 
 class Voter(Protocol):
-    """What the model asks of a voter of a process that runs."""
+    """The interface of a running voter that the model uses."""
 
     node_id: int
     applied: int
 
     @property
     def host(self) -> str:
-        """Where it runs."""
+        """The voter's host."""
 
     def elected(self, term: int, reach: int) -> None:
-        """It leads from now on, once it has applied the first ``reach`` entries."""
+        """The voter was elected. It leads once it has applied the first ``reach`` entries."""
 
     def follows(self, leader_id: int | None, term: int) -> None:
-        """Another one leads, or nobody."""
+        """Another voter is the leader, or there is none."""
 
     def log_grew(self) -> None:
-        """There are more entries than it has applied."""
+        """The log has entries that the voter has not applied."""
 
 
 class Quorum:
-    """The log and the truth about who leads."""
+    """The committed log and the true leader."""
 
     def __init__(
         self,
@@ -78,17 +78,17 @@ class Quorum:
         self.term = 0
         self.leader_id: int | None = None
         self.running: dict[int, Voter] = {}
-        # Times that a leader was elected while another one believed to lead.
+        # How often a leader was elected while another voter still believed that it led.
         self.leaders_at_once = 0
         self.counts: dict[str, int] = {}
-        # Newest state as a snapshot, kept by whoever applied that much: (entries, bytes).
+        # The newest snapshot of any voter: (number of entries, bytes).
         self.snapshot: tuple[int, bytes] | None = None
         self._index = 1
         self._lost_majority_at: float | None = None
         self._election_at: float | None = None
         loop.call_in(0.0, self._tick)
 
-    # Voters come and go
+    # Membership
 
     def join(self, voter: Voter) -> None:
         """A voter starts."""
@@ -102,7 +102,7 @@ class Quorum:
                 self._depose()
 
     def has_majority(self, voter: Voter) -> bool:
-        """True if the voter and those it reaches are a majority."""
+        """Return True if the voter and the voters that it can reach form a majority."""
         reached = sum(
             other is voter or self.network.reaches(voter.host, other.host)
             for other in self.running.values()
@@ -112,7 +112,7 @@ class Quorum:
     # Elections
 
     def step_down(self) -> None:
-        """A fault: the leader loses its place although all is well."""
+        """Depose the leader although it is healthy."""
         if self.leader_id is not None:
             self._depose()
 
@@ -163,11 +163,11 @@ class Quorum:
     # The log
 
     def is_leader(self, voter: Voter) -> bool:
-        """True if the voter leads by right and can commit."""
+        """Return True if the voter is the true leader and can commit."""
         return self.leader_id == voter.node_id and self.has_majority(voter)
 
     def commit(self, entries: list[bytes]) -> int:
-        """Append entries that share an index; returns it."""
+        """Append entries that share an index, and return that index."""
         self._index += 1
         for entry in entries:
             self.log.append((self._index, entry))
@@ -176,7 +176,7 @@ class Quorum:
         return self._index
 
     def commit_late(self, entry: bytes) -> None:
-        """What a deposed leader forwarded arrives at the leader at some time."""
+        """Commit an entry that a deposed leader forwarded, after a random delay."""
         delay = self.random.uniform(0.05, 5.0)
         self.loop.call_in(delay, self._committed_late, entry)
 
@@ -189,7 +189,7 @@ class Quorum:
         self.counts[what] = self.counts.get(what, 0) + 1
 
     def count(self, what: str) -> None:
-        """Note that a fault of the model struck."""
+        """Count a fault of the model."""
         self._count(what)
 
 

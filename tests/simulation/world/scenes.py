@@ -1,7 +1,7 @@
-"""Short schedules that each set up one rare situation on purpose.
+"""Short schedules that each deliberately set up one rare situation.
 
-Random faults meet these once in hundreds of schedules. A scene fixes which faults follow one
-another; the seed still draws the times between them, and all that happens on links and disks.
+Random faults produce these situations once in hundreds of schedules. A scene fixes the sequence of
+faults. The seed still draws the intervals between them, and the behavior of links and disks.
 """
 
 from collections.abc import Callable, Iterable
@@ -80,7 +80,7 @@ def _without_metadata(at: float, machine: int, lasts_s: float) -> Fault:
 
 
 def _slow_answers(random: Random) -> Plan:
-    """The answers to a broker's heartbeats take long. Then it is cut off, and its clock jumps."""
+    """The responses to a broker's heartbeats are slow. Then it is isolated, and its clock jumps."""
     cut = random.uniform(2.5, 3.0)
     return _plan(
         [
@@ -93,14 +93,14 @@ def _slow_answers(random: Random) -> Plan:
 
 
 def _deposed_controller(random: Random) -> Plan:
-    """The controller loses its place again and again, and goes on deciding."""
+    """The controller is deposed repeatedly, and keeps making decisions."""
     faults = [Fault(at, "step_down") for at in (1.0, 4.0, 7.0)]
     faults += [Fault(random.uniform(1.0, 9.0), "topic_churn", lasts_s=3.0) for _ in range(10)]
     return _plan(faults, voters=3)
 
 
 def _lagging_voters(random: Random) -> Plan:
-    """Brokers lose the metadata node that they follow, and turn to one that knows less."""
+    """Brokers lose the metadata node that they follow, and switch to one with an older image."""
     faults = []
     for at in range(1, 10, 3):
         faults.append(Fault(at, "topic_churn"))
@@ -113,18 +113,19 @@ def _alone_in_sync(lasts_s: float) -> list[Fault]:
 
 
 def _last_in_sync_dies(random: Random) -> Plan:
-    """A leader that is alone in sync takes records, and dies."""
+    """A leader that is the only ISR member accepts records, and dies."""
     kill = Fault(random.uniform(3.0, 4.0), "kill", _A, lasts_s=2.0)
     return _plan([*_alone_in_sync(4.0), kill], _HASTY)
 
 
 def _last_in_sync_drained(random: Random) -> Plan:
-    """A leader that is alone in sync is drained."""
+    """A leader that is the only ISR member is drained."""
     return _plan([*_alone_in_sync(4.0), Fault(random.uniform(2.5, 3.5), "drain", _A, 1)])
 
 
 def _leads_again(random: Random) -> Plan:
-    """A leads again after C has cut off what only A and B had. B does not get what comes then."""
+    """A leads again after C's leadership has truncated records that only A and B had. B does not
+    receive the records that follow."""
     back = random.uniform(2.3, 2.6)
     faults = [_link(1.0, "cut", _A, _C, 1.2), *_leads(2.0, _C), *_leads(back, _A)]
     faults.append(_link(back, "cut", _A, _B, 2.0))
@@ -132,7 +133,7 @@ def _leads_again(random: Random) -> Plan:
 
 
 def _leads_with_old_watermark(random: Random) -> Plan:
-    """B leads without having heard what A acknowledged last, when C fell out of sync."""
+    """B is elected without knowing A's last high watermark, which advanced when C left the ISR."""
     faults = [_link(1.0, "cut", _A, _C, 4.0), _link(2.5, "cut_one_way", _A, _B, 2.0)]
     faults.append(Fault(random.uniform(3.5, 4.2), "kill", _A, lasts_s=2.0))
     faults.append(Fault(3.5, "slow_disk", _C, amount=0.3, lasts_s=3.0))
@@ -140,7 +141,7 @@ def _leads_with_old_watermark(random: Random) -> Plan:
 
 
 def _moved_unawares(random: Random) -> Plan:
-    """A partition is moved away from its leader, which does not hear of it."""
+    """A partition is reassigned away from its leader, which does not learn of it."""
     faults = []
     for at in (1.0, 6.0, 11.0):
         faults.append(Fault(at + random.uniform(0, 0.5), "reassign", lasts_s=2.5))
@@ -149,7 +150,7 @@ def _moved_unawares(random: Random) -> Plan:
 
 
 def _drained_unawares(random: Random) -> Plan:
-    """A leader is drained and does not hear of it. Then its connection to the controller breaks."""
+    """A leader is drained without learning of it. Then its connection to the controller breaks."""
     return _plan(
         [
             _link(1.0, "cut_one_way", _METADATA, _A, 3.0),
@@ -160,7 +161,7 @@ def _drained_unawares(random: Random) -> Plan:
 
 
 def _power_after_failed_sync(random: Random) -> Plan:
-    """A sync fails, and the power goes before the next one."""
+    """A sync fails, and the power fails before the next sync."""
     faults = []
     for at in range(1, 16, 3):
         faults.append(Fault(at, "sync_error", _A, lasts_s=0.5))
@@ -175,7 +176,7 @@ def _power_after_recovery(random: Random) -> Plan:
 
 
 def _power_after_deletion(random: Random) -> Plan:
-    """Records that were never synced are deleted, and the power goes."""
+    """Records that were never synced are deleted, and then the power fails."""
     power = Fault(random.uniform(2.1, 2.3), "power", _A, lasts_s=0.1)
     return _plan([Fault(2.0, "delete_records", amount=1.0), power], flush_mode="page_cache")
 
@@ -193,25 +194,26 @@ def _killed_while_deleting(random: Random) -> Plan:
 
 
 def _damaged_returns_first(random: Random) -> Plan:
-    """All brokers die. The first one back has a flipped byte, or an empty disk."""
+    """All brokers die. The first to return has a corrupt byte or an empty disk."""
     faults = [Fault(2.0, "kill", broker, lasts_s=_FENCED_S) for broker in (_C, _B)]
     kind = random.choice(("rot", "wipe"))
     return _plan([*faults, Fault(2.5, kind, _A, 1, random.uniform(0.2, 0.8), 0.1)])
 
 
 def _deaf_member(random: Random) -> Plan:
-    """A member that has all partitions hears nothing from its coordinator while another joins."""
+    """A member that owns all partitions receives nothing from its coordinator while
+    another joins."""
     faults = [
         Fault(2.0, "member_leaves", 1, lasts_s=2.0),
         Fault(random.uniform(3.5, 4.0), "deafen_member", 0, lasts_s=12.0),
     ]
-    # One that waited for a commit would stop polling, and give up its partitions by itself.
+    # A member that waited for a commit would stop polling, and release its partitions by itself.
     members = (replace(_PATIENT, auto_commit=True), _PATIENT)
     return _plan(faults, _SLOW, partitions=2, coordinators=2, members=members)
 
 
 def _former_coordinator(random: Random) -> Plan:
-    """Groups go back to coordinators that return, and the one that had them does not hear of it."""
+    """Groups move back to restarted coordinators, and their previous owner does not learn of it."""
     faults = []
     for at in (2.0, 7.0):
         faults += [Fault(at, "kill_coordinator", 1, lasts_s=away_s) for away_s in (1.0, 2.0)]
@@ -229,7 +231,7 @@ def _coordinators_fenced(random: Random) -> Plan:
 
 
 def _takeover_after_takeover(random: Random) -> Plan:
-    """Coordinators die in turn, each soon after it has taken over."""
+    """Coordinators die in turn, each soon after a failover to it."""
     faults = [
         Fault(2.0 + 0.5 * turn + random.uniform(0, 0.1), "kill_coordinator", turn, lasts_s=0.2)
         for turn in range(20)
@@ -271,7 +273,7 @@ def _follower_behind_compaction(random: Random) -> Plan:
 
 
 def _compaction_before_truncation(random: Random) -> Plan:
-    """A leader takes newer values of keys that no follower gets, and truncates them later."""
+    """A leader accepts newer values of keys that reach no follower, and truncates them later."""
     faults = [_link(2.0, "cut", _A, follower, 2.5) for follower in (_B, _C)]
     faults.append(Fault(random.uniform(4.0, 4.4), "kill", _A, lasts_s=2.0))
     hasty = replace(_KEYED, acks="1", idempotent=False)

@@ -1,4 +1,5 @@
-"""Plays one schedule: a world, its clients and its faults, then healing, draining and judging."""
+"""Runs one schedule with its clients and faults, then heals the world, waits for the clients to
+finish, and checks the result."""
 
 import random as random_module
 from collections import defaultdict
@@ -31,16 +32,17 @@ from tests.simulation.world.world import World, simulation
 
 _SETTLE_S = 30.0
 _DRAIN_S = 120.0
-# How long a cluster may take to find its leaders by itself.
+# How long a cluster may take to elect its leaders without an operator.
 _UNAIDED_S = 30.0
 _STEP_S = 0.25
-# What no loss of records explains, or what is excused record by record.
+# Anomalies that are never excused for a whole partition. Either a loss of records cannot explain
+# them, or they are excused record by record.
 _NEVER_EXCUSED = frozenset({"lost-write", "unseen", "phantom", "G1a"})
 
 
 @dataclass
 class Kept:
-    """What became of the acknowledged records of one durability."""
+    """The outcomes of the acknowledged records of one durability level."""
 
     acknowledged: int = 0
     lost: int = 0
@@ -49,7 +51,7 @@ class Kept:
 
 @dataclass
 class Report:
-    """What a schedule did and found."""
+    """The statistics and violations of one schedule."""
 
     seed: int
     events: int = 0
@@ -60,8 +62,8 @@ class Report:
     faults: dict[str, int] = field(default_factory=dict)
     counts: dict[str, int] = field(default_factory=dict)
     branches: dict[str, int] = field(default_factory=dict)
-    # By durability: acknowledged records, those lost against its promise, and those lost where
-    # the faults outdid it.
+    # By durability: the acknowledged records, the records lost in violation of the guarantee, and
+    # the records lost because the faults exceeded it.
     kept: dict[str, "Kept"] = field(default_factory=dict)
     violations: list[tuple[str, str]] = field(default_factory=list)
     story: list[str] = field(default_factory=list)
@@ -73,8 +75,8 @@ class Report:
 
 
 def play(plan: Plan) -> Report:
-    """Play a schedule; violations are in the report."""
-    # What the standard library draws by itself (asyncio, uuid) must not differ either.
+    """Run a schedule, and return a report with any violations."""
+    # Seed the standard library's own randomness (asyncio, uuid) as well.
     random_module.seed(plan.seed)
     faults = QuorumFaults(plan.lose_outcome, plan.lose_entry, lag_s=plan.voter_lag_s)
     with simulation(
@@ -117,7 +119,7 @@ class _Schedule:
                 machine.speed.stopping = 1.0
 
     def run(self) -> Report:
-        """Play it all."""
+        """Run the whole schedule."""
         world, report = self._world, self._report
         world.loop.after_event = self._invariants.after_event
         world.broker_observers.append(lambda _: self._excuse())
@@ -139,7 +141,8 @@ class _Schedule:
                 report.violations.append(("logged-error", f"{process}: {event}: {error!r}"))
         for process in world.processes:
             for task in process.tasks if process.alive else ():
-                # Nobody was told: asyncio would say so when the task is finalised.
+                # The exception was never retrieved. asyncio would log it when it finalises the
+                # task.
                 if task.done() and not task.cancelled() and task._log_traceback:
                     name = getattr(task.get_coro(), "__qualname__", "a task")
                     text = f"{process.name}: {name}: {task.exception()!r}"
@@ -154,7 +157,7 @@ class _Schedule:
         report.story = self._injector.story
         return report
 
-    # The course of things
+    # The phases of a schedule
 
     def _play(self) -> None:
         world, plan = self._world, self._plan
@@ -216,7 +219,7 @@ class _Schedule:
         return writer
 
     def _add_readers(self) -> list[Reader | KafkaReader]:
-        """One more reader for each partition and protocol."""
+        """Add one more reader for each partition and protocol."""
         kinds = [partial(Reader, self._world, self.history)]
         if self._plan.kafka:
             kinds.append(partial(KafkaReader, self._world, self.history, self._findings))
@@ -231,7 +234,7 @@ class _Schedule:
             self._invariants.acknowledge(send.key, send.offset + 1)  # type: ignore[arg-type]
 
     def _is_visible(self, send: Send) -> bool:
-        """False if a leader alone has it for the time being."""
+        """Return False if only the leader may have the record so far."""
         return not send.durability.startswith("LEADER") or _topic_of(send) in self._unreplicated
 
     def _drain(self) -> None:
@@ -250,8 +253,9 @@ class _Schedule:
         self._until(lambda: self._groups.finished(ends), _DRAIN_S, "group-stuck")
 
     def _settle(self) -> None:
-        """Wait until every partition is led and in agreement, with an operator's help where the
-        rules demand it: where replicas lost their places while the bad disk took another's."""
+        """Wait until every partition has a leader and all its replicas agree. Order an unclean
+        election where the invariants require one: if replicas left the ISR and the ELR while
+        another had the bad disk."""
         end = self._world.loop.now + _UNAIDED_S
         while not self._settled() and self._world.loop.now < end:
             self._world.run_for(_STEP_S)
@@ -309,7 +313,8 @@ class _Schedule:
         return "\n    ".join([*lines, str(self._groups)])
 
     def _leader_of(self, topic: str, partition: int) -> Any:
-        """The replica that leads by the newest image; None if it does not serve yet."""
+        """Return the leader replica according to the newest image, or None if it is not serving
+        yet."""
         serving = [machine for machine in self._world.brokers if machine.serves]
         if not serving:
             return None
@@ -335,7 +340,7 @@ class _Schedule:
                 replica = self._leader_of(topic.name, partition)
                 if replica is None or replica.state.high_watermark != replica.state.end_offset:
                     return False
-                # All brokers run and reach one another by now (rule 38).
+                # By now all brokers are running and can reach one another (invariant 38).
                 if not replica.state.in_sync.committed >= set(replica.state.replicas):
                     return False
         return True
@@ -346,7 +351,7 @@ class _Schedule:
             raise Violation("not-settled", self._state())
         return int(replica.state.high_watermark)
 
-    # Judging
+    # Final checks
 
     def _judge(self) -> None:
         self._invariants.look()

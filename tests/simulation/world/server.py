@@ -1,4 +1,4 @@
-"""``grpc.aio.Server`` and its calls on the simulated network; servicers and handlers unchanged."""
+"""``grpc.aio.Server`` and its calls on the simulated network. Servicers run unchanged."""
 
 import asyncio
 import inspect
@@ -21,7 +21,7 @@ from tests.simulation.world.process import Process
 
 
 class SimServer:
-    """Belongs to one process, and listens on one address."""
+    """A server of one process, which listens on one address."""
 
     def __init__(self, network: Network, process: Process) -> None:
         self._network = network
@@ -66,7 +66,7 @@ class SimServer:
         await asyncio.sleep(0)
 
     def new_call(self, connection: Connection, client: SimCall) -> "ServerCall":
-        """The other end of a call; it begins when its head arrives."""
+        """Create the server side of a call, which begins when its headers arrive."""
         return ServerCall(self, connection, client)
 
     def handler(self, method: str) -> Any:
@@ -80,7 +80,7 @@ class SimServer:
 
 
 class ServerCall:
-    """A call as its server sees it; also the ``grpc.aio.ServicerContext``."""
+    """The server side of a call. It is also the call's ``grpc.aio.ServicerContext``."""
 
     def __init__(self, server: SimServer, connection: Connection, client: SimCall) -> None:
         self._server = server
@@ -106,7 +106,7 @@ class ServerCall:
     # From the client, over the network
 
     def begin(self) -> None:
-        """The head of the call arrived."""
+        """The call's headers arrived."""
         self._handler = self._server.handler(self._client.method)
         self._connection.server_calls[self] = None
         self._server.calls[self] = None
@@ -129,13 +129,13 @@ class ServerCall:
         self._news.set()
 
     def on_room(self, size: int) -> None:
-        """The client read so many bytes."""
+        """Free window space, because the client has read ``size`` bytes."""
         self._unread_bytes -= size
         if self._unread_bytes < WINDOW_BYTES:
             self._room.set()
 
     def cancelled_by_client(self) -> None:
-        """The client wants nothing more."""
+        """The client cancelled the call."""
         self._cancel()
 
     def connection_lost(self) -> None:
@@ -255,7 +255,7 @@ class ServerCall:
         self._trailing = tuple(trailing)
 
     async def send_initial_metadata(self, metadata: Any) -> None:
-        """See ``grpc.aio.ServicerContext``. Nobody reads it here."""
+        """Do nothing, since no simulated client reads initial metadata."""
 
     def invocation_metadata(self) -> MetadataPairs:
         """See ``grpc.aio.ServicerContext``."""
@@ -286,7 +286,7 @@ class ServerCall:
         return {}
 
     def peer_identities(self) -> None:
-        """See ``grpc.aio.ServicerContext``. Nobody proves who he is here."""
+        """Return None, since simulated peers are not authenticated."""
 
     def peer_identity_key(self) -> None:
         """See ``grpc.aio.ServicerContext``."""

@@ -1,4 +1,5 @@
-"""Shrinks a failing schedule: as few faults as still break the same rule, and tells its story."""
+"""Shrinks a failing schedule to the fewest faults that still cause a violation, and
+describes it."""
 
 from collections.abc import Callable, Sequence
 
@@ -12,10 +13,10 @@ Play = Callable[[Plan], Report]
 def shrink(
     plan: Plan, found: Report, play: Play, plays_max: int = PLAYS_MAX
 ) -> tuple[Plan, Report]:
-    """A plan with fewer faults that still has one of the violations, and its report.
+    """Return a plan with fewer faults that still has one of the violations, and its report.
 
-    Takes away halves, quarters and so on down to single faults (delta debugging), then clients
-    and time at the end are as they were: the seed fixes them.
+    This removes halves, quarters and so on down to single faults (delta debugging). The clients and
+    the duration of the schedule are unchanged.
     """
     names = found.names
     best, report = plan, found
@@ -39,7 +40,7 @@ def shrink(
 
 
 def tell(plan: Plan, report: Report) -> str:
-    """A short story of a failing schedule."""
+    """Describe a failing schedule briefly."""
     lines = [
         f"seed {plan.seed}: {plan.brokers} brokers, {plan.voters} metadata nodes, topics "
         + ", ".join(
@@ -59,5 +60,5 @@ def _told(story: Sequence[str]) -> list[str]:
 
 
 def faults_text(faults: Sequence[Fault]) -> str:
-    """The faults, one a line."""
+    """Format the faults, one per line."""
     return "\n".join(str(fault) for fault in faults)

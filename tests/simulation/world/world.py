@@ -1,4 +1,4 @@
-"""The simulated world of one seed: loop, network, quorum, machines, clients, and what they did."""
+"""The simulated world of one seed: loop, network, quorum, machines, clients and counters."""
 
 import gc
 import logging
@@ -23,8 +23,8 @@ METADATA_ID = 101
 
 
 class World:
-    """Everything of one seed. ``random`` of each part is its own, so that one part's draws do not
-    change another's."""
+    """The state of one simulation. Each part has its own random generator, so that one part's draws
+    do not change another's."""
 
     def __init__(
         self,
@@ -68,7 +68,7 @@ class World:
             for node_id, address in self.voters
         ]
         self.processes: list[Process] = []
-        # Processes that are no nodes.
+        # The processes that are not nodes.
         self.clients: list[Process] = []
         # Errors that production code logged: (event, exception, process).
         self.logged: list[tuple[str, BaseException | None, str]] = []
@@ -82,23 +82,23 @@ class World:
         return [*self.brokers, *self.coordinators, *self.metadata]
 
     def running_broker(self, number: int) -> BrokerMachine | None:
-        """One of the brokers that run, by its number modulo how many there are."""
+        """Return a running broker, selected by ``number`` modulo the number of running brokers."""
         running = [machine for machine in self.brokers if machine.running]
         return running[number % len(running)] if running else None
 
     def part_random(self, part: str) -> Random:
-        """Chance of one part of the world. Text seeds do not depend on the hash seed."""
+        """Return the random generator for one part. String seeds do not depend on the hash seed."""
         return Random(f"{self.seed}/{part}")
 
     def process(self, name: str, host: str, **clock: Any) -> Process:
-        """A process that begins now."""
+        """Create a process that starts now."""
         process = Process(self.loop, name, host, self.part_random(name), **clock)
         process.on_death(lambda: self.network.process_died(process))
         self.processes.append(process)
         return process
 
     def count(self, what: str, by: int = 1) -> None:
-        """Note that something happened."""
+        """Increment an event counter."""
         self.counts[what] = self.counts.get(what, 0) + by
 
     def observe_broker(self, machine: BrokerMachine) -> None:
@@ -112,11 +112,11 @@ class World:
             machine.boot()
 
     def run_for(self, seconds: float) -> None:
-        """Let the world go on."""
+        """Advance the simulation by ``seconds``."""
         self.loop.run_until(self.loop.now + seconds)
 
     def close(self) -> None:
-        """Take everything apart."""
+        """Tear down all processes and the loop."""
         hook = sys.unraisablehook
         sys.unraisablehook = lambda _: None
         try:
@@ -130,14 +130,14 @@ class World:
 
 @contextmanager
 def simulation(make: Callable[[], World]) -> Generator[World, None, None]:
-    """A world while it runs: errors that are logged go to ``world.logged``, and memory is freed at
-    fixed moments only, since that may run code."""
+    """Run a world. Logged errors go to ``world.logged``. Garbage is collected only at fixed
+    moments, since finalizers may run code."""
     before = structlog.get_config()
     collecting = gc.isenabled()
     gc.disable()
-    # What is left of the world before: when that was taken apart, its caller still knew it.
+    # Collect the previous world, which its caller still referenced when it was closed.
     gc.collect()
-    # What was there before is not looked at again when the world is taken apart.
+    # Exclude existing objects from the collection when this world is closed.
     gc.freeze()
     world = make()
 
@@ -161,7 +161,7 @@ def simulation(make: Callable[[], World]) -> Generator[World, None, None]:
         wrapper_class=structlog.make_filtering_bound_logger(logging.ERROR),
         cache_logger_on_first_use=False,
     )
-    # Clients warn of every fault, which would bury what a campaign prints.
+    # Clients log a warning for every fault, which would drown out a campaign's output.
     clients = logging.getLogger("millstream")
     level = clients.level
     clients.setLevel(logging.ERROR)

@@ -26,7 +26,7 @@ _MUST_REJOIN = (
 
 
 class ClassicMember(KafkaMember):
-    """Sends heartbeats beside its polls. The other arguments are those of ``KafkaMember``."""
+    """Sends heartbeats concurrently with its polls. The other arguments go to ``KafkaMember``."""
 
     def __init__(self, *arguments: Any, generations: Generations) -> None:
         super().__init__(*arguments)
@@ -112,7 +112,7 @@ class ClassicMember(KafkaMember):
         return Membership(joined.member_id, generation, session_end_ms, places)
 
     def _assign(self, generation: int, members: Any) -> list[dict[str, Any]]:
-        """Deal the partitions out in a random order. A member without any is left out."""
+        """Distribute the partitions in a random member order. Members that get none are omitted."""
         member_ids = [one.member_id for one in members]
         self.process.random.shuffle(member_ids)
         given = {

@@ -63,7 +63,7 @@ class _Socket:
 
 
 class KafkaClient:
-    """Belongs to one process. Unless it needs topic ids, it may use old versions of requests."""
+    """The client of one process. Unless it needs topic ids, it may use old request versions."""
 
     def __init__(
         self,

@@ -21,7 +21,7 @@ _RACK_SHARE = 0.3
 
 @dataclass
 class Position:
-    """Where a consumer is in a partition."""
+    """A consumer's position in a partition."""
 
     offset: int = 0
     # The leader epoch of the batch before the offset; -1 if it is unknown.
@@ -33,7 +33,7 @@ class Position:
 
 
 class Fetcher:
-    """``on_reset`` is called when a position moves for another reason than reading."""
+    """Fetches records. It calls ``on_reset`` when a position moves other than by reading."""
 
     def __init__(
         self,

@@ -10,7 +10,8 @@ from tests.simulation.world.group_history import GroupHistory
 
 
 class Generations:
-    """Of one classic group. Members are known by name here, because static ones change their id."""
+    """The generations of one classic group. Members are identified by name, because the ids of
+    static members change."""
 
     def __init__(self, history: GroupHistory) -> None:
         self._history = history

@@ -77,7 +77,8 @@ class KafkaMember(MemberProgram):
         return place in current.places and self.process.monotonic_ms() < current.session_end_ms
 
     def session_end_ms(self, timeout_ms: int) -> int:
-        """The earliest end of a session that a request renews which is sent now."""
+        """Return the earliest time at which the session can expire if a request sent now
+        renews it."""
         return self.process.monotonic_ms() + timeout_ms - _ROUNDING_MS
 
     async def find_coordinator(self) -> str | None:

@@ -10,7 +10,7 @@ from tests.simulation.world.kafka.client import KafkaClient
 from tests.simulation.world.kafka.fetcher import Position
 from tests.simulation.world.world import World
 
-# Between two requests of the auditor, on average.
+# The mean interval between two requests of the auditor.
 _PAUSE_S = 0.25
 
 

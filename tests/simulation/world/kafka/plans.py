@@ -30,7 +30,8 @@ def with_kafka(plan: Plan) -> Plan:
 
 
 def _members(plan: Plan) -> tuple[MemberPlan, ...]:
-    """Either a classic group, or members with ``group.protocol=consumer`` beside one of the SDK."""
+    """Return either a classic group, or members with ``group.protocol=consumer`` and one SDK
+    member."""
     protocol = Random(f"{plan.seed}/protocol").choice(("classic", "consumer"))
     return tuple(
         member if protocol == "consumer" and not number else replace(member, protocol=protocol)

@@ -9,7 +9,7 @@ from tests.simulation.world.kafka.fetcher import LATEST, MAX_TIMESTAMP, Fetcher,
 from tests.simulation.world.kafka.findings import Findings
 from tests.simulation.world.world import World
 
-# Between two ListOffsets requests, on average.
+# The mean interval between two ListOffsets requests.
 _LOOKUP_S = 0.3
 # How far back a lookup by time goes.
 _RECENT_MS = 500
@@ -69,7 +69,7 @@ class KafkaReader:
             seen = [
                 (one.offset, one.value.decode().rstrip("-"))
                 for one in records.get(self._place, ())
-                if one.key is None  # see ``compacted_logs`` for the others
+                if one.key is None  # ``compacted_logs`` checks the records with keys.
             ]
             if seen:
                 self._history.poll(self._name, {self._place: seen}, self._world.loop.now)

@@ -204,7 +204,8 @@ class KafkaWriter:
                 end = history.fail if code is ErrorCode.not_enough_replicas else history.unknown
                 end(send, self._client.last_error, self._world.loop.now)
         elif code in _SEQUENCE_ERRORS and batch is queue[0]:
-            # All earlier batches were acknowledged, so this error would end a real producer.
+            # All earlier batches were acknowledged, so this error would be fatal for a real
+            # producer.
             self._findings.note_unless_lost("sequence-rejected", place, result.error_code.name)
             self._abandon_all(code.name)
         return False
