@@ -91,6 +91,7 @@ def test_a_page_for_one_node(page: str, terminal: Terminal) -> None:
 
 
 def test_a_page_for_a_cluster(terminal: Terminal) -> None:
+    installed("zstd", "zstd")
     terminal.start(Example("", "", "console", f"millstream up --brokers {BROKERS}\n"))
     up = "until millstream cluster health; do sleep 0.2; done"
     terminal.check(Example("", "", "sh", up))
@@ -98,7 +99,7 @@ def test_a_page_for_a_cluster(terminal: Terminal) -> None:
     write = "echo hello | millstream produce orders"
     read = "millstream consume orders -g readers -o start -n 1"
     for example in examples(page):
-        if example.heading.startswith("One topic"):
+        if "group describe readers" in example.code:
             terminal.check(Example("", "", "sh", f"{write}\n{read}"))
         if is_run(example):
             terminal.check(replace(example, code=ASKING.sub(r"\g<0> --yes", example.code)))
