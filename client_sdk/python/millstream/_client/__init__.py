@@ -1,1 +1,1 @@
-"""What every client needs: configuration, connections, metadata, calls with retries."""
+"""Code that all clients share: configuration, connections, metadata, and calls with retries."""

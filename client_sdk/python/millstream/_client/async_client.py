@@ -232,7 +232,7 @@ class AsyncClient:
         timeout_ms: int | None = None,
         address_of: Callable[[], str] | None = None,
     ) -> R:
-        """Make a unary call; failures that the error table calls retriable are retried.
+        """Make a unary call, and retry the failures that the error table marks as retriable.
 
         The call goes to ``address``, or to the result of ``address_of()`` before each attempt, or
         to any broker. ``timeout_ms`` (default.api.timeout.ms by default) includes all retries.
@@ -281,7 +281,7 @@ class AsyncClient:
         return answer
 
     def _check_history(self, method: Method[Q, R], restores: int) -> None:
-        """Keep a request that was prepared before a restore away from the restored cluster."""
+        """Keep a request that was prepared before a restore from reaching the restored cluster."""
         if not method.needs_history:
             return
         if self.cluster.restores != restores:

@@ -1,4 +1,4 @@
-"""The SDK's only access to the system's clocks and to randomness; tests pass their own."""
+"""The SDK's only access to the system's clocks and to randomness. Tests pass in fakes."""
 
 import random
 import sys
@@ -10,24 +10,26 @@ from millstream._client.retry import Random
 
 
 class Clock(Protocol):
-    """Time: the monotonic clock for waits and deadlines, the wall clock for record timestamps."""
+    """A monotonic clock for waits and deadlines, and a wall clock for record timestamps."""
 
     def monotonic_ms(self) -> int:
         """Milliseconds since an arbitrary moment; never goes backwards."""
 
     def wall_s(self) -> float:
-        """Seconds since 1970 UTC; may jump."""
+        """Seconds since the Unix epoch. This clock may jump."""
 
 
 def _real(name: str) -> Any:
-    """A function of ``time``, also while freezegun has replaced it."""
+    """Return the original function of the ``time`` module, even if freezegun has replaced it."""
     frozen = sys.modules.get("freezegun.api")
     return getattr(frozen, f"real_{name}", None) or getattr(time, name)
 
 
 class Real:
-    """Time that goes on while freezegun stops it for a test: waits have to end. freezegun replaces
-    what modules have, not what classes have."""
+    """Clocks that keep running while freezegun stops time in a test, so that waits still finish.
+
+    They are class attributes, because freezegun replaces only module attributes.
+    """
 
     monotonic: Callable[[], float] = staticmethod(_real("monotonic"))
     monotonic_ns: Callable[[], int] = staticmethod(_real("monotonic_ns"))

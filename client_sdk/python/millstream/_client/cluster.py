@@ -2,8 +2,8 @@
 
 This module does no I/O. Each entry keeps the metadata version that it arrived with, and an older
 version never replaces a newer one. A client that reconnects to a lagging broker therefore does not
-revert to previous leaders (invariant 3). The exception is a cluster that was restored from a backup
-or emptied, whose metadata replaces the whole cache.
+revert to previous leaders (invariant 3, node sessions). The exception is a cluster that was
+restored from a backup or emptied, whose metadata replaces the whole cache.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -171,7 +171,7 @@ class ClusterCache:
         # Number of restores seen so far.
         self.restores = 0
         # True from the failure of the last watch until the next message. A restore stops all nodes,
-        # so one may have happened unnoticed only while this is set.
+        # so it can go unnoticed only while this is set.
         self.interrupted = False
         # True after the first message.
         self.known = False

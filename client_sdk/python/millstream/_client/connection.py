@@ -1,29 +1,29 @@
-"""How a client connects: options of its channels, addresses, the watch's filter. Pure."""
+"""Channel options, broker selection, and the watch's topic filter. This module does no I/O."""
 
 from collections.abc import Iterable
 
 from millstream._client.cluster import ClusterCache
 from millstream._client.config import ClientConfig
 
-# Most topics that one watch names; a client that uses more watches all topics.
+# The maximum number of topics in a watch. A client that uses more watches all topics.
 _WATCHED_TOPICS_MAX = 1_000
-#: How long a channel may fail before it is replaced: a new one connects at once, and with renewed
-#: certificates.
+#: How long a channel may keep failing before it is replaced. A new channel connects immediately,
+#: and uses renewed certificates.
 FAILING_MS_MAX = 1_000
 # Kafka allows 10 s to set up a connection; we try another broker sooner.
 _CONNECT_TIMEOUT_MS = 5_000
 
 
 def channel_options(config: ClientConfig) -> list[tuple[str, int | str]]:
-    """gRPC channel arguments of every connection."""
+    """Return the gRPC channel arguments for every connection."""
     return [
         ("grpc.max_receive_message_length", config.message_max_bytes),
         ("grpc.max_send_message_length", config.message_max_bytes),
-        # Notice a dead peer or a cut cable without waiting for TCP.
+        # Detect a dead peer or a broken network without waiting for TCP to time out.
         ("grpc.keepalive_time_ms", config.keepalive_time_ms),
         ("grpc.keepalive_timeout_ms", config.keepalive_timeout_ms),
         ("grpc.initial_reconnect_backoff_ms", config.reconnect_backoff_ms),
-        # Despite its name this is how long an attempt to connect may take.
+        # Despite its name, this is the timeout of a connection attempt.
         ("grpc.min_reconnect_backoff_ms", _CONNECT_TIMEOUT_MS),
         ("grpc.max_reconnect_backoff_ms", config.reconnect_backoff_max_ms),
         ("grpc.client_idle_timeout_ms", config.connections_max_idle_ms),
@@ -32,13 +32,16 @@ def channel_options(config: ClientConfig) -> list[tuple[str, int | str]]:
 
 
 class AddressBook:
-    """Picks the broker for calls that any broker can answer: known brokers first, then the
-    bootstrap addresses. After a failure the next one gets its turn."""
+    """Chooses the broker for calls that any broker can serve.
+
+    Known brokers come first, and then the bootstrap addresses. After a failure, the next address is
+    used.
+    """
 
     def __init__(self, bootstrap: tuple[str, ...], cluster: ClusterCache, start: int = 0) -> None:
         self._bootstrap = bootstrap
         self._cluster = cluster
-        # Counts failures. `start` spreads clients over the brokers.
+        # Incremented after each failure. `start` spreads clients over the brokers.
         self._turn = start
         self._failed_in_a_row = 0
 
@@ -69,7 +72,7 @@ class AddressBook:
         self._failed_in_a_row = 0
 
     def answered(self) -> None:
-        """The current address works."""
+        """Record that the current address has responded."""
         self._failed_in_a_row = 0
 
     @property
@@ -86,7 +89,7 @@ class TopicFilter:
         self.all_topics = False
 
     def use(self, name: str) -> bool:
-        """Add a topic; True if the watch has to be reopened with the larger filter."""
+        """Add a topic. Returns True if the watch must be reopened with the larger filter."""
         if name in self._used:
             return False
         self._used.add(name)
@@ -96,11 +99,11 @@ class TopicFilter:
         return True
 
     def forget(self, names: Iterable[str]) -> None:
-        """Leave these out the next time the watch is opened."""
+        """Omit these topics the next time that the watch is opened."""
         for name in names:
             self._used.discard(name)
 
     @property
     def names(self) -> list[str]:
-        """The names to send; empty when all topics are watched."""
+        """The topic names to send. Empty if all topics are watched."""
         return [] if self.all_topics else sorted(self._used)

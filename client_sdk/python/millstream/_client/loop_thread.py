@@ -91,7 +91,7 @@ class _Job:
                 continue
 
     def abandon(self) -> None:
-        """Give up the job because its thread has stopped waiting. Called on the loop."""
+        """Cancel the job because its thread has stopped waiting. Called on the loop."""
         if self._task is None:
             self._coroutine.close()
         elif self._task.done():
@@ -113,8 +113,10 @@ _job: ContextVar[_Job] = ContextVar("job")
 
 
 async def call_in_waiting_thread(function: Callable[[], T]) -> T:
-    """Call a function in the thread that waits for this coroutine, and return its result. Only for
-    a coroutine that ``LoopThread.run`` was given."""
+    """Call a function in the thread that waits for this coroutine, and return its result.
+
+    The coroutine must have been started by ``LoopThread.run``.
+    """
     loop = asyncio.get_running_loop()
     answered: asyncio.Future[_Result] = loop.create_future()
 

@@ -1,10 +1,10 @@
-"""Keep big buffers on the heap.
+"""Makes glibc allocate large buffers on the heap.
 
-By default glibc gets every block above 128 KiB from the kernel and returns it there: a message of
-256 KiB then costs 64 page faults when it is received and 64 when it is sent. Measured on 2 cores:
-bare gRPC receives messages of 256 KiB at 520 instead of 160 MB/s and sends them at 720 instead of
-240 MB/s; a producer of 1 KiB records uses 5 to 10 % less CPU. The price: the process keeps freed
-memory, up to the trim threshold. ``tune.malloc=false`` turns this off.
+By default, glibc requests every block above 128 KiB from the kernel, and returns it when it is
+freed. A message of 256 KiB then costs 64 page faults when it is received, and 64 when it is sent.
+With this tuning, on 2 cores, bare gRPC receives such messages at 520 instead of 160 MB/s, and sends
+them at 720 instead of 240 MB/s. A producer of 1 KiB records uses 5 to 10% less CPU. In exchange,
+the process keeps freed memory up to the trim threshold. ``tune.malloc=false`` disables the tuning.
 """
 
 import ctypes
@@ -12,14 +12,14 @@ import os
 
 _M_TRIM_THRESHOLD = -1
 _M_MMAP_THRESHOLD = -3
-_MMAP_BYTES = 32 * 1024 * 1024  # the largest value that glibc takes
+_MMAP_BYTES = 32 * 1024 * 1024  # the largest value that glibc accepts
 _TRIM_BYTES = 128 * 1024 * 1024
-# If the user set one of these, we change nothing.
+# If the user has set one of these variables, malloc is left unchanged.
 _ENVIRONMENT = ("MALLOC_MMAP_THRESHOLD_", "MALLOC_TRIM_THRESHOLD_")
 
 
 def tune_malloc() -> bool:
-    """Raise the thresholds of glibc's malloc; True if that worked. May be called repeatedly."""
+    """Raise the thresholds of glibc's malloc. Returns True on success. Safe to call repeatedly."""
     if any(name in os.environ for name in _ENVIRONMENT):
         return False
     try:

@@ -1,4 +1,4 @@
-"""The unary RPCs and the watch as values: path, message types, and whether they are idempotent."""
+"""Describes the unary RPCs and the watch: their paths, message types and idempotence."""
 
 from dataclasses import dataclass
 from typing import Generic, Protocol, TypeVar
@@ -12,7 +12,7 @@ class Message(Protocol):
     """The part of generated messages that is used here."""
 
     def SerializeToString(self) -> bytes:
-        """Encode."""
+        """Serialize the message."""
 
 
 Q = TypeVar("Q", bound=Message)
@@ -21,8 +21,11 @@ R = TypeVar("R", bound=Message)
 
 @dataclass(frozen=True, slots=True)
 class Method(Generic[Q, R]):
-    """An RPC. Reads are ``idempotent``, and so are writes with a request id or a target state: they
-    may be retried when nobody knows whether the first attempt took effect."""
+    """An RPC.
+
+    Reads are ``idempotent``, and so are writes with a request id or a target state. They may be
+    retried even if it is unknown whether the first attempt took effect.
+    """
 
     path: str
     request: type[Q]

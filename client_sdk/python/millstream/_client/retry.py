@@ -1,6 +1,6 @@
-"""When to retry: growing delays with jitter, and the decision after a failed call.
+"""Retry rules: exponential backoff with jitter, and whether to retry a failed call.
 
-Pure: time and randomness are arguments.
+This module does no I/O. It receives the time and random values as arguments.
 """
 
 from typing import Protocol
@@ -14,18 +14,18 @@ from millstream._errors import (
 
 _JITTER = 0.2
 _DOUBLINGS_MAX = 30
-# Streams retry these, because their metadata may be out of date. A unary call does not: for it they
-# are the answer.
+# Streams retry these errors, because their metadata may be out of date. For a unary call they are
+# final.
 _ANSWERS = (UnknownTopicError, UnknownPartitionError)
 
 
-# Longest pause between attempts to reach a server. Short, because nothing announces that a
-# restarted server is ready, and an attempt costs only a refused connection.
+# The longest pause between attempts to reach a server. It is short, because a restarted server does
+# not announce that it is ready, and an attempt costs only a refused connection.
 PAUSE_MS_MAX = 250
 
 
 def pause_ms(base_ms: int, attempts: int) -> int:
-    """The pause after that many failed attempts: doubles from ``base_ms`` to ``PAUSE_MS_MAX``."""
+    """Return the pause after these failures. It doubles from ``base_ms`` to ``PAUSE_MS_MAX``."""
     return max(base_ms, min(PAUSE_MS_MAX, base_ms << min(attempts, _DOUBLINGS_MAX)))
 
 
@@ -33,7 +33,7 @@ class Random(Protocol):
     """A random generator, such as ``random.Random``."""
 
     def uniform(self, low: float, high: float) -> float:
-        """A number between the two."""
+        """Return a random number between the two bounds."""
 
 
 class Backoff:
@@ -67,8 +67,11 @@ class Attempts:
         self._last_error: MillstreamError | None = None
 
     def timeout_ms(self, now_ms: int, request_timeout_ms: int) -> int:
-        """Time limit of the next attempt. If the deadline has passed, raises the error of the last
-        attempt, or TimedOutError if there was none."""
+        """Return the timeout of the next attempt.
+
+        If the deadline has passed, this raises the error of the last attempt, or TimedOutError if
+        there was no attempt.
+        """
         left = self.deadline_ms - now_ms
         if left <= 0:
             error = self._last_error or TimedOutError("the call timed out")
@@ -77,9 +80,9 @@ class Attempts:
         return min(left, request_timeout_ms)
 
     def delay_ms(self, error: MillstreamError, now_ms: int, *, idempotent: bool) -> int:
-        """How long to wait before the next attempt; raises ``error`` if there should be none.
+        """Return the delay before the next attempt, or raise ``error`` if there must be no retry.
 
-        ``idempotent`` calls are also retried if the failed attempt may have taken effect.
+        ``idempotent`` calls are retried even if the failed attempt may have taken effect.
         """
         self._last_error = error
         self._indeterminate = self._indeterminate or error.indeterminate

@@ -1,4 +1,4 @@
-"""How a client finds out whether a topic that its watch does not know exists."""
+"""Determines whether a topic exists if the client's metadata watch has not reported it."""
 
 from typing import Final
 
@@ -8,9 +8,9 @@ from millstream.v1 import metadata_service_pb2 as metadata
 
 
 class TopicLookup:
-    """The look-up of one topic: first in the watch, then by a linearizable read.
+    """The lookup of one topic: first in the watch's metadata, and then by a linearizable read.
 
-    A watch may lag behind, so a topic that is missing there may still exist.
+    A watch may lag behind, so a topic that it reports as missing may still exist.
     """
 
     MISSING: Final = "missing"
@@ -20,18 +20,18 @@ class TopicLookup:
         self._name = name
 
     def known(self) -> TopicInfo | None:
-        """The topic; None until the watch has it."""
+        """Return the topic, or None if the watch has not reported it yet."""
         return self._cluster.topics.get(self._name)
 
     def known_or_missing(self) -> "TopicInfo | str | None":
-        """The topic, or MISSING once the watch says so; None until then."""
+        """Return the topic, MISSING if the watch reports it as missing, or otherwise None."""
         found = self._cluster.topics.get(self._name)
         if found is None and self._name in self._cluster.missing:
             return self.MISSING
         return found
 
     def describe_request(self, *, create: bool) -> metadata.DescribeTopicsRequest:
-        """A call that succeeds only if the topic exists; ``create`` makes it first if needed."""
+        """Return a call that succeeds only if the topic exists, or if ``create`` creates it."""
         return metadata.DescribeTopicsRequest(
             names=[self._name],
             consistency=metadata.ReadConsistency(linearizable=True),

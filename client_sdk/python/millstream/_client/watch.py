@@ -168,14 +168,17 @@ class MetadataWatch:
             if addresses.all_failed:
                 now_ms = self._clock.monotonic_ms()
                 self._outage.goes_on(f"{address}: {self.error.message}", now_ms)
-            # A broker that has too many watches must not keep the client from its other work.
+            # A broker that rejects the watch because it has too many must not block the client's
+            # other work.
             throttled = isinstance(self.error, ThrottledError)
             self._cluster.interrupted = not (throttled or self._standby.live)
             await asyncio.sleep(backoff.next_ms() / 1000)
 
     async def _keep_standby(self) -> None:
-        """Keep a watch open on another broker, if there is one. Failures are left to the primary
-        watch to report."""
+        """Keep a watch open on a second broker, if there is one.
+
+        Only the primary watch reports failures.
+        """
         slot, backoff = self._standby, Backoff(*_STANDBY_BACKOFF_MS, self._random)
         while self._running:
             brokers = sorted(node.address for node in self._cluster.brokers())
@@ -194,7 +197,7 @@ class MetadataWatch:
     async def _read(
         self, slot: _Slot, address: str, answered: Callable[[], None], out_of_touch: bool
     ) -> None:
-        """Read one stream until it has to be reopened; raises when it breaks."""
+        """Read one stream until it must be reopened. Raises an error if it breaks."""
         cluster = self._cluster
         slot.address = address
         slot.reopen.clear()

@@ -1,1 +1,1 @@
-"""The consumers: an asyncio and a blocking one, around the same core without I/O."""
+"""The asyncio consumer and the blocking consumer, which share a core that does no I/O."""

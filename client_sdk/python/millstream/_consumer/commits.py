@@ -1,6 +1,6 @@
-"""A consumer's commits, manual and automatic, as a group member or without membership.
+"""A consumer's manual and automatic commits, with or without group membership.
 
-Pure: time is an argument, ``now_ms`` (monotonic milliseconds).
+This module does no I/O, and receives the monotonic time as ``now_ms``.
 """
 
 from collections.abc import Iterable
@@ -27,7 +27,7 @@ _log = get_logger("millstream")
 
 
 class Commits:
-    """Sends commits in order, as a member or not, depending on the subscription."""
+    """Sends commits in order, with or without group membership, depending on the subscription."""
 
     def __init__(
         self, fetcher: Fetcher, group: GroupSession, config: ConsumerConfig, make_error: MakeError
@@ -88,12 +88,12 @@ class Commits:
         self._queue.fail_all(error)
 
     def next_tick_ms(self) -> int | None:
-        """When to call ``take`` next even if nothing happens; None: not needed."""
+        """Return the time at which ``take`` must next be called, or None if no timer is needed."""
         times = (self._queue.next_expiry_ms(), self._queue.retry_at_ms)
         return min((time for time in times if time is not None), default=None)
 
     def take(self, now_ms: int) -> Call | None:
-        """The call to make now for a commit without membership."""
+        """Return the call that is due for a commit without membership."""
         self._queue.expire(now_ms)
         ticket = self._queue.next_to_send(now_ms)
         if ticket is None:
@@ -134,11 +134,11 @@ class AutoCommit:
         self._due_at_ms: int | None = None
         # The last automatic commit; the next one starts after it is done.
         self._ticket: CommitTicket | None = None
-        # True if a commit is due and the running iteration was ended for it.
+        # True if a commit is due and the running iteration was stopped for that reason.
         self._called_back = False
 
     def polled(self, as_member: bool, now_ms: int) -> None:
-        """The application polls: commit if it is time."""
+        """Start a commit if one is due. Called when the application polls."""
         if not self._enabled:
             return
         self._called_back = False
@@ -150,7 +150,7 @@ class AutoCommit:
                 self._ticket = self.commit_now(list(self._fetcher.partitions), as_member, now_ms)
 
     def tick(self, waiting: bool, as_member: bool, now_ms: int) -> bool:
-        """True if a commit is due and the application has to poll for it."""
+        """Return True if a commit is due, so that the application must poll again."""
         due = self._due_at_ms is not None and now_ms >= self._due_at_ms
         if not due or self._called_back:
             return False
@@ -161,13 +161,13 @@ class AutoCommit:
         return True
 
     def next_tick_ms(self) -> int | None:
-        """When to call ``tick`` next; None: not needed."""
+        """Return the time at which ``tick`` must next be called, or None if no timer is needed."""
         return None if self._called_back else self._due_at_ms
 
     def commit_now(
         self, names: Iterable[TopicPartition], as_member: bool, now_ms: int
     ) -> CommitTicket | None:
-        """Commit processed and uncommitted records of these partitions; None: there are none."""
+        """Commit the processed records of these partitions. Returns None if no commit is needed."""
         if not self._enabled:
             return None
         offsets = {}
@@ -185,11 +185,11 @@ class AutoCommit:
 
 
 def warn_of_failures(ticket: CommitTicket) -> None:
-    """Log what a commit that nobody waits for could not commit."""
+    """Log the offsets that failed in a commit for which no caller waits."""
     for name, error in ticket.errors.items():
         _log.warning("commit of %s-%d failed: %s", name.topic, name.partition, error)
 
 
 def as_commit(position: OffsetAndEpoch) -> OffsetAndMetadata:
-    """A position as an offset to commit."""
+    """Convert a position to an offset to commit."""
     return OffsetAndMetadata(position.offset, "", position.epoch)

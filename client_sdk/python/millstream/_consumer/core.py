@@ -1,11 +1,11 @@
-"""The consumer without I/O: subscription, rebalances, positions, delivery, commits.
+"""The consumer's logic: subscription, rebalances, positions, delivery and commits.
 
-A driver owns a core. It reports what happens on the network, carries out the
-effects that ``take_effects`` returns, and calls ``tick`` at ``next_tick_ms``. Each call that reads
-records is a *poll*: ``begin_poll``, rebalance events from ``next_event``, records from
-``delivery``, ``end_poll``.
+A driver owns the core. It reports network events, carries out the effects that ``take_effects``
+returns, and calls ``tick`` at ``next_tick_ms``. Each call that reads records is a *poll*. It calls
+``begin_poll``, takes rebalance events from ``next_event`` and records from ``delivery``, and then
+calls ``end_poll``.
 
-Pure: time is an argument, ``now_ms`` (monotonic milliseconds). Not locked.
+This module does no I/O, and receives the monotonic time as ``now_ms``. It is not thread-safe.
 """
 
 from collections.abc import Iterable, Mapping
@@ -118,7 +118,7 @@ class ConsumerCore:
     def subscribe(
         self, topics: frozenset[str], pattern: str, listener: object, now_ms: int
     ) -> None:
-        """Read topics, as a member of the group; without a group, read all their partitions.
+        """Subscribe to topics as a group member. Without a group, read all of their partitions.
 
         Raises InvalidRequestError while partitions are assigned manually.
         """
@@ -170,7 +170,7 @@ class ConsumerCore:
         self._changed = True
 
     def revoke_all(self) -> RebalanceEvent | None:
-        """Stop delivering records; returns the event for the application, if it has partitions."""
+        """Stop delivering records. Returns the application's event if it has any partitions."""
         self.delivery.withdraw()
         self.fetcher.revoke(list(self.fetcher.partitions))
         return self._rebalance_events.revoke_all()
@@ -206,8 +206,11 @@ class ConsumerCore:
         self._changed = True
 
     def _restart_after_restore(self, now_ms: int) -> None:
-        """Drop all positions, buffered records and pending commits. The restored logs may hold
-        other records at the same offsets, even under the same leader epochs."""
+        """Drop all positions, buffered records and pending commits.
+
+        The restored logs may hold different records at the same offsets, even in the same leader
+        epochs.
+        """
         before = dict(self.fetcher.partitions)
         self.commits.fail_all(InvalidCommitOffsetError(_RESTORED))
         self.group.cluster_restored(UnknownMemberError(_RESTORED), now_ms)
@@ -235,8 +238,7 @@ class ConsumerCore:
         self._told_missing -= {topic.name for topic in change.topics}
 
     def _find_topic_ids(self, now_ms: int) -> None:
-        """Set the topic ids of assigned partitions. A new id means a new log: reset the
-        position."""
+        """Set the topic ids of assigned partitions. A recreated topic's positions are reset."""
         for name, partition in self.fetcher.partitions.items():
             topic = self._cluster.topics.get(name.topic)
             if topic is None or topic.topic_id == partition.topic_id:
@@ -247,7 +249,7 @@ class ConsumerCore:
                 partition.fail(UnknownPartitionError(text))
                 continue
             if isinstance(partition.failure, UnknownPartitionError):
-                partition.set_position(None)  # it was added just now
+                partition.set_position(None)  # the partition has just been added
             before = partition.topic_id
             if before:
                 self.delivery.withdraw((name,))
@@ -260,7 +262,7 @@ class ConsumerCore:
                 self.starting_offsets.begin(partition, now_ms)
 
     def _read_all(self, now_ms: int) -> None:
-        """Read all partitions of the topics; partitions added later from their first record."""
+        """Read all partitions of the topics. Partitions added later start at their first record."""
         seen = self.subscription.seen_topics
         added = []
         for topic_name in sorted(self.subscription.topics):
@@ -309,7 +311,7 @@ class ConsumerCore:
         self.delivery.withdraw((partition.name,))
         self.starting_offsets.forget(partition.name)
         partition.seeks += 1
-        partition.generation = None  # the seek may follow a reset of the group
+        partition.generation = None  # the group's offsets may have been reset
         self.fetcher.seek(partition, position)
         self._changed = True
 
@@ -412,11 +414,11 @@ class ConsumerCore:
         self.group.polled(now_ms, waiting=False)
 
     def next_event(self) -> RebalanceEvent | None:
-        """The next rebalance event for the application, until ``event_handled`` is called."""
+        """Return the next rebalance event. It stays the same until ``event_handled`` is called."""
         return self._rebalance_events.next()
 
     def event_handled(self, event: RebalanceEvent, now_ms: int) -> None:
-        """The application has handled the event: commit revoked partitions, then release them."""
+        """Commit and release revoked partitions, after the application has handled the event."""
         self._rebalance_events.handled()
         if event.change is not Change.REVOKED:
             return

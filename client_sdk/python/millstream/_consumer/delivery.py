@@ -1,9 +1,7 @@
 """Delivers records to the application, and tracks which of them it has processed.
 
-Records count as processed when the application asks for more. During an iteration every record but
-the last one is processed.
-
-Pure.
+Records count as processed when the application asks for more. During an iteration, every record
+except the last one counts as processed. This module does no I/O.
 """
 
 from collections.abc import Container, Iterator
@@ -23,10 +21,11 @@ class Delivery:
 
     def __init__(self, fetcher: Fetcher) -> None:
         self._fetcher = fetcher
-        # What the application reads now. The blocking consumer takes from it in its own thread.
+        # The records that the application is reading. The blocking consumer takes them in its own
+        # thread.
         self.chunk: Chunk | None = None
         self._touched: dict[TopicPartition, Partition] = {}
-        # What this poll has taken, in order, each with the position after it.
+        # The chunks that this poll has taken, in order, each with the position after it.
         self._taken: list[tuple[Partition, list[ConsumerRecord], OffsetAndEpoch]] = []
 
     @property
@@ -35,7 +34,7 @@ class Delivery:
         return self.chunk is not None or self._fetcher.has_ready
 
     def mark_processed(self) -> None:
-        """The application has processed all delivered records."""
+        """Record that the application has processed all delivered records."""
         self.update_position()
         for partition in self._touched.values():
             partition.processed = partition.position
@@ -65,8 +64,11 @@ class Delivery:
         self._touched[partition.name] = partition
 
     def withdraw(self, names: Container[TopicPartition] | None = None) -> None:
-        """Stop the current chunk before its next record, if it is of these partitions (None: of
-        any). The rest is delivered later, if the partition stays assigned."""
+        """Stop delivering the current chunk if it belongs to one of these partitions.
+
+        None stands for all partitions. The remaining records are delivered later, if the partition
+        stays assigned.
+        """
         chunk = self.chunk
         if chunk is None or (names is not None and chunk.partition.name not in names):
             return
@@ -78,25 +80,25 @@ class Delivery:
             self._fetcher.put_back(partition, Chunk(partition, rest, chunk.next_position))
 
     def undo(self) -> None:
-        """Go back to the last processed records, and deliver the ones after them again."""
+        """Rewind to the last processed records, so that the later ones are delivered again."""
         self.withdraw()
         for partition, records, after in reversed(self._taken):
             self._fetcher.put_back(partition, Chunk(partition, records, after))
             partition.position = partition.processed
             self._touched.pop(partition.name, None)
         self._taken.clear()
-        # What was taken as columns is fetched again.
+        # Records that were taken as columns are fetched again.
         for partition in self._touched.values():
             if partition.processed is not None:
                 self._fetcher.seek(partition, partition.processed)
         self._touched.clear()
 
     def forget(self, name: TopicPartition) -> None:
-        """The partition is no longer read."""
+        """Forget a partition that is no longer read."""
         self._touched.pop(name, None)
 
     def take(self, records_max: int) -> Records:
-        """Up to ``records_max`` records by partition, in order within each."""
+        """Return up to ``records_max`` records, grouped by partition and in offset order."""
         out: Records = {}
         left = records_max
         while left > 0:
@@ -117,12 +119,12 @@ class Delivery:
         return {name: records for name, records in out.items() if records}
 
     def take_columns(self) -> ConsumerBatch | None:
-        """The rest of one batch as columns; None: nothing is ready."""
+        """Return the rest of one batch as columns, or None if no records are ready."""
         taken: ConsumerBatch | None = self._take_columns(decode_columns)
         return taken
 
     def take_arrow(self) -> Any:
-        """The same as a ``pyarrow.RecordBatch``."""
+        """Like ``take_columns``, but return a ``pyarrow.RecordBatch``."""
         return self._take_columns(decode_to_arrow)
 
     def _take_columns(self, decode: DecodeColumns) -> Any:
@@ -136,8 +138,10 @@ class Delivery:
         return columns
 
     def iterate(self) -> Iterator[ConsumerRecord] | None:
-        """An iterator over the next records, which ends early if they are withdrawn. None: nothing
-        is ready."""
+        """Return an iterator over the next records, or None if no records are ready.
+
+        The iterator stops early if the records are withdrawn.
+        """
         chunk = self._next()
         if chunk is None:
             return None

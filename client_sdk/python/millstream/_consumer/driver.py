@@ -27,7 +27,7 @@ from millstream.v1 import broker_service_pb2, group_coordinator_service_pb2
 
 
 class Driver:
-    """The network of one consumer. ``on_update`` is called to wake waiting calls."""
+    """Does the network I/O of one consumer. It calls ``on_update`` to wake waiting calls."""
 
     def __init__(
         self, core: ConsumerCore, client: AsyncClient, on_update: Callable[[], None]
@@ -44,13 +44,13 @@ class Driver:
         self._running = False
 
     def start(self) -> None:
-        """Start, with the effects that the core already has."""
+        """Start, and carry out the core's pending effects."""
         self._running = True
         self._core.mark_changed()
         self.pump()
 
     async def stop(self) -> None:
-        """End all streams and tasks; the core gets no more events."""
+        """Close all streams and stop all tasks. The core receives no more events."""
         self._running = False
         if self._timer is not None:
             self._timer.cancel()
@@ -77,7 +77,7 @@ class Driver:
         self._on_update()
 
     def cluster_changed(self, change: ClusterChange) -> None:
-        """Leave a fenced coordinator now: if it is frozen, its stream will not break."""
+        """Disconnect from a fenced coordinator, whose stream would stay open if it is frozen."""
         coordinator = self._coordinator
         if coordinator and any(one.node_id == coordinator.node_id for one in change.fenced_nodes):
             for stream_id in list(self._groups):
@@ -166,7 +166,7 @@ class Driver:
         """Raise UnavailableError if the member should not join at this coordinator yet."""
         cluster = self._client.cluster
         if cluster.interrupted:
-            # The member would commit its positions, which are void if the cluster was restored.
+            # The member would commit its positions, which are invalid if the cluster was restored.
             raise UnavailableError("the metadata watch is not open")
         known = cluster.nodes.get(found.node_id)
         if known is not None and known.fenced and known.epoch >= found.epoch:

@@ -1,4 +1,4 @@
-"""What the consumer's core wants done on the network; ``driver`` does it."""
+"""The network operations that the consumer's core requests and its driver carries out."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -8,7 +8,7 @@ from millstream._client.methods import Method
 from millstream._errors import MillstreamError
 from millstream.v1 import broker_service_pb2, group_coordinator_service_pb2
 
-# Called with (answer, error, monotonic milliseconds); exactly one of the first two is None.
+# Called with (response, error, monotonic milliseconds). Exactly one of the first two is None.
 Answered = Callable[[Any, MillstreamError | None, int], None]
 
 
@@ -52,7 +52,7 @@ class SendGroup:
 
 @dataclass(frozen=True, slots=True)
 class CloseGroup:
-    """Close a session stream after sending everything before."""
+    """Close a session stream after sending all earlier messages."""
 
     stream_id: int
 
@@ -70,7 +70,7 @@ class Call:
 
     method: Method[Any, Any]
     request: Any
-    # True: to the group's coordinator. False: to any broker.
+    # If true, the call goes to the group's coordinator, and otherwise to any broker.
     to_group: bool
     timeout_ms: int
     answered: Answered

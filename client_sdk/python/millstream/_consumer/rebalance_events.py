@@ -1,7 +1,4 @@
-"""Rebalance events that the application gets in its next poll.
-
-Pure.
-"""
+"""Rebalance events that the application receives in its next poll. This module does no I/O."""
 
 from collections import deque
 from collections.abc import Container, Iterable
@@ -15,7 +12,7 @@ class RebalanceEvents:
 
     def __init__(self) -> None:
         self._events: deque[RebalanceEvent] = deque()
-        # The one that the application is handling. It gets it again if it was interrupted.
+        # The event that the application is handling. It is delivered again after an interruption.
         self._current: RebalanceEvent | None = None
         # Partitions that the application knows it has.
         self._reported: set[TopicPartition] = set()
@@ -25,12 +22,15 @@ class RebalanceEvents:
         return bool(self._events or self._current)
 
     def assigned(self, names: Iterable[TopicPartition]) -> None:
-        """The consumer got these partitions."""
+        """Record that these partitions were assigned to the consumer."""
         self._events.append(RebalanceEvent(Change.ASSIGNED, list(names)))
 
     def revoked(self, names: list[TopicPartition]) -> list[TopicPartition]:
-        """The consumer has to give up these partitions. Returns those that the application does not
-        know about: they can be released immediately."""
+        """Record that these partitions are being revoked.
+
+        Returns the partitions that the application does not know about. They can be released
+        immediately.
+        """
         unreported = self._drop_assigned(names)
         reported = [name for name in names if name not in unreported]
         if reported:
@@ -38,7 +38,7 @@ class RebalanceEvents:
         return unreported
 
     def lost(self, names: list[TopicPartition]) -> None:
-        """The consumer lost these partitions."""
+        """Record that the consumer has lost these partitions."""
         self._drop_assigned(names)
         for event in (*self._events, *([self._current] if self._current else ())):
             if event.change is Change.REVOKED:
@@ -55,11 +55,11 @@ class RebalanceEvents:
         return [name for names in lost for name in names]
 
     def forget(self, name: TopicPartition) -> None:
-        """The consumer no longer reads this partition."""
+        """Forget a partition that the consumer no longer reads."""
         self._reported.discard(name)
 
     def next(self) -> RebalanceEvent | None:
-        """The next event, until it is handled; None: there is none."""
+        """Return the next event, or None. It stays the same until it is handled."""
         if self._current is not None and not self._current.partitions:
             self._current = None
         if self._current is None and self._events:
@@ -69,11 +69,11 @@ class RebalanceEvents:
         return self._current
 
     def handled(self) -> None:
-        """The application is done with the event."""
+        """Record that the application has handled the event."""
         self._current = None
 
     def revoke_all(self) -> RebalanceEvent | None:
-        """The subscription ends: replace all events by one that revokes everything."""
+        """Replace all events with one that revokes every partition, when the subscription ends."""
         reported = sorted(self._reported)
         self.clear()
         return RebalanceEvent(Change.REVOKED, reported) if reported else None
@@ -85,7 +85,7 @@ class RebalanceEvents:
         self._reported.clear()
 
     def _drop_assigned(self, names: Container[TopicPartition]) -> list[TopicPartition]:
-        """Remove partitions from waiting ASSIGNED events; returns the removed ones."""
+        """Remove partitions from the pending ASSIGNED events, and return the removed ones."""
         taken = []
         for event in self._events:
             if event.change is Change.ASSIGNED:

@@ -65,8 +65,11 @@ class StartingOffsets:
             self._begin_uncommitted(partition, now_ms)
 
     def _begin_uncommitted(self, partition: Partition, now_ms: int) -> None:
-        """Start a partition that has no committed offset. After a restore, ``latest`` would skip
-        the records that were written before the consumer noticed it."""
+        """Start a partition that has no committed offset.
+
+        After a restore, ``latest`` would skip the records that were written before the consumer
+        noticed the restore.
+        """
         name = partition.name
         is_new = self._ids_before_restore.get(name.topic, partition.topic_id) != partition.topic_id
         if is_new and self._reset_policy in _POLICIES:

@@ -91,7 +91,7 @@ class Stream:
         while True:
             message = await call.read()
             if message is grpc.aio.EOF:
-                return  # ended without an error; otherwise `read` raises
+                return  # a clean close; on an error, `read` raises
             self._reachability.answered(self._address)
             self._received(message)
 

@@ -47,7 +47,7 @@ class MillstreamError(Exception):
 
 
 class MakeError(Protocol):
-    """Creates the error of a partial result from its reason, text and retry advice."""
+    """Creates the error of a partial result from its reason, message and retry advice."""
 
     def __call__(self, number: int, message: str = "", retry: int = 0) -> MillstreamError:
-        """Create it."""
+        """Create the error."""

@@ -1,7 +1,8 @@
 """Converts reason numbers and gRPC statuses to ``MillstreamError``.
 
-A failed call has a ``google.rpc.ErrorInfo`` in its trailing metadata, whose reason, never the text,
-determines the exception. Failures without one (no connection, deadline) are mapped by gRPC code.
+A failed call has a ``google.rpc.ErrorInfo`` in its trailing metadata. Its reason determines the
+exception, and the message never does. Failures without an ``ErrorInfo``, such as connection
+failures and timeouts, are mapped by their gRPC code.
 """
 
 from typing import Any
@@ -65,8 +66,10 @@ def from_reason(
 
 
 def _take_advice(error: MillstreamError, retry: int) -> None:
-    """The server's advice overrides the class: this version may not know the reason. Older servers
-    give no advice."""
+    """Apply the server's retry advice, if it sent any. Older servers do not.
+
+    The advice overrides the class's defaults, because this version may not know the reason.
+    """
     if retry:
         error.refresh_metadata = retry == errors_pb2.RETRY_ADVICE_AFTER_REFRESH
         error.retriable = error.refresh_metadata or retry == errors_pb2.RETRY_ADVICE_LATER

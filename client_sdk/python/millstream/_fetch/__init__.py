@@ -1,1 +1,1 @@
-"""Reading partitions from brokers: streams, positions, credit, decoding. Without I/O."""
+"""Fetching from brokers: streams, positions, credit and decoding. This package does no I/O."""

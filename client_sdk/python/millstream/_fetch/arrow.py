@@ -1,6 +1,6 @@
-"""Batches as Arrow record batches.
+"""Converts batches to Arrow record batches.
 
-The payload has Arrow's own layout, so its buffers are used as they are, without an object per
+The payload already has Arrow's layout, so its buffers are used directly, without an object per
 record.
 """
 

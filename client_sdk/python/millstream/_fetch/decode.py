@@ -48,13 +48,13 @@ _AS_BYTES = Deserializers()
 class DecodedBatch(NamedTuple):
     """The records of a batch from a position on."""
 
-    # The records at or after the position; empty for control and wholly skipped batches.
+    # The records at or after the position. Empty for control batches and fully skipped batches.
     records: list[ConsumerRecord]
     # Offset after the batch.
     next_offset: int
     # Leader epoch of the batch.
     leader_epoch: int
-    # The error of a deserializer for the record at `next_offset`; the records before it are good.
+    # A deserializer's error for the record at `next_offset`. The earlier records are valid.
     failure: Exception | None = None
 
 
@@ -179,8 +179,10 @@ def decode_to_arrow(
 def _deserialize(
     columns: Columns, offsets: range | list[int], position: int, deserializers: Deserializers
 ) -> tuple[Columns, int, Exception | None]:
-    """Returns the columns with deserialised keys and values from ``position`` on, how many records
-    succeeded, and the error of the next one."""
+    """Deserialize the keys and values from ``position`` on.
+
+    Returns the new columns, the number of records that succeeded, and the error of the next record.
+    """
     good, failure = len(offsets), None
     first = _skipped(offsets, position)
     made: list[list[Any] | None] = []
@@ -209,7 +211,7 @@ def _checked_header(batch: bytes, check_crcs: bool) -> BatchHeader:
     header = parse_header(batch)
     if check_crcs or header.is_kafka:
         verify_batch(batch, header)
-    if header.is_kafka:  # brokers of this version convert it
+    if header.is_kafka:  # current brokers convert such batches
         raise NewerBatchError(
             f"unknown attribute bits in {header.attributes:#x}: upgrade to read this batch"
         )

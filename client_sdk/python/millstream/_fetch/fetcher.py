@@ -1,9 +1,9 @@
-"""Reads partitions from their brokers and buffers the records until the application wants them.
+"""Fetches partitions from their brokers, and buffers the records until the application polls.
 
-The owner passes in cluster changes, received batches and broken streams; it gets records,
+The owner passes in cluster changes, received batches and broken streams. It takes out records, the
 partitions whose offset must be looked up, and the requests to send.
 
-Pure: time is an argument, ``now_ms`` (monotonic milliseconds).
+This module does no I/O, and receives the monotonic time as ``now_ms``.
 """
 
 from collections import deque
@@ -45,7 +45,8 @@ _CHUNK_WINDOW_PART = 1 / 16
 
 
 DecodeColumns = Callable[..., tuple[Any, int, int]]
-# Takes topic id, partition and a node to avoid; returns where to read, or None without a leader.
+# Takes a topic id, a partition and a node to avoid. Returns the replica to read from, or None if
+# the partition has no leader.
 FindSource = Callable[[bytes, int, int | None], Source | None]
 
 
@@ -70,7 +71,8 @@ class Fetcher:
         self._backoff_ms = backoff_ms
         self._token = 0
         self._ready: deque[Partition] = deque()
-        # Per node: when to open a stream again, and the attempts since the last response.
+        # For each node, when to reopen its stream, and the number of attempts since its last
+        # response.
         self._node_retry: dict[int, tuple[int, int]] = {}
         self._idle_since: dict[int, int] = {}
         self._deserializers = deserializers or Deserializers()
@@ -81,8 +83,7 @@ class Fetcher:
     # --- assigned partitions ------------------------------------------------------------------
 
     def assign(self, name: TopicPartition, topic_id: bytes) -> Partition:
-        """Add a partition. It is read once its position is known, and its topic id if that is
-        empty."""
+        """Add a partition. It is fetched once both its position and its topic id are known."""
         partition = Partition(name, topic_id)
         self.partitions[name] = partition
         self._by_key[partition.key] = partition
@@ -178,8 +179,10 @@ class Fetcher:
         session.add(partition.key, self._token, position.offset, position.epoch, source.epoch)
 
     def leaders_changed(self, now_ms: int, find_source: FindSource) -> None:
-        """Take partitions off their stream if they should now be read elsewhere; ``assign_streams``
-        continues at the same position."""
+        """Remove partitions from their streams if they should now be fetched from another broker.
+
+        ``assign_streams`` then continues at the same position.
+        """
         for partition in self.partitions.values():
             if partition.session is None:
                 if partition.retry_at_ms != NEVER_MS:
@@ -194,7 +197,7 @@ class Fetcher:
                 partition.retry_at_ms = 0
 
     def opened(self, session: FetchSession, stream_id: int) -> None:
-        """The owner opened a stream for a session."""
+        """Record that the owner has opened a stream for a session."""
         session.opened(stream_id)
 
     def unopened(self) -> Iterator[FetchSession]:
@@ -277,8 +280,8 @@ class Fetcher:
 
     def _buffer(self, partition: Partition, push: Push) -> None:
         last = push.batches[-1]
-        # Fixed offsets in the canonical header (record.proto). The header is verified when the
-        # batch is decoded; wrong values here only cost another fetch.
+        # These are fixed offsets in the canonical header (record.proto). The header is verified
+        # when the batch is decoded, so wrong values here only cause another fetch.
         base_offset = int.from_bytes(last[15:23], "little")
         epoch = int.from_bytes(last[24:28], "little")
         last_delta = int.from_bytes(last[48:52], "little")
@@ -309,11 +312,11 @@ class Fetcher:
 
     @property
     def has_ready(self) -> bool:
-        """True if ``next_chunk`` may have something."""
+        """True if ``next_chunk`` may return records."""
         return any(partition.deliverable for partition in self._ready)
 
     def put_back(self, partition: Partition, chunk: Chunk) -> None:
-        """Return the rest of a chunk; it will be delivered first."""
+        """Put the rest of a chunk back into the buffer, so that it is delivered first."""
         if self.partitions.get(partition.name) is partition and not partition.revoked:
             partition.buffer.appendleft(chunk)
             if not partition.queued and partition.deliverable:
@@ -483,7 +486,7 @@ class Fetcher:
             # The committed offset may be beyond the log, and auto-commit has to replace it.
             partition.committed = None
         if isinstance(error, OffsetOutOfRangeError):
-            # The owner of the reset policy decides.
+            # The fetcher's owner applies auto.offset.reset.
             self._out_of_range.append((partition, error))
             partition.phase = Phase.AWAITING
             self.changed = True
@@ -521,7 +524,7 @@ def _partition_name(partition: Partition) -> str:
 
 
 def as_columns(records: list[ConsumerRecord]) -> ConsumerBatch:
-    """Records of one batch as columns."""
+    """Convert the records of one batch to columns."""
     first = records[0]
     _, _, offsets, timestamps, keys, values, headers, _ = map(list, zip(*records, strict=True))
     return ConsumerBatch(
@@ -537,5 +540,5 @@ def as_columns(records: list[ConsumerRecord]) -> ConsumerBatch:
 
 
 def _bytes_of(records: list[ConsumerRecord]) -> int:
-    """Size of the values."""
+    """Return the total size of the values."""
     return sum(len(record.value) for record in records if record.value)

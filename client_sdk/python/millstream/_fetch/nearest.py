@@ -1,6 +1,6 @@
-"""Which replica a consumer reads a partition from: the leader, or one in its own rack (KIP-392).
+"""Chooses the replica that a consumer fetches from: the leader, or one in its rack (KIP-392).
 
-Pure.
+This module does no I/O.
 """
 
 from collections.abc import Mapping
@@ -13,7 +13,7 @@ AVOID_MS = 5_000
 
 
 class Source(NamedTuple):
-    """Where to read a partition, and the epoch of its leader."""
+    """The replica from which to fetch a partition, and the partition's leader epoch."""
 
     node_id: int
     epoch: int
@@ -22,12 +22,14 @@ class Source(NamedTuple):
 def choose_source(
     info: PartitionInfo, nodes: Mapping[int, NodeInfo], rack: str, avoided: int | None
 ) -> Source | None:
-    """The leader; or, if it is in another rack, a replica in ``rack`` that is not ``avoided``. None
-    while the partition has no leader. The watch does not say which replicas are in sync (invariant
-    40): one that is not refuses reads, and is then avoided.
+    """Return the replica to fetch from, or None while the partition has no leader.
+
+    This is the leader, unless it is in another rack and ``rack`` has a replica that is not
+    ``avoided``. The watch does not report the ISR (invariant 40, bounded resources). A replica
+    outside the ISR rejects fetches, and is then avoided.
 
     All consumers in a rack choose the same replica of a partition, so that its records are in only
-    one page cache; the replicas of different partitions are spread over the nodes.
+    one page cache. The choices for different partitions are spread over the nodes.
     """
     leader = nodes.get(info.leader_id) if info.leader_id is not None else None
     if leader is None:

@@ -1,10 +1,11 @@
 """One partition that is being read: its positions and its buffered records.
 
-It has three positions, each less than or equal to the next::
+It has three positions, each less than or equal to the next:
 
-    processed   up to here auto-commit may commit: the application is done with these records
-    position    the next record for the application
-    fetched     the next record to request from the broker; the records in between are buffered
+- ``processed``: the application has finished the records before it, so auto-commit may commit it.
+- ``position``: the next record for the application.
+- ``fetched``: the next record to request from the broker. The records between ``position`` and
+  ``fetched`` are buffered.
 """
 
 from collections import deque
@@ -21,7 +22,7 @@ from millstream._fetch.session import FetchSession, PartitionKey, pushed_bytes
 class Phase(Enum):
     """The state of a partition."""
 
-    # The position is unknown: the committed offset, or where to reset to, is being looked up.
+    # The position is unknown. The committed offset or the reset offset is being looked up.
     AWAITING = "awaiting"
     # It is being read, or will be once its leader is known.
     FETCHING = "fetching"
@@ -31,8 +32,7 @@ class Phase(Enum):
 
 @dataclass(frozen=True, slots=True)
 class OffsetAndEpoch:
-    """A position in a log: an offset, and the leader epoch of the record before it (None:
-    unknown)."""
+    """A position in a log: an offset, and the leader epoch of the previous record, if known."""
 
     offset: int
     epoch: int | None = None
@@ -65,10 +65,10 @@ class Failure:
 
 
 class Chunk:
-    """The decoded records of one batch, while the application gets them.
+    """The decoded records of one batch, while they are being delivered to the application.
 
-    It gets them from ``iterator``, whose steps are atomic: another thread may take back the rest
-    with ``withdraw`` at any time.
+    The application takes them from ``iterator``, whose steps are atomic. Another thread may take
+    back the remaining records with ``withdraw`` at any time.
     """
 
     __slots__ = ("iterator", "next_position", "one_by_one", "partition", "processed", "records")
@@ -80,9 +80,10 @@ class Chunk:
         self.records = records
         self.next_position = next_position
         self.iterator = iter(records)
-        # Number of records that the application is done with, because it has asked for more.
+        # The number of records that count as processed, because the application has asked for more.
         self.processed = 0
-        # True while it iterates: it is then done with all records that it got but the last one.
+        # True while the application iterates. All delivered records except the last one then count
+        # as processed.
         self.one_by_one = False
 
     def take(self, count: int) -> list[ConsumerRecord]:
@@ -91,30 +92,30 @@ class Chunk:
         return list(islice(self.iterator, count))
 
     def take_more(self, count: int) -> list[ConsumerRecord]:
-        """The same when the application is done with all records that it got before."""
+        """Like ``take``, but also mark all records that were delivered earlier as processed."""
         self.processed = self.delivered()
         return self.take(count)
 
     def go_back(self, left: int) -> None:
-        """Go back to where so many records were left: the application did not get the others."""
+        """Rewind until ``left`` records remain, because the application did not receive them."""
         # Typeshed does not know that iterators of lists can be set.
         self.iterator.__setstate__(len(self.records) - left)  # type: ignore[attr-defined]
 
     def delivered(self) -> int:
-        """Number of records that the application got."""
+        """Return the number of records that the application has received."""
         return len(self.records) - length_hint(self.iterator)
 
     def position_at(self, index: int) -> OffsetAndEpoch:
-        """The position before the record of that index."""
+        """Return the position before the record with this index."""
         if index >= len(self.records):
             return self.next_position
-        # All records of a batch have the same leader epoch. The record before them is in an earlier
-        # batch: the current position has its epoch.
+        # All records of a batch have the same leader epoch. The record before the first one is in
+        # an earlier batch, and the current position has its epoch.
         epoch = self.next_position.epoch if index else self.partition.position_epoch
         return OffsetAndEpoch(self.records[index].offset, epoch)
 
     def withdraw(self) -> list[ConsumerRecord]:
-        """Take back the records that the application did not get."""
+        """Take back the records that the application has not received."""
         return list(self.iterator)
 
 
@@ -130,22 +131,23 @@ class Partition:
         self.processed: OffsetAndEpoch | None = None
         # The last committed offset, so that auto-commit does not commit it again.
         self.committed: int | None = None
-        # How often the committed offset had been reset when this client read it; None: it did not.
+        # How often the committed offset had been reset when this client read it, or None if the
+        # client has not read it.
         self.generation: int | None = None
         self.fetched: OffsetAndEpoch | None = None
-        # Counts seeks: the result of a look-up for an earlier one is ignored.
+        # Counts seeks, so that the result of a lookup for an earlier seek can be ignored.
         self.seeks = 0
         self.paused = False
-        # The consumer is losing this partition: deliver no more records of it.
+        # True if the partition is being revoked, so that no more of its records are delivered.
         self.revoked = False
         self.session: FetchSession | None = None
         self.token = 0
         self.leader_epoch: int | None = None
         self.retry_at_ms = 0
         self.attempts = 0
-        # A replica that failed, and until when not to use it: (node id, time).
+        # A replica that failed, and the time until which it is avoided: (node id, time).
         self._avoided: tuple[int, int] | None = None
-        # Position of a damaged batch that is being fetched a second time.
+        # The position of a corrupt batch that is being fetched a second time.
         self.damaged_at: int | None = None
         self.high_watermark: int | None = None
         self.buffer: deque[Push | Chunk | Failure] = deque()
@@ -159,7 +161,7 @@ class Partition:
 
     @property
     def position_epoch(self) -> int | None:
-        """Leader epoch of the record before the position; None: unknown."""
+        """The leader epoch of the record before the position, or None if it is unknown."""
         return None if self.position is None else self.position.epoch
 
     @property
@@ -178,17 +180,17 @@ class Partition:
         )
 
     def avoid(self, node_id: int, until_ms: int) -> None:
-        """Do not prefer this replica until then."""
+        """Avoid this replica until the given time."""
         self._avoided = (node_id, until_ms)
 
     def avoided(self, now_ms: int) -> int | None:
-        """The replica to avoid now; None: there is none."""
+        """Return the replica to avoid now, or None."""
         if self._avoided is None or self._avoided[1] <= now_ms:
             return None
         return self._avoided[0]
 
     def set_position(self, position: OffsetAndEpoch | None) -> None:
-        """Set the position; None: it will be looked up. The buffer must be empty."""
+        """Set the position. With None, it will be looked up. The buffer must be empty."""
         self.position = self.processed = self.fetched = position
         self.phase = Phase.AWAITING if position is None else Phase.FETCHING
         self.failure = None
@@ -196,8 +198,11 @@ class Partition:
         self.retry_at_ms = 0
 
     def skip_to(self, position: OffsetAndEpoch) -> None:
-        """Pass offsets that have no records. They need no processing, so auto-commit may commit
-        them once the records before them are processed."""
+        """Skip offsets that have no records.
+
+        They need no processing, so auto-commit may commit them once the earlier records are
+        processed.
+        """
         if self.processed == self.position:
             self.processed = position
         self.position = position

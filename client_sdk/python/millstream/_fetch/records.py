@@ -47,8 +47,8 @@ else:
         order. ``leader_epoch`` is the epoch of the leader that appended the record.
         """
 
-        # A plain subclass of tuple and not a NamedTuple: `ConsumerRecord(fields)` then runs only C
-        # code and is a third faster than `_make`, or than a class with slots.
+        # This is a plain subclass of tuple, not a NamedTuple. `ConsumerRecord(fields)` then runs
+        # only C code, and is a third faster than `_make` or a class with slots.
         __slots__ = ()
 
         topic = _Fields.topic

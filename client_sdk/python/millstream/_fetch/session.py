@@ -1,11 +1,11 @@
-"""The state of a fetch stream: its partitions, and the byte credit that the broker has.
+"""The state of a fetch stream: its partitions, and the broker's credit in bytes.
 
-``outstanding`` is how many bytes the broker may still push, ``held`` how many it has pushed and the
-consumer has not consumed. Together they never exceed the window; bytes that are consumed or dropped
-are granted again. A single batch larger than the credit makes ``outstanding`` negative until it is
-consumed.
+``outstanding`` is the number of bytes that the broker may still push. ``held`` is the number that
+it has pushed and the consumer has not consumed yet. Together they never exceed the window. Bytes
+that are consumed or dropped are granted again. A single batch that is larger than the credit makes
+``outstanding`` negative until it is consumed.
 
-Pure: no clock, no network. Both sides count bytes like ``pushed_bytes``.
+The broker and the consumer both count bytes as ``pushed_bytes`` does. This module does no I/O.
 """
 
 from collections.abc import Iterable
@@ -21,8 +21,10 @@ _BATCH_BYTES_MAX = 8 * 1024 * 1024
 
 
 def pushed_bytes(batches: Iterable[bytes]) -> int:
-    """The credit that a push costs: the bytes of its batches, each with its tag and length, as in
-    the broker's file."""
+    """Return the credit that a push uses.
+
+    This is the size of its batches, each with its tag and length, as in the broker's segment file.
+    """
     return sum([len(batch) + 1 + (len(batch).bit_length() + 6) // 7 for batch in batches])
 
 
@@ -36,9 +38,9 @@ class FetchLimits:
     partition_bytes_max: int = 1024 * 1024
     # The broker waits until this many bytes are available (fetch.min.bytes).
     bytes_min: int = 1
-    # How long it waits for them at most, milliseconds (fetch.max.wait.ms).
+    # The longest time that the broker waits for them (fetch.max.wait.ms).
     wait_ms_max: int = 500
-    # Rack of the client; empty: unknown (client.rack).
+    # The client's rack, or empty if it is unknown (client.rack).
     rack: str = ""
 
 
@@ -48,11 +50,11 @@ class FetchSession:
     def __init__(self, node_id: int, limits: FetchLimits) -> None:
         self.node_id = node_id
         self.limits = limits
-        # Id of the open stream; None: closed.
+        # The id of the open stream, or None if it is closed.
         self.stream_id: int | None = None
         # Bytes granted and not pushed yet.
         self.outstanding = 0
-        # Bytes pushed and not consumed yet; kept when the stream breaks.
+        # Bytes pushed and not consumed yet. They still count after the stream breaks.
         self.held = 0
         # Partitions of the stream, each with the token of its last position.
         self.tokens: dict[PartitionKey, int] = {}
@@ -66,14 +68,14 @@ class FetchSession:
         return self.stream_id is not None
 
     def opened(self, stream_id: int) -> None:
-        """A new stream was opened: it has no partitions and no credit yet."""
+        """Start a new stream, which has no partitions and no credit yet."""
         self.stream_id = stream_id
         self.outstanding = 0
         self._settings_sent = False
         self._removals.clear()
 
     def broken(self) -> None:
-        """The stream broke: its partitions and its credit are gone."""
+        """Drop the partitions and the credit of a stream that broke."""
         self.stream_id = None
         self.outstanding = 0
         self.tokens.clear()
@@ -88,7 +90,7 @@ class FetchSession:
         last_epoch: int | None,
         leader_epoch: int | None,
     ) -> None:
-        """Read a partition from a position, also if the stream already reads it."""
+        """Fetch a partition from a position, even if the stream already has the partition."""
         self.tokens[key] = token
         self._removals.pop(key, None)
         self._positions[key] = broker_service_pb2.FetchPosition(
@@ -101,7 +103,7 @@ class FetchSession:
         )
 
     def remove(self, key: PartitionKey) -> None:
-        """Stop reading a partition; pushes in transit are recognised by their token and dropped."""
+        """Stop fetching a partition. Pushes in flight are recognized by their token and dropped."""
         if self.tokens.pop(key, None) is None:
             return
         self._positions.pop(key, None)
@@ -109,23 +111,23 @@ class FetchSession:
             self._removals[key] = None
 
     def forget(self, key: PartitionKey) -> None:
-        """The broker stopped sending a partition, after an error."""
+        """Forget a partition that the broker has stopped sending after an error."""
         self.tokens.pop(key, None)
         self._positions.pop(key, None)
 
     def received(self, size: int) -> None:
-        """A push of ``size`` bytes arrived; it uses credit until ``released``."""
+        """Record a push of ``size`` bytes. It uses credit until ``released`` is called."""
         self.outstanding -= size
         self.held += size
 
     def released(self, size: int) -> None:
-        """Held bytes were consumed or dropped."""
+        """Record that held bytes were consumed or dropped."""
         if size > self.held:
             raise AssertionError(f"released {size} of {self.held} bytes")
         self.held -= size
 
     def take_request(self) -> broker_service_pb2.FetchRequest | None:
-        """The request to send now; None: nothing."""
+        """Return the request to send now, or None."""
         if not self.is_open:
             return None
         grant = self._grant()

@@ -1,1 +1,1 @@
-"""A consumer's membership in its group: session, assignment, commits. Without I/O."""
+"""A consumer's group membership: session, assignment and commits. This package does no I/O."""

@@ -41,7 +41,7 @@ class CommitTicket:
         self.listeners: list[Callable[[CommitTicket], None]] = []
 
     def finish(self, errors: Mapping[TopicPartition, MillstreamError]) -> None:
-        """Complete the commit; offsets without an error are stored."""
+        """Complete the commit. The offsets without an error were stored."""
         if self.done:
             return
         self.errors.update(errors)
@@ -137,13 +137,13 @@ class CommitQueue:
         return self._waiting[0]
 
     def sent(self, correlation_id: int, member_epoch: int) -> None:
-        """The commit from ``next_to_send`` was sent."""
+        """Record that the commit from ``next_to_send`` was sent."""
         self._sent = self._waiting.popleft()
         self._sent_correlation_id = correlation_id
         self._sent_epoch = member_epoch
 
     def stream_ended(self) -> None:
-        """Retry the commit in flight first after the stream broke.
+        """After the stream broke, retry the commit in flight before all others.
 
         A duplicate commit is harmless.
         """
@@ -183,7 +183,7 @@ class CommitQueue:
         self.retry_at_ms = now_ms + delay_ms
 
     def failed(self, correlation_id: int, error: MillstreamError) -> None:
-        """The sent commit failed as a whole."""
+        """Handle a failure of the whole commit request."""
         ticket = self._sent
         if ticket is not None and correlation_id == self._sent_correlation_id:
             self._sent = None

@@ -1,6 +1,6 @@
-"""What a group member wants its owner to do, in order, and the ids of its streams and messages.
+"""The effects that a group member requests, and the ids of its streams and messages.
 
-Pure.
+This module does no I/O.
 """
 
 from millstream._group.types import CloseStream, OpenStream, Output, SendToGroup
@@ -8,7 +8,7 @@ from millstream.v1 import group_coordinator_service_pb2 as pb
 
 
 class Outbox:
-    """See the module."""
+    """Queues a member's effects in order, and numbers its streams and messages."""
 
     def __init__(self) -> None:
         # Id of the newest stream; messages from older ones are ignored.
@@ -17,11 +17,11 @@ class Outbox:
         self._outputs: list[Output] = []
 
     def put(self, output: Output) -> None:
-        """Add a task for the owner."""
+        """Queue an effect for the owner to carry out."""
         self._outputs.append(output)
 
     def take(self) -> list[Output]:
-        """All tasks since the last call."""
+        """Return all effects since the last call."""
         outputs, self._outputs = self._outputs, []
         return outputs
 

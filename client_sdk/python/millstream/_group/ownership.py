@@ -1,7 +1,4 @@
-"""The partitions that a member owns, should own, and is giving up.
-
-Pure.
-"""
+"""The partitions that a member owns, is assigned, and is releasing. This module does no I/O."""
 
 from collections.abc import Iterable, Mapping, Sequence
 
@@ -16,18 +13,20 @@ class Ownership:
     def __init__(self) -> None:
         # All partitions that the application may be using; reported in heartbeats.
         self.owned: Owned = {}
-        # Owned, but being given up.
+        # Partitions that are still owned, but are being revoked.
         self.revoking: set[TopicPartition] = set()
         self._target: Owned = {}
 
     def assign(self, target: Owned) -> tuple[Owned, Owned]:
-        """Apply a new assignment of the coordinator; see ``reconcile``."""
+        """Store a new assignment from the coordinator, and ``reconcile`` the owned partitions."""
         self._target = target
         return self.reconcile()
 
     def reconcile(self) -> tuple[Owned, Owned]:
-        """Compare owned partitions with the assignment; returns (partitions to give up, new ones).
-        A partition whose topic id changed is given up first, and taken again later."""
+        """Compare the owned partitions with the assignment, and return (revoked, added).
+
+        A partition whose topic id has changed is revoked first, and added again later.
+        """
         added = {name: id_ for name, id_ in self._target.items() if name not in self.owned}
         leaving = {
             name: id_
@@ -39,8 +38,11 @@ class Ownership:
         return leaving, added
 
     def release(self, names: Iterable[TopicPartition]) -> Owned:
-        """The application no longer uses these. Returns those that have been assigned again since:
-        every heartbeat reported them as owned, so the member keeps them."""
+        """Release partitions that the application no longer uses.
+
+        Returns those that have been assigned again in the meantime. The member keeps them, because
+        every heartbeat has reported them as owned.
+        """
         kept: Owned = {}
         for name in names:
             if name not in self.revoking:
@@ -53,7 +55,7 @@ class Ownership:
         return kept
 
     def drop(self) -> Owned:
-        """Drop all partitions; returns what was owned."""
+        """Drop all partitions, and return those that were owned."""
         lost = dict(self.owned)
         self.owned.clear()
         self.revoking.clear()

@@ -3,10 +3,10 @@
 A member with a subscription starts in FINDING_COORDINATOR. It then opens a stream, sends a join and
 is JOINING. The response makes it JOINED. If the stream breaks, the member returns to
 FINDING_COORDINATOR and keeps its partitions until the session expires by its own clock. That time
-is counted from when the last acknowledged heartbeat was *sent* (invariant 25). The member loses all
-partitions when the session expires, when the coordinator fences it, or when the application has not
-polled for too long. In the last case it leaves the group, and is in POLL_TIMED_OUT until the next
-poll.
+is counted from when the last acknowledged heartbeat was *sent* (invariant 25, one owner per
+partition). The member loses all partitions when the session expires, when the coordinator fences
+it, or when the application has not polled for too long. In the last case it leaves the group, and
+is in POLL_TIMED_OUT until the next poll.
 
 A partition is revoked in three steps. First, it disappears from the assignment (``Revoking``). Then
 the owner of this object lets the application finish, commits, and calls ``released``. Finally, the
@@ -102,7 +102,7 @@ class GroupSession:
             self._reconnect(now_ms)
 
     def polled(self, now_ms: int, *, waiting: bool) -> None:
-        """The application called a poll (``waiting``), or got its result."""
+        """Record that the application has entered a poll (``waiting``) or returned from one."""
         self._polled_at_ms = now_ms
         self.polling = waiting
         if self.state is GroupState.POLL_TIMED_OUT:
@@ -110,7 +110,7 @@ class GroupSession:
             self._find_coordinator(now_ms)
 
     def released(self, partitions: Iterable[TopicPartition], now_ms: int) -> None:
-        """The application finished with revoked partitions, and their offsets were committed."""
+        """Release revoked partitions, after the application has finished and committed them."""
         self._report({}, self._ownership.release(partitions))
         self._report(*self._ownership.reconcile())
         if self.state is GroupState.JOINED:
@@ -141,7 +141,7 @@ class GroupSession:
     # --- called for the network -------------------------------------------------------------------
 
     def found(self, now_ms: int) -> None:
-        """The coordinator was found: open the stream and join."""
+        """Open a stream to the coordinator that was found, and join the group."""
         if self.state is not GroupState.FINDING_COORDINATOR:
             return
         self._go(GroupEvent.FOUND)
@@ -162,7 +162,7 @@ class GroupSession:
         self._lease.sent(self._join_correlation_id, now_ms)
 
     def not_found(self, error: MillstreamError, now_ms: int) -> None:
-        """The coordinator was not found, or could not be reached."""
+        """Handle a failure to find or reach the coordinator."""
         if self.state is GroupState.FINDING_COORDINATOR:
             self._retry_later(error, now_ms)
 
@@ -183,8 +183,8 @@ class GroupSession:
             self._send_leave(response.joined.member_id)
         elif self.state is GroupState.JOINED:
             if kind == "heartbeat_ack":
-                # Ignore its epoch: it may belong to an assignment still in transit, and using it
-                # would claim that we have received that.
+                # Ignore the response's epoch. It may belong to an assignment that is still in
+                # flight, and using it would acknowledge that assignment.
                 self._lease.answered(response.correlation_id)
             elif kind == "assignment":
                 self._assign(response.assignment, now_ms)
@@ -210,8 +210,10 @@ class GroupSession:
         self._retry_later(error, now_ms)
 
     def cluster_restored(self, error: MillstreamError, now_ms: int) -> None:
-        """The cluster was restored: lose all partitions without a commit, and join again. The
-        member keeps its id, so that it replaces itself if the backup contains it."""
+        """After a restore of the cluster, lose all partitions without a commit, and rejoin.
+
+        The member keeps its id, so that it replaces itself if the backup contains it.
+        """
         self._lose(error)
         if self.state in (GroupState.JOINED, GroupState.JOINING):
             self._reconnect(now_ms)
@@ -244,7 +246,10 @@ class GroupSession:
             self._reconnect(now_ms)
 
     def check_session(self, now_ms: int) -> None:
-        """Lose all partitions if the session has expired by the local clock (invariant 25)."""
+        """Lose all partitions if the session has expired by the local clock.
+
+        This maintains invariant 25 (one owner per partition).
+        """
         end_ms = self.session_end_ms
         if end_ms is not None and now_ms >= end_ms:
             self._lose(UnknownMemberError("the group session timed out"))

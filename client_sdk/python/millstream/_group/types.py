@@ -1,4 +1,4 @@
-"""The states of a group member, the events that change them, and what it asks its owner to do."""
+"""The states of a group member, the events that change them, and the effects that it requests."""
 
 from dataclasses import dataclass
 from enum import Enum
@@ -24,7 +24,7 @@ class GroupState(Enum):
 
 
 class GroupEvent(Enum):
-    """What changes the member's state."""
+    """An event that changes the member's state."""
 
     SUBSCRIBED = "subscribed"
     FOUND = "found"
@@ -84,20 +84,20 @@ class GroupConfig:
     """The configuration of a member."""
 
     group_id: str
-    # Static membership; empty: dynamic (group.instance.id).
+    # The id of a static member, or empty for a dynamic member (group.instance.id).
     instance_id: str = ""
     client_id: str = ""
     rack: str = ""
-    # "uniform" or "range"; empty: the coordinator's default.
+    # "uniform" or "range", or empty for the coordinator's default.
     assignor: str = ""
-    # How long the session lasts without a heartbeat (session.timeout.ms); 0: the coordinator
+    # How long the session lasts without a heartbeat (session.timeout.ms). With 0, the coordinator
     # decides.
     session_timeout_ms: int = 45_000
-    # Maximum time between heartbeats (heartbeat.interval.ms); 0: the coordinator decides.
+    # The maximum time between heartbeats (heartbeat.interval.ms). With 0, the coordinator decides.
     heartbeat_interval_ms: int = 3_000
-    # Maximum time between polls, and for giving up a partition (max.poll.interval.ms).
+    # The maximum time between polls, and for releasing a revoked partition (max.poll.interval.ms).
     poll_interval_ms_max: int = 300_000
-    # Delay before the first retry; it doubles (retry.backoff.ms).
+    # The delay before the first retry, which doubles with each failure (retry.backoff.ms).
     backoff_ms: int = 100
 
 
@@ -123,28 +123,28 @@ class SendToGroup:
 
 @dataclass(frozen=True, slots=True)
 class CloseStream:
-    """End the stream after sending everything before."""
+    """Close the stream after sending all earlier messages."""
 
     stream_id: int
 
 
 @dataclass(frozen=True, slots=True)
 class Assigned:
-    """The member got these partitions."""
+    """These partitions were assigned to the member."""
 
     partitions: Owned
 
 
 @dataclass(frozen=True, slots=True)
 class Revoking:
-    """Stop delivering these, let the application finish, commit, then call ``released``."""
+    """Stop delivering these partitions, let the application finish, commit, call ``released``."""
 
     partitions: Owned
 
 
 @dataclass(frozen=True, slots=True)
 class Lost:
-    """Other members may own these already: deliver no more records of them, and do not commit."""
+    """Other members may already own these partitions. Stop delivering them, and do not commit."""
 
     partitions: Owned
     error: MillstreamError

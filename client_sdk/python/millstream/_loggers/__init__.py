@@ -10,6 +10,7 @@ from millstream._loggers.lock_free import get_logger
 __all__ = ["get_logger"]
 
 
-# These libraries and the transport also log on the SDK's threads: hpack does for every new header.
+# These libraries and the transport also log on the SDK's threads. For example, hpack logs every new
+# header.
 for _name in ("asyncio", "hpack.hpack", "hpack.table", "millstream.transport.client_call"):
     get_logger(_name)

@@ -1,1 +1,1 @@
-"""The producers: an asyncio and a blocking one, around the same core without I/O."""
+"""The asyncio producer and the blocking producer, which share a core that does no I/O."""

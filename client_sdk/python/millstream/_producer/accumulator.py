@@ -1,8 +1,8 @@
-"""Where records wait to be sent: batches per partition, within the limit of buffer.memory.
+"""Buffers records in batches per partition, within the limit of buffer.memory.
 
-An ``Intake`` fills the batches, the sender takes them. Neither waits for the other, so that a
-program that is interrupted in the middle of an append can still flush. No I/O; the clock is passed
-in.
+An ``Intake`` fills the batches, and the sender takes them. Neither waits for the other, so a
+program that is interrupted in the middle of an append can still flush. This module does no I/O, and
+receives the clock as an argument.
 """
 
 from collections import deque
@@ -17,13 +17,15 @@ from millstream._producer.batch import Batch
 from millstream._producer.intake import Intake
 from millstream._producer.partition_queue import PartitionQueue, TopicQueues
 
-# Intakes that are counted one by one after they were replaced.
+# The maximum number of replaced intakes whose bytes are still counted individually.
 _FORMER_MAX = 16
 
 
 class Accumulator:
-    """See the module. Other threads than the sender's may only call ``release``, and what an intake
-    needs."""
+    """The batch queues of all partitions, and the accounting of buffer.memory.
+
+    Threads other than the sender's may call only ``release`` and the methods of ``Memory``.
+    """
 
     def __init__(self, config: ProducerConfig, clock: Clock, random: Random) -> None:
         self._config = config
@@ -33,23 +35,24 @@ class Accumulator:
         self.topics: dict[str, TopicQueues] = {}
         # Partitions with unacknowledged records, in the order of their first record.
         self.active: dict[PartitionQueue, None] = {}
-        # Called by the thread that appends, when there is something to send.
+        # Called in the appending thread when there is a batch to send.
         self.on_ready: Callable[[], None] = _nothing
-        # The same when a batch is full.
+        # Called in the appending thread when a batch is full.
         self.on_full: Callable[[], None] = _nothing
-        # Called when there is another intake.
+        # Called when the intake has been replaced.
         self.on_renewed: Callable[[], None] = _nothing
         self._refusal: Callable[[], MillstreamError] | None = None
-        # True once nothing is sent any more.
+        # True once the producer has stopped sending.
         self.ended = False
         self.intake = Intake(config, self, clock, random)
-        # All whose bytes are counted one by one: it and those before.
+        # The intakes whose bytes are counted individually: the current one and its predecessors.
         self._intakes: dict[Intake, None] = {self.intake: None}
-        # Where the sequences of forgotten topics go on, by topic id and partition.
+        # The producer and next sequence number for forgotten topics, by topic id and partition.
         self.sequences: dict[tuple[bytes, int], tuple[tuple[int, int], int]] = {}
-        # Bytes of closed batches, until they come back.
+        # The bytes of closed batches that have not been released yet.
         self._closed = 0
-        # Bytes that came back; the last ones one by one, since any thread may give some back.
+        # The total of released bytes, and the recent releases that it does not include yet. Any
+        # thread may release bytes, so they are queued first.
         self._returned = 0
         self._freed: deque[int] = deque()
 
@@ -62,24 +65,25 @@ class Accumulator:
 
     @property
     def returned(self) -> int:
-        """Bytes that have come back so far."""
+        """The number of bytes that have been released so far."""
         return self._returned + sum(tuple(self._freed))
 
     def free_bytes(self) -> int:
-        """See ``Memory``."""
+        """Return the number of unused bytes of buffer.memory."""
         return self._config.buffer_memory - self.buffered
 
     def release(self, batch: Batch) -> None:
-        """Return the bytes of a batch to buffer.memory. From any thread."""
+        """Return the bytes of a batch to buffer.memory. Any thread may call this."""
         batch.drop()
         size, batch.bytes = batch.bytes, 0
         self._freed.append(size)
 
     def close_drafts(self, queue: PartitionQueue, count: int | None = None) -> None:
-        """Take no more records for the first batches of a queue (None: for all)."""
+        """Close the first ``count`` drafts of a queue, or all of them if ``count`` is None."""
         left = len(queue.drafts) if count is None else count
         for _ in range(left):
-            # Ended first: while it is in the queue, others see that it may still grow.
+            # End the draft before removing it. Other threads can only tell that it may still grow
+            # while it is in the queue.
             draft = queue.drafts[0].draft
             if draft is not None:
                 draft.end()
@@ -89,11 +93,11 @@ class Accumulator:
             queue.sealed.append(batch)
 
     def count_freed(self) -> None:
-        """Sum up what came back. Called from time to time."""
+        """Add the recent releases to the total. Called periodically."""
         while self._freed:
             self._returned += self._freed[0]
             self._closed -= self._freed.popleft()
-        # Read before the conditions: a thread may append at any moment.
+        # Read these before checking the conditions, because a thread may append at any moment.
         current = self.intake
         granted = current.granted
         former = [intake for intake in tuple(self._intakes) if intake is not current]
@@ -104,7 +108,7 @@ class Accumulator:
             self._intakes.pop(intake, None)
         busy = any(intake.busy for intake in (*former, current))
         if not (self._closed or self.active or busy):
-            # Nothing is buffered. An interrupted append may have left bytes that nobody returns.
+            # Nothing is buffered. Reclaim any bytes that an interrupted append has leaked.
             for intake in former:
                 self._intakes.pop(intake, None)
             self._returned = granted
@@ -112,40 +116,43 @@ class Accumulator:
     # ---- queues
 
     def queues_of(self, topic: str) -> TopicQueues | None:
-        """See ``Memory``."""
+        """Return a topic's queues, or None if unknown. Raises the error passed to ``refuse``."""
         if self._refusal is not None:
             raise self._refusal()
         return self.topics.get(topic)
 
     def add(self, queue: PartitionQueue, batch: Batch) -> None:
-        """See ``Memory``."""
+        """Queue a batch that has its first record. Raises the error passed to ``refuse``."""
         if self._refusal is not None:
             raise self._refusal()
         queue.topic.used_ms = batch.created_ms
         queue.add(batch)
-        # Last: the sender drops queues without batches from it.
+        # Do this last, because the sender removes empty queues from `active`.
         self.active[queue] = None
         self.on_ready()
-        if self.ended:  # just now, and perhaps it was overlooked
+        if self.ended:  # the sender has just stopped, and may have missed this batch
             batch.close()
             batch.complete(self._refusal() if self._refusal is not None else None)
 
     def draft_full(self) -> None:
-        """See ``Memory``."""
+        """Report that a batch is full and can be sent immediately."""
         self.on_full()
 
     def refuse(self, error: Callable[[], MillstreamError]) -> None:
-        """Make every append raise this error from now on, those of drafts when they are closed."""
+        """Make every later append raise this error.
+
+        Appends to an existing draft raise it once the draft is closed.
+        """
         self._refusal = error
         self._use_new_intake()
 
     def renew(self, intake: Intake) -> Intake:
-        """See ``Memory``."""
+        """Replace this intake if it is still the current one, and return the current intake."""
         if self.intake is intake:
             self._use_new_intake()
-        # A thread that still uses the old one must not add to what was begun there.
+        # A thread that still uses the old intake must not add to that intake's drafts.
         intake.forget_all()
-        # What was to be said when the old one was interrupted.
+        # The interrupted append may not have woken the sender.
         self.on_ready()
         return self.intake
 
@@ -156,10 +163,10 @@ class Accumulator:
         self.on_renewed()
 
     def drop_idle(self, queue: PartitionQueue) -> None:
-        """Drop a queue from the active ones, unless it has batches."""
+        """Remove a queue from ``active``, unless it has batches."""
         if queue.idle:
             self.active.pop(queue, None)
-            if not queue.idle:  # just now
+            if not queue.idle:  # another thread has just added a batch
                 self.active[queue] = None
 
     def add_topic(self, info: TopicInfo) -> TopicQueues:
@@ -207,4 +214,4 @@ class Accumulator:
 
 
 def _nothing() -> None:
-    """The default of the callbacks above."""
+    """Do nothing. This is the default for the accumulator's callbacks."""

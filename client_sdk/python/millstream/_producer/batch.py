@@ -1,7 +1,7 @@
 """A batch of records for one partition, from the first append to the delivery.
 
-A batch stores its records as columns, and their delivery in common: a receipt is only (batch,
-index). Pure: time is an argument.
+A batch stores its records as columns. They share one delivery result, so a receipt is only (batch,
+index). This module does no I/O, and receives the time as an argument.
 """
 
 import enum
@@ -88,7 +88,7 @@ class Draft:
         self.values: list[bytes | None] = []
         self.keys: list[bytes | None] = []
         self.headers: dict[int, RecordHeaders] = {}
-        # Runs: (first index, timestamp or callback).
+        # Runs of records with the same timestamp or callback, as (first index, value).
         self.timestamps: list[tuple[int, int]] = []
         self.callbacks: list[tuple[int, DeliveryCallback | None]] = []
         # Wall-clock time, in seconds, at which the next millisecond begins.
@@ -106,7 +106,7 @@ class Draft:
     def end(self) -> tuple[int, int]:
         """Close the draft, and return its record count and ``granted``.
 
-        Every call returns the same.
+        Every call returns the same result.
         """
         self.closed = True
         return self._end.setdefault("end", (len(self.keys), self.granted))
@@ -142,7 +142,7 @@ class Draft:
 
 
 def _columns(runs: list[tuple[int, T]], count: int) -> tuple[list[int], list[T]]:
-    """The runs that begin before ``count``, as two columns."""
+    """Return the runs that begin before index ``count``, as two columns."""
     known = [run for run in runs if run[0] < count]
     return [start for start, _ in known], [item for _, item in known]
 
@@ -188,11 +188,11 @@ class Batch:
     def __init__(self, topic: str, partition: int, created_ms: int) -> None:
         self.topic = topic
         self.partition = partition
-        # Monotonic time of the first record; delivery.timeout.ms starts there.
+        # The monotonic time of the first record, from which delivery.timeout.ms is counted.
         self.created_ms = created_ms
         # The draft to which records are added, or None once the batch is closed.
         self.draft: Draft | None = None
-        # Set with the last record. Columns, until the batch is encoded:
+        # Set when the batch is closed. The columns are kept until the batch is encoded.
         self.count = 0
         self.values: list[bytes | None] = []
         self.keys: list[bytes | None] = []
@@ -201,7 +201,7 @@ class Batch:
         # Record timestamps as runs: timestamps_ms[i] holds from index timestamp_starts[i] on.
         self.timestamp_starts: list[int] = []
         self.timestamps_ms: list[int] = []
-        # The same for callbacks (None: no callback).
+        # Callbacks as runs, in the same form. None means no callback.
         self.callback_starts: list[int] = []
         self.callbacks: list[DeliveryCallback | None] = []
         # Bytes of buffer.memory that the batch takes.
@@ -210,20 +210,22 @@ class Batch:
         self.encoded = False
         self.attributes = 0
         self.payload = b""
-        # Set when first sent; retries keep the sequence (invariant 23). -1: not sent yet.
+        # Set when the batch is first sent, and -1 until then. Retries keep the sequence number
+        # (invariant 23, batches in flight).
         self.base_sequence = -1
         self.attempts = 0
         # True while a request with this batch is in flight.
         self.outstanding = False
-        # An attempt may have appended it without an acknowledgement.
+        # True if an attempt may have appended the batch without an acknowledgement.
         self.indeterminate = False
         # Why the last attempt failed.
         self.last_failure: MillstreamError | None = None
-        # It was certainly not appended, and can only be sent under a new producer epoch.
+        # True if the batch was definitely not appended, and needs a new producer epoch to be sent.
         self.needs_new_epoch = False
-        # It was first sent before the cluster was restored from a backup or emptied.
+        # True if the batch was first sent before the cluster was restored from a backup or emptied.
         self.before_restore = False
-        # The application has received an error. The batch is kept until the broker responds.
+        # True if the application has received an error. The batch is kept until the broker
+        # responds.
         self.abandoned = False
         # The result of the delivery.
         self.done = False
@@ -233,13 +235,13 @@ class Batch:
         self.base_offset: int | None = None
         self.append_timestamp_ms: int | None = None
         self.durability = Durability.UNSPECIFIED
-        # Called once, when done.
+        # Each is called once, when the batch is done.
         self.waiters: list[Callable[[Batch], object]] = []
         # The batches that this one was split into, each with the index of its first record here.
         self.parts: list[tuple[int, Batch]] = []
 
     def __del__(self) -> None:
-        # There is no such attribute if an exception such as Ctrl-C ended the constructor.
+        # The attribute is missing if an exception such as Ctrl-C interrupted the constructor.
         error: MillstreamError | None = getattr(self, "error", None)
         if error is not None and not (self.seen or self.parts):
             unseen_failures.add(self.topic, str(error), error.code, self.count)
@@ -270,7 +272,7 @@ class Batch:
         return free_bytes
 
     def encode(self, codec: int) -> None:
-        """Encode the payload and drop the columns; later calls do nothing. Works in any thread."""
+        """Encode the payload and drop the columns, in any thread. Later calls do nothing."""
         if self.encoded:
             return
         count = self.count
@@ -370,8 +372,10 @@ class Batch:
                 self.waiters.pop()(self)
 
     def add_waiter(self, waiter: "Callable[[Batch], object]") -> None:
-        """Call ``waiter(batch)`` when the batch is done; immediately, if it is. It may be called
-        twice if another thread completes the batch at the same time."""
+        """Call ``waiter(batch)`` when the batch is done, or immediately if it is already done.
+
+        The waiter may be called twice if another thread completes the batch at the same time.
+        """
         self.waiters.append(waiter)
         if self.done:
             waiter(self)

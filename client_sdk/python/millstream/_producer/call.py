@@ -1,4 +1,4 @@
-"""A produce request: its batches, and which of them are unanswered."""
+"""A produce request, and its batches that have no response yet."""
 
 from dataclasses import dataclass
 
@@ -13,14 +13,14 @@ PRODUCER_EPOCH_MAX = 32_767
 
 @dataclass(slots=True)
 class ProducerIdentity:
-    """Producer id and epoch. Id 0: not idempotent, or not allocated yet."""
+    """A producer id and epoch. The id is 0 without idempotence, or until it is allocated."""
 
     producer_id: int = 0
     epoch: int = 0
 
 
 class ProduceCall:
-    """A request to one node. The answers for its batches may come separately and in any order."""
+    """A request to one node. The responses for its batches may arrive separately, in any order."""
 
     __slots__ = ("_producer", "bytes", "correlation_id", "entries", "node_id", "sent_ms", "waiting")
 
@@ -32,7 +32,7 @@ class ProduceCall:
         self.sent_ms = sent_ms
         self.bytes = 0
         self.entries: list[tuple[PartitionQueue, Batch]] = []
-        # Unanswered batches by (topic id, partition).
+        # The batches without a response, by (topic id, partition).
         self.waiting: dict[tuple[bytes, int], tuple[PartitionQueue, Batch]] = {}
         self._producer = (identity.producer_id, identity.epoch)
 
@@ -45,7 +45,7 @@ class ProduceCall:
         self.bytes += batch.bytes
 
     def encode(self, acks: int, timeout_ms: int, codec: int) -> bytes:
-        """The request as bytes. Needs no lock: no other thread uses a batch that is being sent."""
+        """Encode the request. This needs no lock, since no other thread uses a batch in flight."""
         producer_id, epoch = self._producer
         entries = []
         for queue, batch in self.entries:

@@ -103,7 +103,7 @@ class Dispatcher:
             self._sender.fail_unanswered()
 
     def on_fork(self) -> None:
-        """The process forked: make all sends in the child fail."""
+        """Make all sends fail in a forked child."""
         self._accumulator.refuse(lambda: fork_error("producer"))
 
     def check(self) -> None:
@@ -273,15 +273,17 @@ class Dispatcher:
         self.schedule()
 
     def _confirm_topics(self) -> None:
-        """Look up the topics whose records wait since a restore, which may have removed them."""
+        """Look up the topics with pending records after a restore, which may have removed them."""
         for queue in tuple(self._accumulator.active):
             queues = queue.topic
             if queues.unconfirmed and queues.name not in self._confirming:
                 self._confirming[queues.name] = asyncio.create_task(self._confirm(queues))
 
     async def _confirm(self, queues: TopicQueues) -> None:
-        """Create the topic if necessary, as a first send does. The sender learns the result from
-        the watch; ``send_due`` calls this again after a timeout."""
+        """Create the topic if necessary, as a first send does.
+
+        The sender learns the result from the watch. After a timeout, ``send_due`` calls this again.
+        """
         try:
             await self._client.topic(queues.name, create=True)
         except MillstreamError as error:

@@ -1,11 +1,10 @@
-"""Finds out whether a function was interrupted, by a signal handler or a finalizer, or calls itself
-through the application."""
+"""Detects reentrant calls, made by a signal handler, a finalizer or the application's code."""
 
 from types import CodeType, FrameType
 
 
 def is_running(codes: tuple[CodeType, ...], frame: FrameType | None) -> bool:
-    """True if a thread that is at this frame runs one of these functions."""
+    """Return True if one of these functions is on the call stack that ends at ``frame``."""
     while frame is not None:
         if frame.f_code in codes:
             return True

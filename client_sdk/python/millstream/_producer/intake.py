@@ -1,12 +1,12 @@
-"""Takes records from the application and gathers them into batches.
+"""Takes records from the application and appends them to batches.
 
-Every record goes to the draft of its partition, which the sender may close at any moment. A
-partition takes its share of ``buffer.memory`` in steps, 16 KiB at first, so that most calls of
-``append`` only append.
+Every record goes to its partition's draft, which is a batch that may still grow. The sender may
+close a draft at any moment. A draft is granted ``buffer.memory`` in steps, starting with 16 KiB, so
+most calls of ``append`` need no memory accounting.
 
-Signal handlers, finalizers and log handlers may send too, in the middle of an append, and an
-exception such as Ctrl-C may end one anywhere. Then the accumulator makes a new intake with drafts
-of its own: what the old one has begun stays as it is, and its complete records are sent.
+Signal handlers, finalizers and log handlers may send in the middle of an append, and an exception
+such as Ctrl-C may interrupt an append at any point. The accumulator then creates a new intake with
+its own drafts. The old intake's drafts are left as they are, and their complete records are sent.
 """
 
 import sys
@@ -42,14 +42,14 @@ HeadersInput = Mapping[str, Any] | Iterable[tuple[str, Any]] | None
 # A batch, and the index of a record in it.
 Place = tuple[Batch, int]
 
-# Bytes granted at first; small, so that many idle partitions do not use up buffer.memory.
+# A draft's first grant. It is small, so that many idle partitions do not exhaust buffer.memory.
 _GRANT_BYTES = 16 * 1024
 # How many keys per topic are cached with their partition; the cache is then cleared.
 _CACHED_KEYS_MAX = 16_384
-# An append takes microseconds. Another thread that takes this long was interrupted, and the
-# function that interrupted it may wait for this one.
+# How long to wait for another thread's append, which normally takes microseconds. A thread that
+# takes this long was interrupted, and the interrupting function may be waiting for this thread.
 _TURN_MS = 100
-# What is refused changes nothing.
+# These errors reject a record without changing any state.
 _REFUSALS = (RecordTooLargeError, UnknownPartitionError, InvalidRequestError)
 
 
@@ -70,27 +70,29 @@ class Append(Protocol):
 
 
 class Memory(Protocol):
-    """Where batches wait to be sent, and the limit for all of them together."""
+    """The queues in which batches wait to be sent, and their shared memory limit."""
 
     def free_bytes(self) -> int:
-        """Bytes of buffer.memory that nobody uses."""
+        """Return the number of unused bytes of buffer.memory."""
 
     def queues_of(self, topic: str) -> TopicQueues | None:
-        """The queues of a topic; None if they are not known yet. Raises why nothing is taken any
-        more."""
+        """Return a topic's queues, or None if the topic is not known yet.
+
+        Raises an error if the producer accepts no more records.
+        """
 
     def add(self, queue: PartitionQueue, batch: Batch) -> None:
         """Queue a batch that has its first record. Raises like ``queues_of``."""
 
     def draft_full(self) -> None:
-        """A batch can be sent at once."""
+        """Report that a batch is full and can be sent immediately."""
 
     def renew(self, intake: "Intake") -> "Intake":
-        """Use another intake from now on, if this one is still in use; returns the one in use."""
+        """Replace this intake if it is still the current one, and return the current intake."""
 
 
 class Lane:
-    """Where the records of one partition go now."""
+    """A partition's queue, and the draft to which its records are currently appended."""
 
     __slots__ = ("draft", "queue")
 
@@ -112,7 +114,7 @@ class TopicLanes:
     def __init__(self, queues: TopicQueues, random: Random) -> None:
         self.queues = queues
         self._lanes: dict[int, Lane] = {}
-        # Of recently used keys.
+        # The lanes of recently used keys.
         self.by_key: dict[bytes, Lane] = {}
         # Records without a key go here until the batch is full or sent.
         self.sticky = self.lane(0)
@@ -140,7 +142,7 @@ class TopicLanes:
 
 
 class Intake:
-    """See the module. ``append`` and ``append_many`` may be called from any thread."""
+    """Appends records to drafts. Any thread may call ``append`` and ``append_many``."""
 
     def __init__(
         self, config: ProducerConfig, memory: Memory, clock: Clock, random: Random
@@ -153,9 +155,9 @@ class Intake:
         self._record_bytes_max = config.max_request_size
         self._batch_bytes = config.batch_size
         self._topics: dict[str, TopicLanes] = {}
-        # Bytes of buffer.memory that its batches got.
+        # The bytes of buffer.memory that were granted to this intake's batches.
         self.granted = 0
-        # Empty while a thread appends. Both ends of a list are cheaper than a lock.
+        # Empty while a thread appends. Popping from and appending to a list is cheaper than a lock.
         self._turn = [None]
 
     @property
@@ -164,11 +166,11 @@ class Intake:
         return not self._turn
 
     def forget(self, topic: str) -> None:
-        """The topic has changed: look its queues up again. From any thread."""
+        """Drop the cached queues of a topic that has changed. Any thread may call this."""
         self._topics.pop(topic, None)
 
     def forget_all(self) -> None:
-        """Begin new drafts. From any thread."""
+        """Make later appends begin new drafts. Any thread may call this."""
         self._topics.clear()
 
     def append(
@@ -181,10 +183,10 @@ class Intake:
         timestamp_ms: int | None = None,
         on_delivery: DeliveryCallback | None = None,
     ) -> Place | None:
-        """Append a record; returns its place.
+        """Append a record, and return its batch and its index in that batch.
 
-        Returns None, and does nothing, if the topic has no queues yet or buffer.memory is used up.
-        Raises RecordTooLargeError, UnknownPartitionError or InvalidRequestError.
+        Returns None, and does nothing, if the topic has no queues yet or buffer.memory is
+        exhausted. Raises RecordTooLargeError, UnknownPartitionError or InvalidRequestError.
         """
         turn = self._turn
         while True:
@@ -240,14 +242,17 @@ class Intake:
             turn.append(None)
 
     def _next_intake(self) -> "Intake":
-        """The one to use for an append that found this one busy: this one again, unless the append
-        before stands still."""
+        """Return the intake for an append that found this intake busy.
+
+        This is the same intake if the other append finishes soon, and a new one if that append is
+        blocked or was interrupted by this call.
+        """
         caller = sys._getframe(1)
         if not is_running(_APPENDS, caller.f_back):
             for _ in range(_TURN_MS):
                 if self._turn:
                     return self
-                time.sleep(0.001)  # the other thread can go on meanwhile
+                time.sleep(0.001)  # lets the other thread continue
         return self._memory.renew(self)
 
     def _append_slowly(
@@ -299,11 +304,12 @@ class Intake:
         start: int,
         add_run: Callable[[Batch, int, Sequence[int]], object],
     ) -> int:
-        """Append the records of a call from index ``start`` on; returns how many were appended.
+        """Append a call's records, starting at index ``start``, and return how many were appended.
 
-        These are fewer if the topic has no queues yet or buffer.memory is used up. Values and keys
-        are bytes or None. ``add_run(batch, index, positions)`` is called for each run of records:
-        those at ``positions`` in the call are in ``batch`` from ``index`` on.
+        Not all are appended if the topic has no queues yet or buffer.memory is exhausted. Values
+        and keys are bytes or None. ``add_run(batch, index, positions)`` is called for each run of
+        records. The records at ``positions`` in the call are stored in ``batch``, starting at
+        ``index``.
         """
         turn = self._turn
         while True:
@@ -381,7 +387,7 @@ class Intake:
         add_run: Callable[[Batch, int, Sequence[int]], object],
     ) -> int:
         """Append each record to the partition of its key."""
-        # The first record for a batch takes the slow way, which sets its time and its callback.
+        # The first record of each batch takes the slow path, which sets its timestamp and callback.
         runs: dict[Batch, tuple[int, list[int]]] = {}
         by_key = lanes.by_key
         end = len(values)
@@ -440,13 +446,15 @@ class Intake:
             )
 
     def _is_full(self, lanes: TopicLanes, lane: Lane, size: int, timestamp_ms: int) -> bool:
-        """True if a record of this size or timestamp does not fit the draft any more. The lane has
-        none then, and records without a key go elsewhere from now on."""
+        """Return True if a record with this size or timestamp no longer fits into the lane's draft.
+
+        The lane then has no draft, and records without a key switch to another partition.
+        """
         draft = lane.draft
         if draft is _CLOSED:
             return False
         if draft.closed:
-            # It got these bytes when its batch had been counted already.
+            # Take back any bytes that were granted after the draft was closed and counted.
             self.granted -= draft.granted - draft.end()[1]
         else:
             fits = draft.granted - draft.free_bytes + size <= self._batch_bytes
@@ -460,8 +468,10 @@ class Intake:
         return True
 
     def _room(self, lane: Lane, size: int, wanted: int = 0) -> Draft | None:
-        """A draft with room for a record of ``size`` bytes, and for more if possible, up to
-        ``wanted``. None: buffer.memory is used up."""
+        """Return a draft with space for ``size`` bytes, and for up to ``wanted`` bytes if possible.
+
+        Returns None if buffer.memory is exhausted.
+        """
         draft = lane.draft
         if draft.free_bytes >= size:
             return draft
@@ -469,12 +479,12 @@ class Intake:
             queue = lane.queue
             draft = Draft(Batch(queue.topic.name, queue.number, self._clock.monotonic_ms()))
         least = size - draft.free_bytes
-        usual = max(_GRANT_BYTES, wanted, draft.granted)  # doubles it, so that steps stay few
+        usual = max(_GRANT_BYTES, wanted, draft.granted)  # doubling keeps grants infrequent
         grant = max(least, min(usual, self._batch_bytes - draft.granted))
         free_bytes = self._memory.free_bytes()
         if grant > free_bytes:
             grant = least
-            # A record larger than buffer.memory may pass when nothing else is buffered.
+            # A record larger than buffer.memory is accepted if nothing else is buffered.
             if grant > free_bytes and free_bytes < self._config.buffer_memory:
                 return None
         draft.granted += grant
@@ -483,8 +493,10 @@ class Intake:
         return draft
 
     def _counts(self, lane: Lane, draft: Draft, index: int) -> bool:
-        """Look whether records that were just added still count, from ``index`` on. Queue the draft
-        if they are its first ones."""
+        """Return True if the records from ``index`` on were added before the draft was closed.
+
+        If they are the draft's first records, this also queues its batch.
+        """
         if lane.draft is not draft:
             self._memory.add(lane.queue, draft.batch)
             lane.draft = draft

@@ -1,4 +1,4 @@
-"""What to do with a batch after a failed attempt: the producer's retry rules. Pure."""
+"""The producer's retry rules for a batch after a failed attempt. This module does no I/O."""
 
 import enum
 
@@ -19,7 +19,7 @@ class Outcome(enum.Enum):
 
     # Send it again with the same sequence.
     RETRY = enum.auto()
-    # It was certainly not appended, and can only be sent under a new producer epoch.
+    # It was definitely not appended, and can only be sent under a new producer epoch.
     AWAIT_NEW_EPOCH = enum.auto()
     # Split it and send the halves.
     SPLIT = enum.auto()
@@ -38,10 +38,10 @@ def outcome_of(
     retries_max: int,
     restore_possible: bool,
 ) -> Outcome:
-    """Decide. ``batch.indeterminate`` must already include this attempt.
+    """Decide what to do with the batch. ``batch.indeterminate`` must already include this attempt.
 
-    ``earlier``: the unacknowledged batches of the partition before this one.
-    ``restore_possible``: the metadata watch is down, so a restore would not have been noticed yet.
+    ``earlier`` holds the partition's unacknowledged batches before this one. ``restore_possible``
+    is true if the metadata watch is down, so that a restore would not have been noticed yet.
     """
     if batch.abandoned:
         return Outcome.FAIL
@@ -49,7 +49,7 @@ def outcome_of(
         return Outcome.FATAL
     if idempotent and isinstance(error, SEQUENCE_ERRORS):
         if any(not before.needs_new_epoch for before in earlier):
-            # An earlier batch has to be appended first; then this one is in order.
+            # An earlier batch must be appended first. This batch is then in sequence.
             return Outcome.RETRY
         if not batch.indeterminate:
             return Outcome.AWAIT_NEW_EPOCH

@@ -1,4 +1,4 @@
-"""The queues of a topic's partitions. Pure: an intake fills them, the sender empties them."""
+"""The batch queues of a topic's partitions. An intake fills them, and the sender empties them."""
 
 from collections import deque
 from itertools import count
@@ -28,7 +28,7 @@ class PartitionQueue:
     def __init__(self, topic: "TopicQueues", number: int) -> None:
         self.topic = topic
         self.number = number
-        # Batches that records may still be added to, in order: to the last one, as a rule.
+        # Batches that can still receive records, in order. Normally only the last one does.
         self.drafts: deque[Batch] = deque()
         # Closed batches that have not been sent yet. They come before the drafts.
         self.sealed: deque[Batch] = deque()
@@ -38,17 +38,17 @@ class PartitionQueue:
         # Sequence of the next batch under this (producer id, epoch).
         self.next_sequence = 0
         self.producer = (0, 0)
-        # An attempt failed: send all batches in flight again before any new one.
+        # True after a failed attempt. All batches in flight are then resent before any new batch.
         self.retrying = False
         self.retry_at_ms = 0
         # Leader epoch at the last send. After an election we retry without waiting.
         self.leader_epoch = -1
 
     def add(self, batch: Batch) -> None:
-        """Queue a batch that may still grow, and let the ones before it grow no more.
+        """Queue a batch that may still grow, and stop the earlier batches from growing.
 
-        Two intakes may fill a queue for a moment. A record must not come before one that its
-        thread sent earlier, so it must not go to a batch further ahead.
+        Two intakes may briefly fill the same queue. A record must not overtake one that its thread
+        sent earlier, so it must not be added to an earlier batch.
         """
         self.drafts.append(batch)
         is_earlier = False
@@ -94,14 +94,16 @@ class TopicQueues:
         self.partitions = [PartitionQueue(self, n) for n in range(len(info.partitions))]
         # Monotonic time at which the newest batch was opened.
         self.used_ms = 0
-        # Why its records fail; None while it exists.
+        # The error for records of a deleted topic, or None while the topic exists.
         self.deleted: MillstreamError | None = None
         # True from a restore until the restored cluster describes a topic of this name.
         self.unconfirmed = False
 
     def update(self, info: TopicInfo) -> bool:
-        """Apply newer metadata. True if the number of partitions has changed, which changes
-        where keys go, as in Kafka. Only a restore reduces it."""
+        """Apply newer metadata, and return True if the number of partitions has changed.
+
+        As in Kafka, this changes the partitions of keys. Only a restore reduces the number.
+        """
         self.info = info
         start, count = len(self.partitions), len(info.partitions)
         added = [PartitionQueue(self, n) for n in range(start, count)]

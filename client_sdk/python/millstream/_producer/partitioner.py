@@ -13,7 +13,7 @@ from millstream._client.cluster import TopicInfo
 from millstream._errors import UnsupportedError
 from millstream.v1 import metadata_service_pb2 as pb
 
-# Takes a key and the number of partitions; returns a partition, or None for any.
+# Takes a key and the number of partitions. Returns a partition, or None if any will do.
 Partitioner = Callable[[bytes, int], int | None]
 
 _SEED = 0x9747B28C

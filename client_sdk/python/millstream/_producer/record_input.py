@@ -7,7 +7,7 @@ from millstream._errors import InvalidRequestError
 from millstream._producer.batch import RECORD_OVERHEAD_BYTES
 from millstream.record.columns import RecordHeaders
 
-# The brokers' limit too: timestamps after the year 5000 are mistakes.
+# Brokers have the same limit. A timestamp after the year 5000 is a mistake.
 _TIMESTAMP_MS_MAX = 100_000_000_000_000
 
 

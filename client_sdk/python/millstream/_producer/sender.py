@@ -1,21 +1,24 @@
 """Decides what the producer sends, what it retries, and when a batch fails.
 
 The owner gets requests from ``collect``, and passes responses to ``on_response`` and broken streams
-to ``on_broken``. Per partition:
+to ``on_broken``. These rules apply to each partition:
 
-- at most ``max.in.flight`` batches are in flight; a batch keeps its sequence across retries
-  (invariant 23), and nothing new is sent while a batch has to be sent again, so the order is kept;
-- when a batch was certainly not appended and leaves a gap in the sequences, or a partition no
-  longer knows this producer, a new producer epoch is needed. It begins only when the result of
-  every batch in flight, on every partition, is known (KAFKA-14034, KAFKA-12152); until then nothing
-  new is sent;
-- a batch that may have been appended is never sent under another epoch, which could write it twice:
-  it fails as indeterminate.
+- At most ``max.in.flight`` batches are in flight. A batch keeps its sequence number in every retry
+  (invariant 23, batches in flight). No new batch is sent while a retry is pending, which preserves
+  the order.
+- A new producer epoch is needed if a batch was definitely not appended and leaves a gap in the
+  sequence numbers, or if a partition no longer knows this producer. The epoch begins only when the
+  result of every batch in flight, on every partition, is known (KAFKA-14034, KAFKA-12152). No new
+  batch is sent until then.
+- A batch that may have been appended is never sent under another epoch, because that could write it
+  twice. It fails with an indeterminate error.
 
-After a restore of the cluster, batches follow their topic by name, and the next epoch begins with a
-new producer id. A sequence error then proves that the restored log does not contain the batch.
+After a restore of the cluster, batches go to the topic with the same name, and the next epoch
+begins with a new producer id. A sequence error then proves that the restored log does not contain
+the batch.
 
-Pure: time is an argument, in milliseconds. Not locked.
+This module does no I/O, and receives the time in milliseconds as an argument. It is not
+thread-safe.
 """
 
 from collections.abc import Callable
@@ -48,7 +51,7 @@ _DUPLICATE = errors_pb2.ERROR_REASON_DUPLICATE_SEQUENCE
 
 
 class Sender:
-    """The batches of one producer between accumulator and network; see the module."""
+    """Turns a producer's queued batches into requests, and processes their responses."""
 
     def __init__(
         self,
@@ -66,7 +69,7 @@ class Sender:
         # Requests in flight by correlation id, oldest first.
         self._calls: dict[int, ProduceCall] = {}
         self.identity = ProducerIdentity()
-        # A new producer epoch is needed; see the module.
+        # True if a new producer epoch must begin before any new batch is sent.
         self.new_epoch_due = False
         self._new_id_due = False
         # Set when the producer cannot continue.
@@ -106,12 +109,12 @@ class Sender:
         self, queue: PartitionQueue, now_ms: int, calls: dict[int, list[ProduceCall]]
     ) -> None:
         if queue.topic.deleted is not None:
-            self.fail_queue(queue, queue.topic.deleted)  # appended just then
+            self.fail_queue(queue, queue.topic.deleted)  # appended during the deletion
             return
         if queue.topic.unconfirmed:
             return
         if queue.number >= len(queue.topic.info.partitions):
-            self.fail_queue(queue, _lost_partition(queue))  # appended just then
+            self.fail_queue(queue, _lost_partition(queue))  # appended during the change
             return
         leader_id = queue.leader_id
         if leader_id is None or leader_id not in self._cluster.nodes:
@@ -204,14 +207,14 @@ class Sender:
     # ---- responses
 
     def on_written(self, call: ProduceCall) -> None:
-        """A request with acks=0 was sent: there will be no response."""
+        """Complete a request with acks=0 once it is sent, because it receives no response."""
         self._calls.pop(call.correlation_id, None)
         for queue, batch in call.waiting.values():
             self._answered(queue, batch)
             self._finish(queue, batch)
 
     def on_response(self, response: broker_service_pb2.ProduceResponse, now_ms: int) -> None:
-        """Process a response; results for batches that are no longer waited for are ignored."""
+        """Process a response. Results for batches that are no longer pending are ignored."""
         for result in response.results:
             call = self._calls.get(result.correlation_id)
             if call is None:
@@ -299,7 +302,7 @@ class Sender:
             self.new_epoch_due = True
         elif outcome is Outcome.SPLIT:
             place = len(earlier)
-            batch.add_waiter(self.on_done)  # it has the callbacks
+            batch.add_waiter(self.on_done)  # the original batch keeps the callbacks
             queue.in_flight[place : place + 1] = batch.split()
             queue.retrying = True
             queue.retry_at_ms = now_ms
@@ -319,7 +322,7 @@ class Sender:
         queue.retrying = True
 
     def _fail(self, queue: PartitionQueue, batch: Batch, error: MillstreamError) -> None:
-        """Fail a batch. If later batches already have sequences, those now have a gap."""
+        """Fail a batch. This leaves a gap if later batches already have sequence numbers."""
         last = bool(queue.in_flight) and queue.in_flight[-1] is batch
         if self._config.idempotent and batch.base_sequence >= 0:
             if last and not batch.indeterminate:
@@ -359,16 +362,16 @@ class Sender:
         return list({call.node_id for call in self._calls.values() if call.sent_ms <= late_ms})
 
     def waits_since(self, moment_ms: int) -> bool:
-        """True if a batch that was due at this moment is still unacknowledged."""
+        """Return True if a batch that was due at ``moment_ms`` is still unacknowledged."""
         created_ms = moment_ms - self._config.linger_ms
         oldest = (queue.batches()[:1] for queue in tuple(self._accumulator.active))
         return any(batch.created_ms <= created_ms for first in oldest for batch in first)
 
     def deposed_leaders(self, overdue_ms: int) -> list[int]:
-        """The nodes whose responses are not worth waiting for, because they no longer lead.
+        """Return the former leaders whose responses are no longer worth waiting for.
 
-        A healthy former leader responds by itself, and its response prevents a duplicate. So a node
-        counts only if it is fenced, or if the request was sent before ``overdue_ms``.
+        A healthy former leader responds by itself, and its response prevents a duplicate. A node is
+        therefore included only if it is fenced, or if the request was sent before ``overdue_ms``.
         """
         deposed = {
             call.node_id
@@ -415,7 +418,7 @@ class Sender:
                     )
 
     def fail_all(self, error: MillstreamError) -> None:
-        """The producer cannot continue: fail all waiting batches, and every send from now on."""
+        """Fail all pending batches and every later send, because the producer cannot continue."""
         self.fatal = error
         self._accumulator.refuse(lambda: type(error)(error.message, details=error.details))
         self._accumulator.ended = True

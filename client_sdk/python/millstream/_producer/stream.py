@@ -84,7 +84,8 @@ class ProduceStream:
         except grpc.RpcError as failure:
             error = self._reachability.error(address, failure)
         except asyncio.CancelledError:
-            # Cancelling the call in `end` raises this too; pass on only a cancellation of the task.
+            # Cancelling the call in `end` raises this too. Propagate only a cancellation of the
+            # task.
             if self._reason is None:
                 raise
         finally:

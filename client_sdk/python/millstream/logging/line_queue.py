@@ -30,7 +30,8 @@ class LineQueue:
         self._waiting: deque[Line] = deque()
         # Lines that were taken from memory and are not confirmed yet.
         self._taken: deque[Line] = deque()
-        # Memory in use is the difference. Each side changes only one of the two.
+        # The memory in use is the difference of the next two counters. Only ``confirm`` changes the
+        # second one.
         self._added_bytes = 0
         self._confirmed_bytes = 0
         self._spooled = 0
@@ -53,7 +54,7 @@ class LineQueue:
             self._spool_waiting_lines()
             if not self._waiting and self._append_to_spool(line):
                 self.accepted += 1
-                self._spool_waiting_lines()  # what a signal handler logged meanwhile
+                self._spool_waiting_lines()  # lines that a signal handler logged meanwhile
             elif self._added_bytes - self._confirmed_bytes + len(line.value) > self._memory_bytes:
                 self.dropped += 1
             else:

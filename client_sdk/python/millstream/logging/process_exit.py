@@ -1,8 +1,8 @@
-"""Delivers the last log lines on the ways out of a process that skip ``logging.shutdown``.
+"""Delivers the last log lines when a process exits in a way that skips ``logging.shutdown``.
 
 - ``dictConfig`` and ``fileConfig`` make ``logging.shutdown`` forget all existing handlers.
 - A forked ``multiprocessing`` worker exits with ``os._exit``, which runs no ``atexit`` function.
-- ``multiprocessing`` ends daemon workers with SIGTERM, as at the end of ``with Pool()``.
+- ``multiprocessing`` stops daemon workers with SIGTERM, as at the end of ``with Pool()``.
 - uvicorn kills its own process with SIGTERM after a graceful shutdown.
 """
 
@@ -29,7 +29,7 @@ class ExitAware(Protocol):
     """A handler that has lines to deliver."""
 
     def on_exit(self, *, shutdown_follows: bool) -> None:
-        """The process exits. If ``shutdown_follows``, ``logging.shutdown`` runs afterwards."""
+        """Handle the exit. If ``shutdown_follows``, ``logging.shutdown`` runs afterwards."""
 
 
 class ProcessExit:
@@ -53,7 +53,7 @@ class ProcessExit:
             util.register_after_fork(self, ProcessExit._became_worker)
 
     def forget(self, handler: ExitAware) -> None:
-        """The handler has no more lines."""
+        """Stop watching a handler that has no more lines."""
         self._handlers.pop(handler, None)
 
     def watch_uvicorn(self) -> None:
@@ -84,7 +84,7 @@ class ProcessExit:
         self._deliver(shutdown_follows=shutdown_follows)
 
     def on_fork(self) -> None:
-        """The child has no lines yet, and is not exiting."""
+        """Reset the state in a forked child, which has no lines yet and is not exiting."""
         self.has_begun = False
         self._handlers = {}
         sigterm, self._sigterm = self._sigterm, None

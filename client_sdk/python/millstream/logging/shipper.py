@@ -283,7 +283,7 @@ class Shipper:
             return
         self._announced += self._announcing
         self._announcing, self._notice_after = 0, None
-        self._delivery.rejected = self._rejected_before_notice  # a notice needs no notice
+        self._delivery.rejected = self._rejected_before_notice  # a rejected notice is not reported
 
     def _unannounced(self) -> int:
         return self._queue.dropped + self._delivery.rejected - self._announced

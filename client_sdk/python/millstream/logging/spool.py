@@ -41,7 +41,8 @@ class Spool:
         self.directory = directory
         self._destination = destination
         self._bytes_max = bytes_max
-        # The newest file is not deleted even when it is delivered, so it must be a small part.
+        # The newest file is never deleted, even once delivered, so it must be small relative to the
+        # spool.
         self._file_bytes = min(_FILE_BYTES, bytes_max // 8)
         self._trouble = trouble
         # This process's folders, oldest first. A new one begins after a write has failed.

@@ -89,7 +89,8 @@ class SpoolFolder:
         # Entries that were skipped because they are corrupt, incomplete or unreadable.
         self.unreadable = 0
         self._numbers: deque[int] = deque()
-        # The size of the files is the difference. Each thread changes only one of the two.
+        # The size of the files is the difference of the next two counters. The appending thread
+        # changes the first, and the reading thread changes the second.
         self._added_bytes = 0
         self._removed_bytes = 0
         self._writable = False

@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-# Strict parsers reject lone surrogates, and some readers split lines at the other three.
+# Strict parsers reject lone surrogates, and some readers treat the other three as line breaks.
 _UNSAFE = re.compile("[\ud800-\udfff\x85\u2028\u2029]")
 _DEPTH_MAX = 32
 # Objects that refer to each other can be reached on exponentially many paths.

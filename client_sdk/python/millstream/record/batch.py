@@ -144,14 +144,16 @@ def verify_crc(batch: bytes | memoryview, header: BatchHeader) -> None:
 
 
 def verify_header_crc(batch: bytes | memoryview, header: BatchHeader) -> None:
-    """Check the replica's checksum; needs only the first 42 bytes. Raises CorruptBatchError if it
-    does not match."""
+    """Check the replica's checksum, which needs only the first 42 bytes.
+
+    Raises CorruptBatchError if it does not match.
+    """
     if google_crc32c.value(bytes(batch[5:BROKER_BYTES])) != header.header_crc:
         raise CorruptBatchError("header_crc does not match")
 
 
 def verify_batch(batch: bytes | memoryview, header: BatchHeader) -> None:
-    """Check both checksums (invariant 31). Raises CorruptBatchError if one does not match."""
+    """Check both checksums (invariant 31, checksums). Raises CorruptBatchError on a mismatch."""
     verify_header_crc(batch, header)
     verify_crc(batch, header)
 
@@ -168,9 +170,11 @@ def build_batch(
     base_sequence: int = 0,
     last_offset_delta: int | None = None,
 ) -> bytes:
-    """Build a batch as a producer sends it, with its checksum, and with zero in the broker
-    fields. ``last_offset_delta`` is given for a compacted batch, which has more offsets than
-    records. The payload may come in pieces."""
+    """Build a batch as a producer sends it: with its checksum, and with zero in the broker fields.
+
+    Pass ``last_offset_delta`` for a compacted batch, which has more offsets than records. The
+    payload may be given in pieces.
+    """
     pieces = payload if isinstance(payload, tuple) else (bytes(payload),)
     length = sum(map(len, pieces))
     last_delta = record_count - 1 if last_offset_delta is None else last_offset_delta

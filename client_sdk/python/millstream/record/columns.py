@@ -42,12 +42,12 @@ def encode_records(
     *,
     name_errors: str = "strict",
 ) -> bytes:
-    """Encode records as a serialised ``Records`` message. Each sequence has one entry per record.
+    """Encode records as a serialized ``Records`` message. Each sequence has one entry per record.
 
-    ``keys=None`` means that no record has a key, ``timestamp_deltas_ms=None`` that all deltas are
-    0, ``headers=None`` that no record has headers, ``offset_deltas=None`` that the offsets have no
-    gaps. Raises OverflowError if a delta does not fit into 32 bits. ``name_errors`` is as in
-    ``str.encode``, for names of headers.
+    If ``keys`` or ``headers`` is None, no record has a key or headers. If ``timestamp_deltas_ms``
+    is None, all deltas are 0. If ``offset_deltas`` is None, the offsets have no gaps.
+    ``name_errors`` is passed to ``str.encode`` for header names. Raises OverflowError if a delta
+    does not fit into 32 bits.
     """
     parts: list[bytes] = []
     if keys is not None:
@@ -63,7 +63,7 @@ def encode_records(
 
 
 def _add_field(parts: list[bytes], number: int, data: bytes) -> None:
-    """Add a field as Protobuf encodes it. A message would copy all records twice more."""
+    """Add a field in Protobuf's encoding. A message object would copy all records twice more."""
     parts += (_TAGS[number], encode_varint(len(data)), data)
 
 
@@ -116,10 +116,10 @@ class Columns(NamedTuple):
 
 
 def parse_records(payload: bytes, count: int) -> Any:
-    """Parse an uncompressed payload and check that its columns have the size for ``count`` records.
+    """Parse an uncompressed payload, and check that its columns are sized for ``count`` records.
 
-    The time it takes does not depend on the number of records, so it does not check that the ends
-    ascend; readers do. Returns the raw message. Raises CorruptRecordsError.
+    This takes the same time for any number of records, so readers must check that the end positions
+    ascend. Returns the raw message. Raises CorruptRecordsError.
     """
     try:
         records = RawRecords.FromString(payload)
@@ -144,9 +144,12 @@ def parse_records(payload: bytes, count: int) -> Any:
 
 
 def _misses_something(records: Any, payload: bytes) -> bool:
-    """True if the raw message may have missed numbers in the payload. Protobuf allows writers to
-    encode a column as one field per number, which a raw message does not know, or in several parts,
-    of which it keeps only the last."""
+    """Return True if the raw message may have missed numbers in the payload.
+
+    Protobuf lets writers encode a column as one field per number, which a raw message does not
+    recognize. They may also split it into several parts, of which a raw message keeps only the
+    last.
+    """
     return bool(
         records.ByteSize() != len(payload)
         or len(UnknownFieldSet(records))
@@ -183,8 +186,10 @@ def _check_headers(headers: Any, width: int) -> None:
 
 
 def decode_records(payload: bytes, count: int, *, name_errors: str = "replace") -> Columns:
-    """Decode an uncompressed payload of ``count`` records. Names of headers that are not UTF-8 are
-    treated as in ``bytes.decode``. Raises CorruptRecordsError."""
+    """Decode an uncompressed payload of ``count`` records. Raises CorruptRecordsError.
+
+    Header names that are not valid UTF-8 are handled as in ``bytes.decode``.
+    """
     records = parse_records(payload, count)
     named = records.HasField("headers")
     headers = _take_headers(records.headers, name_errors) if named else None
@@ -198,7 +203,7 @@ def decode_records(payload: bytes, count: int, *, name_errors: str = "replace") 
 
 
 def decode_keys(payload: bytes, count: int) -> tuple[list[bytes | None] | None, list[int] | None]:
-    """Keys and offset deltas alone, as in ``Columns``. Raises CorruptRecordsError."""
+    """Decode only the keys and offset deltas, as in ``Columns``. Raises CorruptRecordsError."""
     records = parse_records(payload, count)
     keys = _take_column(records.key_ends, records.keys, records.null_keys)
     return keys, _numbers(records.offset_deltas, "I")

@@ -20,9 +20,9 @@ CODEC_NAMES = {number: name for name, number in CODEC_NUMBERS.items()}
 UNCOMPRESSED_BYTES_MAX = 16 * 1024 * 1024
 _LZ4_SCRATCH_START_BYTES = 1024 * 1024
 _ZSTD_LEVEL = 1
-# For zlib: a header and a checksum as gzip has them.
+# Makes zlib use gzip's header and checksum.
 _GZIP_WINDOW = 16 + zlib.MAX_WBITS
-# zlib copies all input that follows a member, which for very many members would take minutes.
+# zlib copies all input that follows a gzip member, which would take minutes for very many members.
 _GZIP_STEP_BYTES = 32 * 1024
 # LZ4 frame format 1.6.4: the first bytes of a frame, and the flags for its optional fields.
 _LZ4_MAGIC = 0x184D2204
@@ -189,7 +189,7 @@ def _decompress_gzip(data: bytes, bytes_max: int) -> bytes:
                 step = data[position : position + _GZIP_STEP_BYTES]
                 if not step:
                     raise DecompressionError("gzip: the payload is truncated")
-                # 0 would mean: without a limit.
+                # A limit of 0 would mean no limit.
                 out += decompressor.decompress(step, bytes_max - len(out) + 1)
                 if len(out) > bytes_max:
                     raise PayloadTooLargeError(f"gzip: larger than {bytes_max} bytes")
