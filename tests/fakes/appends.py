@@ -1,11 +1,11 @@
-"""Appends that wait, without records."""
+"""Pending appends without records."""
 
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_server.broker.replicas.appends import Append
 
 
 def waiting_append(last_offset: int, epoch: int, *, acks_all: bool, deadline_ms: int) -> Append:
-    """One that was appended under a leader epoch and ends at an offset."""
+    """Return an append of a leader epoch that waits for ``last_offset``."""
     append = Append(
         bytes(16),
         0,

@@ -1,7 +1,7 @@
-"""A cluster in this process, on real sockets: enough of a broker to prove a client against.
+"""An in-process fake cluster on real sockets, with enough of a broker to test a client.
 
-Threaded gRPC servers, so that it does not disturb the event loop under test. Faults are scripted
-per partition: each produced batch takes the next fault of its partition, if there is one.
+It uses threaded gRPC servers, so that it does not disturb the event loop under test. Faults are
+scripted per partition: each produced batch takes the next fault of its partition, if there is one.
 """
 
 import queue
@@ -28,10 +28,10 @@ _MESSAGE_BYTES_MAX = 16 * 1024 * 1024
 
 @dataclass
 class Fault:
-    """What befalls one batch.
+    """The fault that affects one batch.
 
-    ``reason``: answer with this error. ``append``: append it all the same. ``drop``: break the
-    stream instead of answering. ``hold``: answer only when this event is set.
+    ``reason``: respond with this error. ``append``: append the batch anyway. ``drop``: break the
+    stream instead of responding. ``hold``: respond only when this event is set.
     """
 
     reason: str = ""
@@ -43,7 +43,7 @@ class Fault:
 
 
 class StatusError(Exception):
-    """Ends a unary call with a reason of the error table."""
+    """Fails a unary call with a reason from the error table."""
 
     def __init__(self, reason: str, message: str = "") -> None:
         super().__init__(message)
@@ -51,7 +51,7 @@ class StatusError(Exception):
 
 
 def abort(context: grpc.ServicerContext, reason: str, message: str = "") -> Any:
-    """End a call as the real services do: rich status with ErrorInfo."""
+    """Fail a call as the real services do, with a rich status that contains ErrorInfo."""
     status = status_pb2.Status(code=grpc.StatusCode.FAILED_PRECONDITION.value[0], message=message)
     status.details.add().Pack(error_details_pb2.ErrorInfo(reason=reason, domain="millstream.dev"))
     context.set_trailing_metadata((("grpc-status-details-bin", status.SerializeToString()),))
@@ -59,7 +59,8 @@ def abort(context: grpc.ServicerContext, reason: str, message: str = "") -> Any:
 
 
 class FakeCluster:
-    """Brokers that share their state; ``start`` and ``stop`` it, or use it as a context."""
+    """Brokers that share their state. Call ``start`` and ``stop``, or use it as a context
+    manager."""
 
     def __init__(self, brokers: int = 1) -> None:
         self.lock = threading.RLock()
@@ -69,7 +70,7 @@ class FakeCluster:
         self.topics: dict[str, metadata.Topic] = {}
         self.logs: dict[tuple[bytes, int], FakeLog] = defaultdict(FakeLog)
         self.faults: dict[tuple[str, int], deque[Fault]] = defaultdict(deque)
-        # Answer every batch with this until it is cleared.
+        # This fault applies to every batch until it is cleared.
         self.always: Fault | None = None
         self.auto_create = False
         self.calls: list[tuple[str, Any]] = []
@@ -81,7 +82,7 @@ class FakeCluster:
         self._results: dict[tuple[int, int], Any] = {}
         self.brokers = [FakeBroker(self, node_id + 1) for node_id in range(brokers)]
 
-    # ---- life
+    # ---- lifecycle
 
     def start(self) -> "FakeCluster":
         """Serve on free ports of the loopback interface."""
@@ -90,7 +91,7 @@ class FakeCluster:
         return self
 
     def stop(self) -> None:
-        """End all calls and servers."""
+        """Cancel all calls and stop the servers."""
         with self.changed:
             self.version = -1
             self.changed.notify_all()
@@ -111,7 +112,7 @@ class FakeCluster:
     # ---- state
 
     def create_topic(self, name: str, partitions: int = 1, **configs: str) -> metadata.Topic:
-        """Make a topic, its leaders spread over the brokers."""
+        """Create a topic whose leaders are spread over the brokers."""
         with self.changed:
             self._topic_count += 1
             topic = metadata.Topic(
@@ -122,7 +123,7 @@ class FakeCluster:
             return topic
 
     def add_partitions(self, name: str, total: int) -> None:
-        """Let a topic have ``total`` partitions."""
+        """Grow a topic to ``total`` partitions."""
         with self.changed:
             topic = self.topics[name]
             for number in range(len(topic.partitions), total):
@@ -150,13 +151,13 @@ class FakeCluster:
             self.bump()
 
     def bump(self) -> None:
-        """A new version of the metadata."""
+        """Increment the metadata version, and notify the watches."""
         with self.changed:
             self.version += 1
             self.changed.notify_all()
 
     def bump_watchers(self) -> None:
-        """A watch ended: let its thread notice."""
+        """Wake the watch threads, so that the thread of a closed watch exits."""
         with self.changed:
             self.changed.notify_all()
 
@@ -170,7 +171,7 @@ class FakeCluster:
             return [record.value for record in self.log(name, partition).records]
 
     def script(self, name: str, partition: int, *faults: Fault) -> None:
-        """Let the next batches of a partition meet these faults."""
+        """Apply these faults to the next batches of a partition."""
         self.faults[(name, partition)].extend(faults)
 
     def name_of(self, topic_id: bytes) -> str | None:
@@ -204,16 +205,16 @@ class FakeBroker:
         self.address = ""
         self.port = 0
         self.host = "127.0.0.1"
-        # With them the port is TLS.
+        # If set, the port uses TLS.
         self.credentials: grpc.ServerCredentials | None = None
-        # What clients are told to connect to; zero and empty: where it listens.
+        # The advertised address. Zero and empty mean the listening address.
         self.advertised_port = 0
         self.advertised_host = ""
         self.server: grpc.Server | None = None
         self.streams: set[grpc.ServicerContext] = set()
 
     def start(self) -> None:
-        """Serve, on the port of the last time if there was one."""
+        """Start serving. After a restart, the broker uses its previous port."""
         from tests.fakes.metadata_servicer import FakeMetadataServicer
 
         self.server = grpc.server(
@@ -226,7 +227,7 @@ class FakeBroker:
         )
         servicer = _BrokerServicer(self)
         broker_grpc.add_BrokerServiceServicer_to_server(servicer, self.server)
-        # Over the generated one: batches stay as bytes.
+        # Override the generated handler, so that batches stay as bytes.
         self.server.add_registered_method_handlers(
             "millstream.v1.BrokerService",
             {
@@ -250,13 +251,13 @@ class FakeBroker:
         self.cluster.bump()
 
     def stop(self) -> None:
-        """End at once, as kill -9 would for a client."""
+        """Stop immediately. To a client this looks like kill -9."""
         if self.server is not None:
             self.server.stop(None).wait(5)
             self.server = None
 
     def break_streams(self) -> None:
-        """End the open produce streams."""
+        """Cancel the open produce streams."""
         for context in list(self.streams):
             context.cancel()
 

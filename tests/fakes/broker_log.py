@@ -10,7 +10,7 @@ _REMEMBERED_BATCHES = 5
 
 @dataclass
 class FakeRecord:
-    """A record as it stands in a fake log."""
+    """A record in a fake log."""
 
     offset: int
     timestamp_ms: int
@@ -38,11 +38,12 @@ class FakeLog:
         self.batches: list[BatchHeader] = []
         self.producers: dict[int, _Producer] = {}
         self.duplicates = 0
-        # Batches with a larger encoding are refused as RECORD_TOO_LARGE.
+        # Larger batches are rejected with RECORD_TOO_LARGE.
         self.batch_bytes_max = 1 << 30
 
     def append(self, data: bytes) -> int | None:
-        """Append a batch; its base offset, or that of its first append. Raises Refused."""
+        """Append a batch and return its base offset. For a duplicate, return the original offset,
+        or None if that is forgotten. Raises Refused."""
         header = parse_header(data)
         verify_crc(data, header)
         if len(data) > self.batch_bytes_max:
@@ -61,7 +62,7 @@ class FakeLog:
         return base
 
     def _check_sequence(self, header: BatchHeader) -> int | None:
-        """None: append; otherwise the offset of the first append, -1 if it is forgotten."""
+        """Return None for a new batch. For a duplicate, return its offset, or -1 if forgotten."""
         state = self.producers.get(header.producer_id)
         first = header.base_sequence
         if state is None:

@@ -12,7 +12,8 @@ LOOPBACK = ("127.0.0.1", "localhost")
 
 
 def node_name(cluster_id: str, node_id: int) -> str:
-    """The name that makes a certificate a node's, written out: tests must notice a change."""
+    """Return the name that identifies a node's certificate. It is spelled out here, so that tests
+    notice a change."""
     return f"node-{node_id}.{cluster_id}.millstream.internal"
 
 
@@ -29,7 +30,7 @@ class Authority:
     def issue(
         self, label: str, *names: str, expired: bool = False, days: int | None = None
     ) -> tuple[Path, Path]:
-        """Certificate and key for these names; valid for so many days, or for long."""
+        """Issue a certificate and key for these names. It is long-lived unless ``days`` is set."""
         dates: dict[str, Any] = {}
         if days is not None:
             dates = {"not_after": datetime.datetime.now(datetime.UTC) + datetime.timedelta(days)}
@@ -42,12 +43,12 @@ class Authority:
         return certificate, key
 
     def node(self, cluster_id: str, node_id: int, *, days: int | None = None) -> dict[str, str]:
-        """A node's keys of configuration, with certificates to read; a second call renews them."""
+        """Issue a node's certificate and return its TLS settings. A second call renews it."""
         name = node_name(cluster_id, node_id)
         return self.node_keys(*self.issue(f"node-{node_id}", name, *LOOPBACK, days=days))
 
     def node_keys(self, certificate: Path, key: Path) -> dict[str, str]:
-        """Keys of configuration of a node with these files."""
+        """Return the TLS settings of a node that uses these files."""
         return {
             "tls.certificate.file": str(certificate),
             "tls.key.file": str(key),

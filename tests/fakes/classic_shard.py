@@ -44,20 +44,20 @@ class ClassicShard(StoredShard):
         return ticket
 
     def must_join(self, joined, instance_id=""):
-        """Sends a heartbeat."""
+        """Send a heartbeat, and return whether the member must rejoin."""
         return self.store(self.core.classic.heartbeat(sender(joined, instance_id), self.now))
 
     def leave(self, member_id, instance_id=""):
         self.store(self.core.classic.leave("g", member_id, instance_id, self.now))
 
     def gathered(self, *instance_ids, **options):
-        """The members of a first generation that has no assignments yet. The first one leads."""
+        """Return the members of a first generation without assignments. The first is the leader."""
         tickets = [self.join("", one, **options) for one in instance_ids]
         self.wait(self.config.classic_gathering_ms)
         return [self.answers[ticket] for ticket in tickets]
 
     def stable(self, *instance_ids, **options):
-        """Each member is assigned its own id."""
+        """Form a stable group, in which each member's assignment is its own id."""
         members = self.gathered(*instance_ids, **options)
         for member in members:
             self.sync(member, {one.member_id: one.member_id.encode() for one in members})

@@ -1,4 +1,4 @@
-"""Compaction of a log without a broker, and what a log holds then."""
+"""Compacts a log without a broker, and reads the records that remain."""
 
 from collections.abc import Callable, Sequence
 
@@ -38,7 +38,7 @@ def keyed_batch(
 
 
 def rows_of(log: Log, start: int | None = None) -> list[Row]:
-    """What a consumer reads from an offset on."""
+    """Return the records that a consumer reads from offset ``start``."""
     rows: list[Row] = []
     offset = begin = log.start_offset if start is None else start
     while data := log.read(offset, 5_000, log.written_end_offset, verified=True):

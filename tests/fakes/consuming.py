@@ -1,4 +1,4 @@
-"""Consumers of the fakes, and what tests do with them again and again."""
+"""Consumers of the fake broker, and common test operations on them."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
@@ -28,7 +28,7 @@ async def cluster(partitions: int = 3) -> AsyncIterator[FakeBroker]:
 
 
 def consumer(broker: FakeBroker, *topics: str, **config: Any) -> AsyncConsumer:
-    """An AsyncConsumer of the fake, with short times."""
+    """Return an AsyncConsumer for the fake broker, with short timeouts."""
     settings = {
         "bootstrap_servers": broker.address,
         "auto_offset_reset": "earliest",
@@ -41,7 +41,7 @@ def consumer(broker: FakeBroker, *topics: str, **config: Any) -> AsyncConsumer:
 
 
 def fill(broker: FakeBroker, batches: int = 4, size: int = 5) -> int:
-    """Append batches of numbered values everywhere; returns the number of records."""
+    """Append batches of numbered values to every partition, and return the number of records."""
     for log in broker.logs.values():
         for _ in range(batches):
             log.append([b"%d" % (log.end + index) for index in range(size)])
@@ -50,7 +50,7 @@ def fill(broker: FakeBroker, batches: int = 4, size: int = 5) -> int:
 
 
 async def read(reader: AsyncConsumer, count: int) -> list[ConsumerRecord]:
-    """At least so many records."""
+    """Read at least ``count`` records."""
     out: list[ConsumerRecord] = []
     async with asyncio.timeout(LIMIT_S):
         while len(out) < count:
@@ -67,12 +67,12 @@ async def poll_until(reader: AsyncConsumer, condition: Callable[[], bool]) -> No
 
 
 def asked(broker: FakeBroker) -> list[Any]:
-    """Every position that was asked for."""
+    """Return every fetch position that was requested."""
     return [position for request in broker.requests for position in request.positions]
 
 
 def check_order(records: list[ConsumerRecord]) -> None:
-    """Each partition's records without gap or repeat, each with its own value."""
+    """Assert that each partition's records have no gaps or duplicates, and the expected values."""
     following: dict[int, int] = {}
     for record in records:
         expected = following.setdefault(record.partition, record.offset)

@@ -1,4 +1,4 @@
-"""The controller over a consensus that commits at once, with a clock that is told to move."""
+"""The controller on a consensus that commits immediately, with a manual clock."""
 
 import asyncio
 import random
@@ -20,7 +20,7 @@ OTHER = 2
 
 
 class FakeProbe:
-    """Refuses connections to the ports named."""
+    """A probe that reports refused connections for the ports in ``refused``."""
 
     def __init__(self) -> None:
         self.refused: set[int] = set()
@@ -32,14 +32,14 @@ class FakeProbe:
         return port in self.refused
 
     async def tried(self, times: int) -> None:
-        """Wait until so many further connections were tried."""
+        """Wait for ``times`` more connection attempts."""
         for _ in range(times):
             self.tries.clear()
             await self.tries.wait()
 
 
 class ControllerBench:
-    """Everything that a metadata node runs but gRPC and Raft."""
+    """Everything that a metadata node runs, except gRPC and Raft."""
 
     def __init__(self, **config: object) -> None:
         self.clock = ManualClock()
@@ -71,13 +71,13 @@ class ControllerBench:
         self.controller, self.liveness = self.app.controller, self.app.liveness
 
     async def active(self) -> None:
-        """Wait until it is the controller."""
+        """Wait until the controller is active."""
         await until(lambda: self.controller.is_active)
 
     async def register(
         self, node_id: int, **fields: object
     ) -> tuple[NodeSessionStream, pb.Registered]:
-        """Register a node, of its usual folder unless told otherwise."""
+        """Register a node, by default with its usual directory id."""
         values: dict[str, object] = {
             "cluster_id": "test-cluster",
             "node_id": node_id,
@@ -91,7 +91,7 @@ class ControllerBench:
         return await self.liveness.register(pb.Registration(**values))  # type: ignore[arg-type]
 
     async def live(self, node_id: int) -> NodeSessionStream:
-        """Register a node and bring it to life."""
+        """Register a node, and unfence it with a heartbeat."""
         stream, registered = await self.register(node_id)
         await self.beat(stream, registered.version)
         return stream
@@ -111,5 +111,5 @@ class ControllerBench:
 
 
 def create(name: str) -> pb.ExecuteRequest:
-    """A request that makes a topic."""
+    """Return a request that creates a topic."""
     return pb.ExecuteRequest(create_topic=public.CreateTopicRequest(name=name))

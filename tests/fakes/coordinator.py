@@ -1,7 +1,8 @@
-"""A group coordinator with one group: joins, heartbeats, drain before grant, commits.
+"""A fake coordinator for one group, with joins, heartbeats, assignments and commits.
 
-Assigns partitions round-robin in the order of joining. Tests fence members, drop streams, hold
-answers back; two owners of one partition at once are noted in ``violations``.
+It assigns partitions round-robin in join order, and only after their previous owner has released
+them. Tests can fence members, drop streams and withhold responses. A partition with two owners at
+once is recorded in ``violations``.
 """
 
 import asyncio
@@ -27,17 +28,17 @@ class FakeMember:
     instance_id: str = ""
     epoch: int = 1
     owned: set[Key] = field(default_factory=set)
-    # What the newest assignment names.
+    # The partitions of the newest assignment.
     granted: set[Key] = field(default_factory=set)
-    # Everything that the member may be using, with the epoch of the assignment that named it: it
-    # is free when a heartbeat of that epoch or a later one leaves it out.
+    # The partitions that the member may be using, with the epoch in which each was assigned. A
+    # partition is free once a heartbeat of that epoch or a later one omits it.
     held: dict[Key, int] = field(default_factory=dict)
     queue: "asyncio.Queue[Any]" = field(default_factory=asyncio.Queue)
     heartbeats: int = 0
 
 
 class FakeCoordinator(group_coordinator_service_pb2_grpc.GroupCoordinatorServiceServicer):
-    """See the module. ``partitions()`` lists (topic, topic id, number) of all that can be read."""
+    """The fake service. ``partitions()`` lists (topic, topic id, number) of all partitions."""
 
     def __init__(self, partitions: Callable[[], list[tuple[str, bytes, int]]] = list) -> None:
         self.partitions = partitions
@@ -49,9 +50,9 @@ class FakeCoordinator(group_coordinator_service_pb2_grpc.GroupCoordinatorService
         self.left: list[pb.Leave] = []
         self.heartbeat_interval_ms = 50
         self.session_timeout_ms = 2_000
-        # Answer no heartbeat any more.
+        # If true, heartbeats get no response.
         self.mute = False
-        # Reasons to answer to the next commits instead of storing them.
+        # Error reasons for the next commits, which are then not stored.
         self.commit_failures: list[str] = []
         self.refuse_joins: list[str] = []
         self._count = 0
@@ -59,18 +60,18 @@ class FakeCoordinator(group_coordinator_service_pb2_grpc.GroupCoordinatorService
     # --- what tests do --------------------------------------------------------
 
     def drop_streams(self) -> None:
-        """Break every stream; members stay."""
+        """Break every stream. The members stay in the group."""
         for member in self.members.values():
             member.queue.put_nowait(None)
 
     def fence(self, member_id: str) -> None:
-        """End a member's session."""
+        """Fence a member."""
         member = self.members.pop(member_id)
         member.queue.put_nowait("FENCED_MEMBER_EPOCH")
         self._reassign()
 
     def reassign(self) -> None:
-        """Spread the partitions anew."""
+        """Recompute the assignment."""
         self._reassign()
 
     # --- the session --------------------------------------------------------
@@ -165,7 +166,7 @@ class FakeCoordinator(group_coordinator_service_pb2_grpc.GroupCoordinatorService
         )
 
     def store(self, member_id: str, offset: Any) -> None:
-        """Store one offset; going back is a violation."""
+        """Store one offset. An offset that decreases is a violation."""
         key = (offset.topic, offset.partition)
         before = self.committed.get(key)
         same_log = before is not None and before.topic_id == offset.topic_id
@@ -254,7 +255,7 @@ class FakeCoordinator(group_coordinator_service_pb2_grpc.GroupCoordinatorService
 
 
 async def abort(context: Any, name: str) -> None:
-    """End a call with a reason of the error table."""
+    """Fail a call with a reason from the error table."""
     status = status_pb2.Status(code=9, message=name)
     info = error_details_pb2.ErrorInfo(reason=name, domain="millstream.dev")
     status.details.add().Pack(info)

@@ -1,7 +1,7 @@
-"""A file system in memory that can lose power, for tests of what survives.
+"""An in-memory file system that can lose power, for testing which data survives.
 
-It keeps two images: what the page cache shows and what the disk holds. ``sync`` and
-``sync_directory`` bring the second up to the first. A crash may come at any numbered operation.
+It keeps two versions of the data: the page cache and the disk. ``sync`` and ``sync_directory``
+write the first to the second. A crash can be injected at any numbered operation.
 """
 
 import os.path
@@ -10,7 +10,7 @@ from random import Random
 
 
 class Crash(BaseException):
-    """The machine stopped here. Not an Exception, so that no handler takes it for an error."""
+    """The machine crashed. This is not an Exception, so that error handlers do not catch it."""
 
 
 class _Inode:
@@ -34,7 +34,7 @@ class CrashFile:
         data = b"".join(buffers)
         inode = self._inode
         crash = self._files.operation("write")
-        if crash:  # half of it reached the cache
+        if crash:  # Half of the data reaches the page cache.
             data = data[: len(data) // 2]
         if position > len(inode.cached):
             inode.cached.extend(bytes(position - len(inode.cached)))
@@ -86,7 +86,7 @@ class CrashFiles:
         self._durable_entries: dict[str, _Inode] = {}
         #: True once the directory's own entry in its parent is on the disk.
         self._directories: dict[str, bool] = {}
-        #: Operations so far, by name; and how many more may happen before the crash.
+        #: The names of the operations so far, and the number of operations before the crash.
         self.operations: list[str] = []
         self.crash_at: int | None = None
         self.crashed = False
@@ -94,12 +94,12 @@ class CrashFiles:
         self.full = False
 
     def operation(self, name: str) -> bool:
-        """Count an operation; True if the crash comes in it."""
+        """Count an operation. Return True if the crash happens during it."""
         if self.full and name == "write":
             raise OSError(28, "no space left on device")
         if self.crashed:
-            # The library swallows exceptions of some calls: a process that crashed must still do
-            # nothing more to its disk.
+            # The library swallows the exceptions of some calls, but a crashed process must not
+            # change its disk any further.
             raise Crash
         self.operations.append(name)
         if self.crash_at is not None and len(self.operations) > self.crash_at:
@@ -107,8 +107,8 @@ class CrashFiles:
         return self.crashed
 
     def after_power_loss(self, chance: Random | None = None) -> "CrashFiles":
-        """What the disk holds after the power went. With ``chance``, of what was never synced some
-        things are there all the same: whole files, torn ones, and renames."""
+        """Return the disk's content after a power failure. With ``chance``, some unsynced changes
+        survive: whole files, torn files and renames."""
         files = CrashFiles()
         files._directories = {path: True for path, durable in self._directories.items() if durable}
         lost = self._directories.keys() - files._directories.keys()
@@ -134,7 +134,7 @@ class CrashFiles:
         return files
 
     def after_kill(self) -> "CrashFiles":
-        """What the next process finds after kill -9: all of the page cache."""
+        """Return the files that the next process finds after kill -9, with the whole page cache."""
         files = CrashFiles()
         files._directories = dict(self._directories)
         copies = {id(inode): _copy(inode) for inode in self._entries.values()}
@@ -150,11 +150,11 @@ class CrashFiles:
         return files
 
     def change(self, path: str, data: bytes) -> None:
-        """Make a file hold this, on the disk too: damage."""
+        """Replace a file's content in the cache and on the disk, to simulate corruption."""
         self._entries[path] = self._durable_entries[path] = _Inode(data, data)
 
     def content(self, path: str) -> bytes:
-        """What the cache shows."""
+        """Return a file's content in the page cache."""
         return bytes(self._entries[path].cached)
 
     def open(self, path: str, *, create: bool = False, read_only: bool = False) -> CrashFile:
@@ -205,7 +205,8 @@ def _copy(inode: _Inode) -> _Inode:
 
 
 def _torn(inode: _Inode, chance: Random, page: int = 64) -> bytes:
-    """Any of the unsynced pages reached the disk, in any order. Small pages, small files."""
+    """Return the content if a random subset of the unsynced pages reached the disk. The pages are
+    small because the files are."""
     data = bytearray(inode.durable)
     size = chance.choice((len(inode.durable), len(inode.cached)))
     del data[size:]

@@ -1,4 +1,4 @@
-"""Images of one partition whose brokers end, return and tell of their logs."""
+"""Images of one partition whose brokers fail, return and report their logs."""
 
 from millstream_metadata.image import Image, PartitionState
 from millstream_protocol.v1 import metadata_command_pb2 as pb
@@ -19,7 +19,7 @@ def cluster(*replicas: int, min_isr: int = 1, flush_mode: str = "fsync") -> Imag
 
 
 def fenced(image: Image, *node_ids: int) -> Image:
-    """The sessions of these brokers ended, one after another."""
+    """Return the image after these brokers were fenced, in order."""
     for node_id in node_ids:
         image = images.after(image, images.fence(image, node_id))
     return image
@@ -33,7 +33,7 @@ def restarted(
     clean: bool = False,
     directory: int | None = None,
 ) -> Image:
-    """A fenced broker registered again, and is in its session."""
+    """Return the image after a fenced broker has registered again and was unfenced."""
     known = image.nodes[node_id].epoch
     command = images.register(
         node_id,
@@ -47,7 +47,7 @@ def restarted(
 
 
 def power_cut(*replicas: int, min_isr: int = 2, flush_mode: str = "page_cache") -> Image:
-    """All nodes end at once, and come back without their place."""
+    """Return the image after all brokers failed and returned, outside the ISR and the ELR."""
     image = fenced(cluster(*replicas, min_isr=min_isr, flush_mode=flush_mode), *replicas)
     for node_id in sorted(replicas, reverse=True):
         image = restarted(image, node_id, previous_epoch=0)
@@ -55,7 +55,7 @@ def power_cut(*replicas: int, min_isr: int = 2, flush_mode: str = "page_cache") 
 
 
 def told(image: Image, node_id: int, last_epoch: int, end: int) -> Image:
-    """A broker told how far its log reaches."""
+    """Return the image after a broker has reported its log's last epoch and end offset."""
     state = partition(image)
     return images.after(
         image,
@@ -74,7 +74,7 @@ def told(image: Image, node_id: int, last_epoch: int, end: int) -> Image:
 
 
 def damaged(image: Image, node_id: int) -> Image:
-    """A broker found rot in its log."""
+    """Return the image after a broker has reported a corrupt log."""
     replica = pb.ReplicaRegistration(node_id=node_id, node_epoch=image.nodes[node_id].epoch)
     command = pb.RemoveDamagedReplica(
         topic_id=images.topic_id(1),

@@ -1,8 +1,8 @@
-"""A broker to read from: real encoded batches over real gRPC, on 127.0.0.1, one node.
+"""A single fake broker for consumers, which serves real batches over real gRPC on 127.0.0.1.
 
-Serves ``Fetch``, ``ListOffsets``, ``WatchCluster``, and with a ``FakeCoordinator`` also the group
-services. Tests append, truncate, fail and cut streams; credit and tokens are kept by the rules and
-violations are collected in ``violations``.
+It serves ``Fetch``, ``ListOffsets`` and ``WatchCluster``, and with a ``FakeCoordinator`` also the
+group services. Tests can append, truncate, inject errors and break streams. The broker follows the
+protocol's rules for credit and tokens, and collects violations in ``violations``.
 """
 
 import asyncio
@@ -78,7 +78,7 @@ class FakeLog:
     end: int = 0
     # (base offset, next offset, batch)
     batches: list[tuple[int, int, bytes]] = field(default_factory=list)
-    # Reason to answer instead of records, once per entry.
+    # Error reasons to send instead of records. Each entry is used once.
     failures: list[str] = field(default_factory=list)
     log_append_time: bool = False
 
@@ -111,12 +111,12 @@ class _Reading:
 
 
 class FakeBroker:
-    """See the module. ``async with FakeBroker({"logs": 3}) as broker``."""
+    """The fake server. Use it as ``async with FakeBroker({"logs": 3}) as broker``."""
 
     def __init__(self, topics: dict[str, int], coordinator: FakeCoordinator | None = None) -> None:
         self.coordinator = coordinator
         self.address = ""
-        # What clients are told to connect to; empty: the address.
+        # The advertised address. If it is empty, ``address`` is advertised.
         self.advertised = ""
         self.logs: dict[tuple[bytes, int], FakeLog] = {}
         self.violations: list[str] = []
@@ -133,7 +133,7 @@ class FakeBroker:
     # --- what tests do --------------------------------------------------------
 
     def add_topic(self, name: str, count: int, generation: int = 0) -> None:
-        """Make a topic."""
+        """Create a topic."""
         topic_id = hashlib.md5(f"{name}/{generation}".encode()).digest()
         for number in range(count):
             self.logs[topic_id, number] = FakeLog(name, topic_id, number)
@@ -146,7 +146,7 @@ class FakeBroker:
         )
 
     def wake(self) -> None:
-        """Something was appended or broken: look again."""
+        """Wake the streams after an append or an injected error."""
         event, self._changed = self._changed, asyncio.Event()
         event.set()
 
@@ -337,7 +337,7 @@ class FakeBroker:
     # --- metadata --------------------------------------------------------
 
     def node(self) -> metadata.Node:
-        """This node, which does everything."""
+        """Return this node, which is both broker and coordinator."""
         host, port = (self.advertised or self.address).rsplit(":", 1)
         roles = (metadata.NODE_ROLE_BROKER, metadata.NODE_ROLE_COORDINATOR)
         return metadata.Node(node_id=1, roles=roles, host=host, port=int(port), epoch=1)
@@ -377,7 +377,7 @@ class _Metadata(metadata_service_pb2_grpc.MetadataServiceServicer):
     async def WatchCluster(  # type: ignore[override]
         self, request: Any, context: Any
     ) -> AsyncIterator[Any]:
-        """Everything, again after each change."""
+        """Send the complete metadata, and send it again after each change."""
         broker = self._broker
         broker.watches.append(request)
         version = 0

@@ -1,5 +1,4 @@
-"""What must hold of a group at any moment, by the names of KIP-848's TLA+ model, and what two
-states are compared by."""
+"""Checks a group's invariants, named as in KIP-848's TLA+ model, and compares shard states."""
 
 from typing import Any
 
@@ -54,7 +53,7 @@ def _check_target(group: Group, told: TopicIndex) -> None:
 
 
 def contents(state: ShardState) -> dict[str, Any]:
-    """Everything that a state holds, comparable."""
+    """Return the whole content of a state in a comparable form."""
     return {
         group_id: (
             group.metadata,

@@ -1,4 +1,4 @@
-"""A group member with a scripted coordinator and a clock moved by hand."""
+"""A group member with a scripted coordinator and a manual clock."""
 
 from collections.abc import Iterable
 from typing import Any
@@ -17,7 +17,7 @@ SESSION_MS, HEARTBEAT_MS, POLL_MS = 10_000, 1_000, 60_000
 
 
 class Script:
-    """The member, its clock, and what it asked for."""
+    """The member, its clock, and the outputs that it has produced."""
 
     def __init__(self, **config: object) -> None:
         settings = {
@@ -33,7 +33,7 @@ class Script:
         self.log: list[Output] = []
 
     def take(self) -> list[Output]:
-        """What was asked since the last call."""
+        """Return the member's outputs since the last call."""
         outputs = self.session.take()
         self.log += outputs
         for output in outputs:
@@ -50,7 +50,7 @@ class Script:
         ]
 
     def after(self, delay_ms: int) -> "Script":
-        """Let time pass, tick at every moment that was asked for."""
+        """Advance the clock, and tick at every time that the member requested."""
         end_ms = self.now_ms + delay_ms
         while True:
             due_ms = self.session.next_tick_ms()

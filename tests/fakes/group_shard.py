@@ -1,4 +1,4 @@
-"""A shard's state machine whose results are stored at once, with a clock that a test moves."""
+"""A shard's state machine whose results are stored immediately, with a manual clock."""
 
 from itertools import count
 
@@ -30,7 +30,7 @@ class StoredShard:
         self.topics = TopicIndex([LOGS, JOBS])
         self.now = Moment(0, 1_700_000_000_000)
         self.log = []
-        # By ticket.
+        # Deferred responses, by ticket.
         self.answers = {}
         self.numbers = count(100)
         self.take_over()

@@ -1,7 +1,8 @@
-"""A shard's state machine with members, streams, a log and a clock that a test moves by hand.
+"""A shard's state machine with members, streams, a log and a clock, all controlled by a test.
 
-Messages wait in queues until they are delivered; results wait until they are stored. A crash loses
-what is not stored; a broken stream loses what is under way. Members behave as the SDK's do.
+Messages wait in queues until they are delivered, and results wait until they are stored. A crash
+loses unstored results, and a broken stream loses the messages in flight. Members behave like the
+SDK's.
 """
 
 from collections import deque
@@ -62,19 +63,20 @@ class Client:
     left: bool = False
     to_server: deque[Any] = field(default_factory=deque)
     to_client: deque[Any] = field(default_factory=deque)
-    # Send times of what renews the session, oldest first; end by the client's own clock.
+    # The send times of pending requests that renew the session, oldest first, and the session's
+    # expiry on the client's own clock.
     unanswered_ms: deque[int] = field(default_factory=deque)
     session_end_ms: int = 0
     reasons: list[str] = field(default_factory=list)
 
 
 class GroupWorld:
-    """See the module."""
+    """One group's coordinator and members, which a test advances step by step."""
 
     def __init__(self, topics: dict[str, int]) -> None:
         self.now_ms = 10_000
         self.log: list[tuple[bytes, bytes | None]] = []
-        # Results that are not stored yet, with what is to be done then.
+        # Results that are not stored yet, each with a callback to run once it is.
         self.pending: deque[tuple[Result[Any], Any]] = deque()
         self.clients: list[Client] = []
         self.observer = Observer()
@@ -110,15 +112,15 @@ class GroupWorld:
         )
 
     def change_topics(self, topics: dict[str, int]) -> None:
-        """Create, delete, grow."""
+        """Create, delete or grow topics to match ``topics``."""
         for name in self.topic_counts.keys() - topics.keys():
             del self._topic_ids[name]
         self.topic_counts = dict(topics)
         self._put(self.core.topics_changed(self.index(), self.moment()))
 
     def crash(self, stored: int = 0) -> None:
-        """The coordinator dies and another one takes over. So many results still reached the log,
-        and nobody heard of them."""
+        """Kill the coordinator and fail over to a new one. The first ``stored`` pending results
+        reach the log, but their responses are lost."""
         for result, _ in islice(self.pending, stored):
             self.log += map(encode_record, result.records)
         self.pending.clear()
@@ -127,7 +129,7 @@ class GroupWorld:
         self._load()
 
     def store_one(self) -> None:
-        """The oldest result is stored; its reply and pushes leave."""
+        """Store the oldest result, and send its response and pushes."""
         if self.pending:
             result, done = self.pending.popleft()
             self.log += map(encode_record, result.records)
@@ -198,7 +200,7 @@ class GroupWorld:
         self._send(client, request)
 
     def release(self, client: Client) -> None:
-        """Finish with what is to be given up."""
+        """Release the revoked partitions, and report that in a heartbeat."""
         client.using -= client.giving_up
         client.giving_up.clear()
         self.heartbeat(client)
@@ -303,10 +305,10 @@ class GroupWorld:
         else:
             client.epoch = max(client.epoch, reply)
 
-    # Running on
+    # Running to completion
 
     def settle(self, rounds: int = 60) -> None:
-        """Let everybody do what they should until nothing moves any more."""
+        """Run all members and the coordinator for enough rounds to reach a stable state."""
         for _ in range(rounds):
             for client in self.clients:
                 if client.stream is None and not client.left:
@@ -327,14 +329,14 @@ class GroupWorld:
                 self.store_one()
             self.receive_one(client)
 
-    # What must hold
+    # Invariants
 
     @property
     def group(self) -> Group:
         return self.core.state.groups[GROUP]
 
     def check(self) -> None:
-        """Raises AssertionError with the name of what does not hold."""
+        """Raise AssertionError with the name of a violated invariant."""
         self._check_clients()
         group = self.core.state.group(GROUP)
         if group is not None:

@@ -1,4 +1,4 @@
-"""What invariants 1 to 7 say of one image and of one step, as assertions."""
+"""Assertions of invariants 1 to 7 for one image and for one change of the image."""
 
 from millstream_metadata.delta import Delta
 from millstream_metadata.image import Image, PartitionState
@@ -68,7 +68,7 @@ def check_partition(image: Image, partition: PartitionState) -> None:
 
 
 def check_step(before: Image, image: Image, delta: Delta) -> None:
-    """Epochs only grow, and by what they have to (invariants 1, 2 and 3)."""
+    """Assert that epochs never decrease, and increase when required (invariants 1, 2 and 3)."""
     assert image.version > before.version
     assert image.controller_epoch >= before.controller_epoch
     assert image.next_producer_id >= before.next_producer_id

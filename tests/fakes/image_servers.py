@@ -1,4 +1,4 @@
-"""Metadata nodes of which only the watch of the image is there, as a test wants it."""
+"""Fake metadata nodes that serve only the watch of the image, under a test's control."""
 
 import asyncio
 import contextlib
@@ -18,7 +18,7 @@ PULSE_MS = 10
 
 
 class ImageServer(pb_grpc.ControllerServiceServicer):
-    """Sends ``image`` once, and pulses while it ``pulses``. It is no controller."""
+    """Sends ``image`` once, and then pulses while ``pulses`` is set. It is not a controller."""
 
     def __init__(self) -> None:
         self.image = Image()
@@ -28,7 +28,7 @@ class ImageServer(pb_grpc.ControllerServiceServicer):
         self.watches = 0
         self.watched = asyncio.Event()
         self.asked = asyncio.Event()
-        # Where it says that the controller is.
+        # The address that it reports for the controller.
         self.leader_address = ""
         self.address = ""
         self.port = 0
@@ -61,7 +61,7 @@ class ImageServer(pb_grpc.ControllerServiceServicer):
 
 @contextlib.asynccontextmanager
 async def image_servers(count: int) -> AsyncIterator[list[ImageServer]]:
-    """So many of them, listening."""
+    """Start ``count`` image servers."""
     made, servers = [], []
     for _ in range(count):
         server, servicer = grpc.aio.server(), ImageServer()

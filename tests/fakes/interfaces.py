@@ -1,4 +1,4 @@
-"""Ports for ``millstream up``, which also takes some after the one that it is given."""
+"""Ports for ``millstream up``, which also uses the ports after the one that it is given."""
 
 import socket
 from collections.abc import Iterator
@@ -9,7 +9,7 @@ from millstream_server.local_cluster import ReservedPorts
 
 @contextmanager
 def ports_in_a_row(count: int) -> Iterator[int]:
-    """Reserve this many free ports in a row, and give the first."""
+    """Reserve ``count`` consecutive free ports, and yield the first."""
     while True:
         with ReservedPorts() as ports:
             first = ports.take()

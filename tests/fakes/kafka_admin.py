@@ -38,7 +38,7 @@ class KafkaAdmin(KafkaClient):
         return self.call(_built(request_type(api, version), fields))
 
     def create(self, name, *, on=(), configs=None, validate_only=False, **fields):
-        """``on``: the replicas of each partition."""
+        """Create a topic. ``on`` lists the replicas of each partition."""
         topic = {
             "name": name,
             "num_partitions": -1,
@@ -63,5 +63,5 @@ class KafkaAdmin(KafkaClient):
         return {one.name: one for one in result.configs}
 
     def own_configs(self, name):
-        """Those that are set on the topic."""
+        """Return the settings that are set on the topic itself."""
         return {key: one.value for key, one in self.configs(name).items() if one.config_source == 1}

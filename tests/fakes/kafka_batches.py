@@ -1,4 +1,4 @@
-"""Kafka's batches as aiokafka makes and reads them, and ours as the SDK reads them."""
+"""Builds and reads Kafka's batches with aiokafka, and reads Millstream's batches with the SDK."""
 
 import struct
 from typing import NamedTuple
@@ -54,7 +54,8 @@ def changed(batch, body=None, **fields):
 
 
 def taken_in(data, record_bytes_max=MIB, codec=None):
-    """What a broker appends for these bytes. Its two ways of checking must agree."""
+    """Return the batches that a broker appends for these bytes. Its fast check and its full check
+    must agree."""
     batches = parse_batches(kafka_intake.wrap(data))
     check_headers(batches, control_allowed=False, acks_all=True, from_kafka=True)
     quick = kafka_intake.passes_quickly(batches, record_bytes_max, codec)
@@ -77,7 +78,7 @@ def kafka_batches_in(pieces):
 
 
 def read_by_kafka(pieces):
-    """(offset, record) of all their records."""
+    """Return (offset, record) for all records in Kafka batches."""
     found = []
     for batch in kafka_batches_in(pieces):
         assert batch.validate_crc()
@@ -88,7 +89,7 @@ def read_by_kafka(pieces):
 
 
 def read_by_sdk(frames):
-    """The same of framed columnar batches."""
+    """Return (offset, record) for all records in framed columnar batches."""
     return [
         (one.offset, Sent(one.value, one.key, one.timestamp_ms, tuple(one.headers)))
         for frame in iterate_frames(frames)
@@ -103,7 +104,7 @@ def read_by_sdk(frames):
 
 
 def random_records(random, spreads_ms=(1, 100, 20_000, 10**11)):
-    """Records whose sizes and times lie around those at which a varint grows."""
+    """Return records whose sizes and timestamps are near the boundaries at which a varint grows."""
 
     def some_bytes():
         size = random.choice([0, 3, 50, 60] * 5 + [120, 8175, 8188]) + random.randrange(8)

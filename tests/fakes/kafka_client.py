@@ -24,7 +24,7 @@ def encoded_request(request, correlation_id=1, client_id="test"):
 
 
 def decoded_response(data, key, version):
-    """The correlation id and kio's response, from all that follows the size."""
+    """Decode the bytes after the size field into the correlation id and kio's response."""
     schema = load_response_schema(key, version)
     header, at = entity_reader(schema.__header_schema__)(data, 0)
     response, size = entity_reader(schema)(data, at)

@@ -5,7 +5,7 @@ from datetime import timedelta
 from tests.fakes.kafka_admin import KafkaAdmin
 from tools.generators.kafka_messages.schemas import NEWEST_VERSIONS
 
-# Of topic "logs", and of its partition 1.
+# A subscription to the topic "logs", and an assignment of its partition 1.
 SUBSCRIPTION = b"\0\0" + b"\0\0\0\1\0\4logs" + b"\xff" * 4
 ASSIGNMENT = b"\0\0" + b"\0\0\0\1\0\4logs" + b"\0\0\0\1\0\0\0\1" + b"\xff" * 4
 
@@ -54,7 +54,7 @@ class KafkaGroup(KafkaAdmin):
         )
 
     def commit(self, offset, version=None, *, topic="logs", member=("", -1), **fields):
-        """Returns the error code."""
+        """Commit an offset, and return the error code."""
         response = self.ask(
             "offset_commit",
             version,
@@ -66,7 +66,7 @@ class KafkaGroup(KafkaAdmin):
         return response.topics[0].partitions[0].error_code
 
     def fetch(self, version=NEWEST_VERSIONS["offset_fetch"], *, topic="logs"):
-        """Partition 0 of a topic; None: all offsets."""
+        """Fetch the committed offset of partition 0, or all offsets if ``topic`` is None."""
         asked = {
             "group_id": self.id,
             "topics": topic and [{"name": topic, "partition_indexes": [0]}],

@@ -17,7 +17,7 @@ _WORDS = ("", "a", "logs", "größe", "long" * 40)
 
 
 class RandomMessages:
-    """``words`` and ``ids`` are what strings and uuids are chosen from."""
+    """Generates messages. Strings are chosen from ``words``, and UUIDs from ``ids``."""
 
     def __init__(self, random, words=_WORDS, ids=(bytes(16), bytes(range(16)))):
         self._random = random

@@ -7,7 +7,7 @@ from datetime import timedelta
 
 
 def _maker(api, version):
-    """Makes a structure from the fields that its version has."""
+    """Return a function that builds a structure from the fields that exist in this version."""
     module = importlib.import_module(f"kio.schema.{api}.v{version}.request")
 
     def make(title, **fields):
@@ -28,14 +28,14 @@ class Requests:
         return (make(title, name=self.name, topic=self.name, topic_id=topic_id, **fields),)
 
     def produce(self, *batches, version=13, acks=-1):
-        """One batch for each partition from 0 on."""
+        """Build a request with one batch per partition, starting at partition 0."""
         make = _maker("produce", version)
         data = [make("PartitionProduceData", index=n, records=one) for n, one in enumerate(batches)]
         topics = self._topic(make, "TopicProduceData", partition_data=tuple(data))
         return make("ProduceRequest", acks=acks, timeout=timedelta(seconds=30), topic_data=topics)
 
     def fetch(self, *offsets, version=17, wait_s=0, epoch=-1, each_max=1 << 20, **fields):
-        """One offset for each partition from 0 on."""
+        """Build a request with one offset per partition, starting at partition 0."""
         make = _maker("fetch", version)
         shared = {"current_leader_epoch": epoch, "partition_max_bytes": each_max}
         asked = [
@@ -65,7 +65,7 @@ class Requests:
 
 
 def results(response):
-    """Of the partitions in the response to one of these requests."""
+    """Return the partition results of the response to one of these requests."""
     [topic] = getattr(response, "responses", None) or response.topics
     return getattr(topic, "partitions", None) or topic.partition_responses
 

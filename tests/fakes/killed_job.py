@@ -1,4 +1,4 @@
-"""Jobs that end between two operations of a disk in memory, as when their process is killed."""
+"""Kills a job between two operations of an in-memory disk, as if its process were killed."""
 
 from collections.abc import Callable
 from contextlib import suppress
@@ -7,11 +7,12 @@ from tests.fakes.memory_files import MemoryFiles
 
 
 class _Killed(BaseException):
-    """No error that a job could handle."""
+    """Not an Exception, so that the job cannot handle it."""
 
 
 def runs_to_its_end(files: MemoryFiles, operations: int, job: Callable[[], object]) -> bool:
-    """False if the job was killed after so many operations of the disk, or had no more."""
+    """Run a job, and kill it if it exceeds ``operations`` disk operations. Return True if it needed
+    fewer than that."""
     left = iter(range(operations))
 
     def before(_: str) -> None:

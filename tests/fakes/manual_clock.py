@@ -1,8 +1,8 @@
-"""A clock that moves only when told to."""
+"""A clock that only a test advances."""
 
 
 class ManualClock:
-    """See ``runtime.ports.Clock``."""
+    """Implements the server's ``Clock``."""
 
     def __init__(self, monotonic_ms: int = 1_000_000, wall_ms: int = 1_700_000_000_000) -> None:
         self._monotonic_ms = monotonic_ms

@@ -1,10 +1,10 @@
-"""A file system in memory with a page cache and a disk, so that power can be cut.
+"""An in-memory file system with a page cache and a disk, for simulating power failures.
 
-Every file has two images: what programs see (the page cache) and what the disk holds. ``sync``
-copies dirty pages down; ``power_loss`` keeps an arbitrary part of the dirty pages and of the
-directory changes and throws the rest away. A failed ``sync`` marks the pages clean without writing
-them, as Linux does (ATC'20). Writes run short and fail with ENOSPC at ``capacity_bytes``, and any
-operation can be made to fail.
+Every file has two versions: the page cache, which programs see, and the disk. ``sync`` writes the
+dirty pages to the disk. ``power_loss`` keeps a random part of the dirty pages and of the directory
+changes, and discards the rest. A failed ``sync`` marks the pages clean without writing them, as
+Linux does (ATC'20). At ``capacity_bytes``, writes are partial and fail with ENOSPC. Any operation
+can be made to fail.
 """
 
 import errno
@@ -22,7 +22,7 @@ from tests.fakes.memory_inode import PAGE_BYTES, Inode
 
 @dataclass
 class Fault:
-    """Makes operations fail: the ``skip``-th next one that matches, and ``times`` from there."""
+    """Skips the next ``skip`` matching operations, and then fails ``times`` of them."""
 
     operation: str
     path: str = "*"
@@ -43,12 +43,12 @@ class Fault:
 
 @dataclass(eq=False)
 class Folder:
-    """Names of one directory: as programs see them, and as the disk holds them."""
+    """The entries of one directory, in the page cache and on the disk."""
 
     cached: dict[str, Inode] = field(default_factory=dict)
     durable: dict[str, Inode] = field(default_factory=dict)
-    # The folders in it: as the disk holds them, then after each change since. File systems keep
-    # their order, and a renaming whole.
+    # Its subfolders on the disk, and after each later change. File systems keep these changes in
+    # order, and a rename is atomic.
     folders: list[dict[str, "Folder"]] = field(default_factory=lambda: [{}])
 
 
@@ -160,8 +160,8 @@ class MemoryFile:
 
 
 class MemoryFiles:
-    """The file system. What is made, renamed or removed in a directory is durable once that
-    directory is synced; and so is the directory itself, in its parent."""
+    """The file system. Creating, renaming or removing a file or directory is durable once the
+    directory that contains it is synced."""
 
     def __init__(self, capacity_bytes: int | None = None) -> None:
         self.capacity_bytes = capacity_bytes
@@ -169,17 +169,17 @@ class MemoryFiles:
         # Every operation on files and directories, in order, as (name, path).
         self.operations: list[tuple[str, str]] = []
         self.bytes_read = 0
-        # Called before every operation with its name; what it raises ends the operation.
+        # Called with the name of every operation before it runs. An exception aborts the operation.
         self.before: Callable[[str], None] | None = None
         self.lock = RLock()
-        # Those that programs see, by path.
+        # The folders that programs see, by path.
         self._folders: dict[str, Folder] = {"/": Folder()}
         self._held: set[str] = set()
 
     # -- what tests do to it ---------------------------------------------------------------------
     def power_loss(self, random: Random | None = None, keep: float = 0.0) -> None:
-        """Cut the power: of what was not synced, each page and each directory change survives
-        with probability ``keep``."""
+        """Cut the power. Each unsynced page and directory change survives with probability
+        ``keep``."""
         random = random or Random(0)
         inodes: dict[int, Inode] = {}
         left, self._folders = {"/": self._folders["/"]}, {}
@@ -207,11 +207,11 @@ class MemoryFiles:
             inode.lose_power(random, keep)
 
     def release_locks(self) -> None:
-        """Do what the end of a process does."""
+        """Release all locks, as the exit of a process does."""
         self._held.clear()
 
     def copy(self) -> "MemoryFiles":
-        """An independent copy of both images, without faults."""
+        """Return an independent copy of the page cache and the disk, without the faults."""
         copied = MemoryFiles(self.capacity_bytes)
         twins: dict[int, Inode] = {}
         folders: dict[int, Folder] = {}
@@ -248,7 +248,7 @@ class MemoryFiles:
         )
 
     def content(self, path: str) -> bytes:
-        """What programs see of a file."""
+        """Return a file's content in the page cache."""
         return bytes(self._inode(path).cached)
 
     def damage(self, path: str, content: bytes) -> None:
@@ -262,8 +262,8 @@ class MemoryFiles:
         return len(self._inode(path).durable)
 
     def rot(self, path: str, position: int, bits: int, *, cached: bool = True) -> None:
-        """Flip bits of a byte on the disk. The page cache knows nothing of it; unless it is not
-        ``cached``, and so read from the disk."""
+        """Flip bits of a byte on the disk. Programs see the change only if ``cached`` is false,
+        which means that the page is read from the disk."""
         inode = self._inode(path)
         inode.durable[position] ^= bits
         if not cached and position // PAGE_BYTES not in inode.dirty:
@@ -279,13 +279,13 @@ class MemoryFiles:
         return sum(used.values())
 
     def free_bytes(self) -> int | None:
-        """Room left; None without a limit."""
+        """Return the free space, or None if the capacity is unlimited."""
         if self.capacity_bytes is None:
             return None
         return max(0, self.capacity_bytes - self.used_bytes())
 
     def fault_for(self, operation: str, path: str) -> Fault | None:
-        """The fault that strikes now, if any."""
+        """Return the fault that applies to this operation, if any."""
         struck = [fault for fault in self.faults if fault.strikes(operation, path)]
         return struck[0] if struck else None
 

@@ -1,4 +1,4 @@
-"""A file of the simulated disk: what programs see of it, what the disk holds, what lies between."""
+"""A file of the simulated disk: its page cache, its durable content and its dirty pages."""
 
 from random import Random
 
@@ -6,15 +6,15 @@ PAGE_BYTES = 4096
 
 
 class Inode:
-    """A file: both images and the pages that differ because of a write."""
+    """A file's cached and durable content, and the pages that were written but not synced."""
 
     def __init__(self) -> None:
         self.cached = bytearray()
         self.durable = bytearray()
         self.dirty: set[int] = set()
-        # True if a change of size alone waits for a sync.
+        # True if the file's size has changed since the last sync.
         self.size_dirty = False
-        # Where the blocks end that were reserved; they outlast a loss of power, or they may.
+        # The end of the preallocated blocks. They survive a power failure, as real ones may.
         self.allocated = 0
 
     def touch(self, start: int, end: int) -> None:
@@ -23,7 +23,7 @@ class Inode:
         self.size_dirty = True
 
     def flush(self) -> None:
-        """Bring the size and the dirty pages to the disk; clean pages are not looked at."""
+        """Write the size and the dirty pages to the disk. Clean pages are skipped."""
         size = len(self.cached)
         self.durable = self.durable[:size] + bytes(max(0, size - len(self.durable)))
         for page in self.dirty:
@@ -32,13 +32,13 @@ class Inode:
         self.clean()
 
     def clean(self) -> None:
-        """Forget what is dirty."""
+        """Mark all pages as clean."""
         self.dirty.clear()
         self.size_dirty = False
 
     def lose_power(self, random: Random, keep: float) -> None:
-        """Keep each dirty page with probability ``keep``; the size ends anywhere between the old
-        and the new one that holds the pages kept."""
+        """Keep each dirty page with probability ``keep``. The resulting size is between the old and
+        the new size, and covers the kept pages."""
         kept = [page for page in sorted(self.dirty) if random.random() < keep]
         size = len(self.durable)
         if self.size_dirty and random.random() < keep:

@@ -16,7 +16,7 @@ def execute(
     defaults: ClusterDefaults | None = None,
     topic_id: bytes = NEW_TOPIC_ID,
 ) -> tuple[Image, pb.ExecuteResponse]:
-    """The image after a request, and its answer. Raises Refused."""
+    """Return the image after a request, and the response. Raises ServiceError."""
     decision = decide(image, request, topic_id=topic_id, defaults=defaults or ClusterDefaults())
     if not decision.commands:
         return image, decision.reply

@@ -10,7 +10,7 @@ from tests.fakes import broker as fake
 
 
 class FakeMetadataServicer(metadata_grpc.MetadataServiceServicer):
-    """Answers from the state of a ``FakeCluster``."""
+    """Serves requests from the state of a ``FakeCluster``."""
 
     def __init__(self, cluster: "fake.FakeCluster") -> None:
         self._cluster = cluster
@@ -117,7 +117,7 @@ class FakeMetadataServicer(metadata_grpc.MetadataServiceServicer):
         return self._answer("CreateTopic", answer, context)
 
     def _answer(self, name: str, answer: Any, context: Any) -> Any:
-        """Lose the answer of a write that was executed, if that is scripted."""
+        """Fail a write after it was executed, if the test has scripted that."""
         faults = self._cluster.call_faults[f"{name}:answer"]
         if faults:
             fake.abort(context, faults.popleft(), "scripted")

@@ -1,4 +1,4 @@
-"""Images of partitions on their way to other replicas, and the requests for that."""
+"""Images of partitions that are being reassigned, and the requests that reassign them."""
 
 from millstream.v1 import errors_pb2
 from millstream.v1 import metadata_service_pb2 as public
@@ -24,7 +24,7 @@ def partition(image: Image, number: int = 0) -> PartitionState:
 
 
 def move(*replicas: int, number: int = 0, **fields: object) -> pb.ExecuteRequest:
-    """A request to move a partition; without replicas, to stop that."""
+    """Return a request to reassign a partition or, without replicas, to cancel that."""
     return pb.ExecuteRequest(
         alter_partition_reassignments=public.AlterPartitionReassignmentsRequest(
             partitions=[
@@ -41,18 +41,18 @@ def move(*replicas: int, number: int = 0, **fields: object) -> pb.ExecuteRequest
 
 
 def error(reply: pb.ExecuteResponse) -> str:
-    """Why one partition was not moved."""
+    """Return the error reason of the only partition in a response."""
     (result,) = reply.alter_partition_reassignments.results
     return errors_pb2.ErrorReason.Name(result.error).removeprefix("ERROR_REASON_")
 
 
 def in_sync(image: Image, *isr: int, number: int = 0) -> Image:
-    """After the leader changed the in-sync set."""
+    """Return the image after the leader has changed the ISR."""
     return images.after(image, images.in_sync(image, 1, number, *isr))
 
 
 def request(node_id: int, *, cancel: bool = False) -> pb.ExecuteRequest:
-    """A request to empty a broker."""
+    """Return a request to decommission a broker."""
     return pb.ExecuteRequest(
         decommission_broker=public.DecommissionBrokerRequest(node_id=node_id, cancel=cancel)
     )

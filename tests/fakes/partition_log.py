@@ -1,7 +1,7 @@
-"""Partitions of ``__consumer_offsets`` in memory, with the broker's own rules for producers.
+"""In-memory partitions of ``__consumer_offsets``, with the broker's real duplicate detection.
 
-Everything appended is below the high watermark at once. Tests stop a partition, lose its answers,
-cut its links, and read what it holds.
+Every appended batch is below the high watermark immediately. Tests can stop a partition, lose its
+responses, break its links and read its batches.
 """
 
 import asyncio
@@ -28,22 +28,22 @@ _REASONS = {
 
 
 class FakePartitionLog:
-    """One partition; see the module. Implements ``ShardLog``."""
+    """One in-memory partition. Implements ``ShardLog``."""
 
     def __init__(self) -> None:
         self.batches: list[bytes] = []
         self.producers = ProducerTable()
         self.end_offset = 0
-        # False: the leader is away.
+        # False while the leader is down.
         self.available = True
-        # Reasons to answer to the next batches instead of appending them.
+        # Error reasons for the next batches, which are then not appended.
         self.refusals: deque[str] = deque()
-        # The next so many batches are appended, but their link breaks before the answer.
+        # This many of the next batches are appended, but their link breaks before the response.
         self.answers_to_lose = 0
-        # Answers are held back while this is clear.
+        # Responses are held back while this event is clear.
         self.answering = asyncio.Event()
         self.answering.set()
-        # How often each (epoch, sequence) was sent.
+        # The (epoch, sequence) of every batch that was sent.
         self.sent: list[tuple[int, int]] = []
         self.in_flight_max = 0
         self._links: set[_FakeLink] = set()
@@ -67,7 +67,7 @@ class FakePartitionLog:
             yield LogChunk((batch,), self.end_offset, 0)
 
     def stop(self) -> None:
-        """The leader goes away; its links break."""
+        """Stop the leader, which breaks its links."""
         self.available = False
         self.cut()
 
@@ -81,7 +81,7 @@ class FakePartitionLog:
             link.abort()
 
     def append(self, batch: bytes) -> str:
-        """Judge and append a batch as a broker does; returns the reason, empty for success."""
+        """Check and append a batch as a broker does. Return the error reason, or "" on success."""
         header = parse_header(batch)
         self.sent.append((header.producer_epoch, header.base_sequence))
         verdict = self.producers.check(header)
@@ -100,7 +100,7 @@ class FakePartitionLog:
         return _REASONS[verdict.decision]
 
     def forget(self, link: "_FakeLink") -> None:
-        """A link is over."""
+        """Remove a closed link."""
         self._links.discard(link)
 
 

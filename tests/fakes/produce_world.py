@@ -1,4 +1,4 @@
-"""A producer's sender against fake logs, without network, threads or clocks: one seed, one run."""
+"""A producer's sender with fake logs. It is deterministic: no network, threads or real clocks."""
 
 import random
 from dataclasses import dataclass
@@ -21,7 +21,7 @@ TOPIC_ID = b"\x07" * 16
 
 
 class ManualClock:
-    """Time that moves when it is told to."""
+    """A clock that only a test advances."""
 
     def __init__(self) -> None:
         self.now_ms = 1_000
@@ -35,19 +35,19 @@ class ManualClock:
 
 @dataclass
 class Sent:
-    """A request on its way to a broker."""
+    """A request in flight to a broker."""
 
     call: ProduceCall
     request: Any
 
 
 class ProduceWorld:
-    """One topic ``t``, its logs, a sender, and a network in the hands of the test."""
+    """One topic ``t``, its logs, a sender, and a network that the test controls."""
 
     def __init__(self, partitions: int = 1, seed: int = 0, **options: Any) -> None:
         self.clock = ManualClock()
         self.chance = random.Random(seed)
-        # Several small batches are under way in most tests.
+        # Most tests have several small batches in flight.
         self.config = ProducerConfig.resolve(**{"linger_in_flight_ms": 0, **options})
         self.cluster = ClusterCache()
         self.accumulator = Accumulator(self.config, self.clock, self.chance)
@@ -63,13 +63,14 @@ class ProduceWorld:
         self.give_producer_id()
 
     def give_producer_id(self) -> None:
-        """Answer an allocation, if the producer is idempotent and has none."""
+        """Allocate a producer id, if the producer is idempotent and has none."""
         if self.config.idempotent and not self.sender.identity.producer_id:
             self.producer_ids += 1
             self.sender.set_producer_id(self.producer_ids, 0)
 
     def tell_leader(self, node_id: int | None, *, deleted: bool = False) -> None:
-        """Metadata: another leader for all partitions, or none, or no topic any more."""
+        """Update the metadata with a new leader (or none) for all partitions, or delete
+        the topic."""
         self.version += 1
         topic = metadata.Topic(name="t", topic_id=TOPIC_ID)
         for number in range(self.partitions):
@@ -88,13 +89,13 @@ class ProduceWorld:
         self.sender.on_cluster_change(self.cluster.apply(message))
 
     def send(self, value: bytes, partition: int = 0) -> tuple[Batch, int]:
-        """Append a record; (batch, index)."""
+        """Append a record, and return its batch and its index there."""
         place = self.accumulator.intake.append("t", value, partition=partition)
         assert place is not None
         return place
 
     def collect(self) -> list[Sent]:
-        """Let the sender send; returns what went out now."""
+        """Run the sender, and return the requests that it sends."""
         self.give_producer_id()
         out = []
         for call in self.sender.collect(self.clock.now_ms):
@@ -118,7 +119,7 @@ class ProduceWorld:
         return found
 
     def answer(self, sent: Sent, reason: str = "", *, indeterminate: bool = False) -> None:
-        """Append a request and answer; with ``reason``, answer only."""
+        """Append a request and respond. With ``reason``, fail it without appending."""
         if reason:
             results = [(part.partition, None, reason) for part in sent.request.partitions]
         else:
@@ -132,7 +133,7 @@ class ProduceWorld:
         *,
         indeterminate: bool = False,
     ) -> None:
-        """Hand an answer to the sender."""
+        """Deliver a response to the sender."""
         self.network.remove(sent)
         response = broker.ProduceResponse()
         for partition, offset, reason in results:
@@ -149,7 +150,7 @@ class ProduceWorld:
         self.sender.on_response(response, self.clock.now_ms)
 
     def break_stream(self, node_id: int = 1) -> None:
-        """The stream to a node ends; what was on its way is lost."""
+        """Break the stream to a node, which loses the requests in flight."""
         self.network = [sent for sent in self.network if sent.call.node_id != node_id]
         self.sender.on_broken(node_id, UnavailableError("broken"), self.clock.now_ms)
 

@@ -1,7 +1,8 @@
-"""Voters on a clock and a network that a scenario moves by hand: the library's real core, stock or
-behind the layer, so that every result is an interleaving that TCP and crashes allow.
+"""Voters with a clock and a network that a scenario controls.
 
-Links are FIFO; a scenario delays (``held``), loses (``cut``, ``lose``) or delivers what is on them.
+They run the library's real core, either unmodified or behind the safety layer, so every result
+comes from an interleaving that TCP and crashes allow. Links are FIFO. A scenario delays (``held``),
+drops (``cut``, ``lose``) or delivers their messages.
 """
 
 from collections.abc import Callable, Iterable, Iterator
@@ -29,13 +30,13 @@ NEVER_MS = 10**9
 #: Entries are padded to this, so that a few of them fill the small messages of the scenarios.
 ENTRY_BYTES = 40
 _JOURNAL = f"/raft/{FILE_NAME}"
-#: Elections happen when a scenario asks, so a rule that keeps voters with their leader would only
-#: be in the way; its own scenarios switch it on.
+#: Scenarios trigger elections explicitly, so the rule that keeps voters with their leader would
+#: interfere. The scenarios for that rule enable it.
 SCENARIO_RULES = ALL_RULES - {Rule.STAY_WITH_LEADER}
 
 
 class NodeStopped(Exception):
-    """Stands for the end of the process."""
+    """Raised instead of exiting the process."""
 
 
 def stop_node(reason: str) -> Any:
@@ -44,8 +45,8 @@ def stop_node(reason: str) -> Any:
 
 
 class SteppedClock:
-    """Time moved by hand. It also passes a little while it is read, since the library has loops
-    that end by the clock only."""
+    """A manual clock. It also advances slightly on every read, since the library has loops that
+    exit only when time passes."""
 
     def __init__(self) -> None:
         self._now_us = 1_000_000_000
@@ -97,7 +98,7 @@ class Network:
         self.cut.clear()
 
     def remove(self, node: int) -> None:
-        """The process is gone, with what was on the way to and from it."""
+        """Remove a dead process, and the messages in flight to and from it."""
         self.receivers.pop(node, None)
         for link in self.links:
             if node in link:
@@ -105,7 +106,7 @@ class Network:
 
 
 class LayeredNode:
-    """The library behind the layer, with messages through the codec and files that can crash."""
+    """The library behind the safety layer, with encoded messages and files that can crash."""
 
     def __init__(
         self,
@@ -165,7 +166,8 @@ class LayeredNode:
 
     def send(self, peer: int, envelope: Envelope) -> bool:
         if self.files.crashed:
-            raise Crash  # once more: the library swallows it while it loads a snapshot
+            # Raise it again, because the library swallows it while it loads a snapshot.
+            raise Crash
         return self.cluster.network.send(self.node_id, peer, encode(envelope).SerializeToString())
 
     def receive(self, sender: int, message: bytes) -> None:
@@ -198,8 +200,8 @@ class LayeredNode:
         self.core.compact()
 
     def crash(self, power: Random | None) -> tuple[CrashFiles, list[LogEntry]]:
-        """The files after a ``kill -9``, or after power loss with this luck; and the entries that
-        the journal there holds. The node must not be used any more."""
+        """Return the files after ``kill -9``, or after a power failure if ``power`` is given, and
+        the entries in their journal. The node must not be used afterwards."""
         files = self.files.after_kill() if power is None else self.files.after_power_loss(power)
         return files, decode_file(files.content(_JOURNAL), _JOURNAL).entries
 
@@ -247,7 +249,7 @@ class LayeredNode:
         return [(entry.index, entry.term) for entry in self.journal.entries]
 
 
-#: Makes a node like ``LayeredNode``.
+#: Creates a node such as ``LayeredNode``.
 NodeFactory = Callable[["Cluster", int], Any]
 
 
@@ -269,13 +271,13 @@ class Cluster:
         self.clock = SteppedClock()
         self.chance = Random(seed)
         self.network = Network()
-        #: By value: True acknowledged, False refused, missing not answered.
+        #: By value: True if acknowledged, False if rejected, and missing if there is no response.
         self.acks: dict[str, bool] = {}
-        #: What library code raised where its own thread would log it and go on.
+        #: Exceptions from library code that its own thread would log and ignore.
         self.errors: list[str] = []
-        #: What nodes hold of the machine, to be given back.
+        #: Releases the nodes' operating system resources.
         self.closing = ExitStack()
-        #: Sees every step of a node, if there is one.
+        #: If set, it observes every step of every node.
         self.witness: Witness | None = None
         self.nodes: dict[int, Any] = {}
         for node_id in self.ids:
@@ -288,15 +290,15 @@ class Cluster:
     def watched(
         self, node: Any, sender: int = 0, envelope: Envelope | None = None
     ) -> Iterator[None]:
-        """Show the witness what a tick, or a message, makes of a node."""
+        """Show the witness a node's state after a tick or a message."""
         try:
             yield
-        finally:  # also in the step that crashes it
+        finally:  # This includes a step that crashes the node.
             if self.witness is not None:
                 self.witness.stepped(node.node_id, node.view(), sender, envelope)
 
     def step(self, nodes: Iterable[int] | None = None, rounds: int = 6, wait_ms: int = 200) -> None:
-        """Tick these nodes, or all, and deliver everything, some times over."""
+        """Tick these nodes (by default all) and deliver all messages, ``rounds`` times."""
         for _ in range(rounds):
             self.clock.advance(wait_ms)
             for node_id in self.ids if nodes is None else nodes:
@@ -309,9 +311,9 @@ class Cluster:
         self.nodes[node_id].tick()
 
     def acknowledged(self) -> list[str]:
-        """Values whose proposers were told that they are safe."""
+        """Return the values that were acknowledged to their proposers."""
         return [value for value, success in self.acks.items() if success]
 
     def lost_on(self, node_id: int) -> list[str]:
-        """Acknowledged values that a node, leading and current, does not have."""
+        """Return the acknowledged values that a node lacks. It should be an up-to-date leader."""
         return [value for value in self.acknowledged() if value not in self.nodes[node_id].log]

@@ -1,7 +1,7 @@
-"""Three voters that crash where they are told, start again, and are watched for broken promises.
+"""Three voters that crash at chosen operations and restart, with checks of Raft's guarantees.
 
-What is checked beside lost acknowledgements: nobody votes twice in a term, every voter finds after
-a start what it had promised by messages, and whatever it loads is what was once written.
+Besides lost acknowledged writes, the checks verify that no voter votes twice in a term, that every
+voter recovers the state that its messages promised, and that it loads only data that was written.
 """
 
 from collections.abc import Callable
@@ -20,7 +20,7 @@ _SETTINGS = {"append_bytes_max": 400, "snapshot_part_bytes": 64}
 
 
 class Watch:
-    """What all voters ever promised and wrote."""
+    """Records everything that the voters have promised and written."""
 
     def __init__(self) -> None:
         self.violations: list[str] = []
@@ -36,7 +36,7 @@ class Watch:
         self.violations.append(violation)
 
     def voted(self, node: int, term: int, candidate: int) -> None:
-        """A vote left a voter."""
+        """Record that a voter sent a vote."""
         if self.votes.setdefault((node, term), candidate) != candidate:
             self.blame(f"double vote of {node} in term {term}")
 
@@ -46,7 +46,7 @@ class Watch:
             self.blame(f"{node} has another state at {index}")
 
     def look(self, node: "CrashNode") -> None:
-        """Note what a running voter wrote."""
+        """Record the entries that a running voter has written."""
         for entry in reversed(node.journal.entries):
             if (entry.index, entry.term) in self.written:
                 break
@@ -55,7 +55,7 @@ class Watch:
             self.blame(f"two leaders in term {node.term}")
 
     def loaded(self, node: "CrashNode") -> None:
-        """Compare what a voter loaded with what was written and promised."""
+        """Compare a voter's loaded state with its earlier writes and promises."""
         for entry in node.journal.entries:
             if self.written.get((entry.index, entry.term), entry.command) != entry.command:
                 self.blame(f"{node.node_id} loaded another entry at {entry.index}")
@@ -103,8 +103,8 @@ class CrashNode(LayeredNode):
 
 
 class CrashWorld:
-    """A cluster that goes on while voters crash. ``crash`` is (node, operation) or None; a
-    test takes syncs out by ``skipped``."""
+    """A cluster that keeps running while voters crash. ``crash`` is (node, operation) or None. A
+    test disables syncs with ``skipped``."""
 
     def __init__(
         self,
@@ -114,7 +114,8 @@ class CrashWorld:
         skipped: frozenset[tuple[str, str]] = frozenset(),
     ) -> None:
         self.chance = Random(seed)
-        #: Decides what the crash does, apart from the script so as not to change it.
+        #: Decides the effects of the crash. It is a separate generator, so the script is
+        #: unaffected.
         self.fate = Random(f"{seed} {crash}")
         self.loss = loss
         self.watch = Watch()
@@ -127,14 +128,14 @@ class CrashWorld:
             self.traces[crash[0]].crash_at = crash[1]
         self.cluster = Cluster(self._make, len(VOTERS), seed=seed, **_SETTINGS)
 
-    # What the script does.
+    # Actions of the script.
 
     def up(self) -> list[CrashNode]:
-        """The voters that run."""
+        """Return the running voters."""
         return [self.cluster[node] for node in VOTERS if node not in self.down]
 
     def put(self, count: int = 1, node: int | None = None) -> None:
-        """Propose values at whoever leads, or at one that thinks it does."""
+        """Propose values to a voter that believes it is the leader, optionally only to ``node``."""
         for leader in self.up():
             if leader.leads and node in (None, leader.node_id):
                 for _ in range(count):
@@ -143,12 +144,12 @@ class CrashWorld:
                 return
 
     def tick(self, node: int) -> None:
-        """Let a voter do what is due."""
+        """Tick a voter."""
         if node not in self.down:
             self._guard(node, self.cluster[node].tick)
 
     def step(self, rounds: int = 6, nodes: tuple[int, ...] = VOTERS) -> None:
-        """Tick these voters and deliver everything, some times over."""
+        """Tick these voters and deliver all messages, ``rounds`` times."""
         for _ in range(rounds):
             self.cluster.clock.advance(200)
             for node in nodes:
@@ -158,7 +159,7 @@ class CrashWorld:
                     self.deliver(*link)
 
     def deliver(self, source: int, target: int) -> None:
-        """Deliver what is on a link now."""
+        """Deliver the messages that are on a link now."""
         network = self.cluster.network
         for _ in range(len(network.links.get((source, target), ()))):
             if target in self.down or not network.links[source, target]:
@@ -178,13 +179,13 @@ class CrashWorld:
             self.cluster[node].compact()
 
     def isolate(self, node: int) -> None:
-        """Cut a voter off."""
+        """Disconnect a voter from all others."""
         for other in VOTERS:
             if other != node:
                 self._disconnect(node, other)
 
     def heal(self) -> None:
-        """Connect everybody who runs."""
+        """Connect all running voters."""
         self.cluster.network.held.clear()
         for one in VOTERS:
             for other in VOTERS:
@@ -198,7 +199,7 @@ class CrashWorld:
             self._bury(node, loss)
 
     def kill_in_next_write(self, node: int) -> None:
-        """Let a voter be killed in the middle of what it writes next."""
+        """Kill a voter in the middle of its next write."""
         if node not in self.down:
             self.cluster[node].files.crash_in_write = True
 
@@ -212,7 +213,8 @@ class CrashWorld:
                     self._connect(node, other)
 
     def settled(self) -> bool:
-        """One leader, and everybody applied all of its log, which ends in its own term."""
+        """Return True if there is one leader, its log ends in its term, and all voters
+        applied it."""
         nodes = self.up()
         leaders = [node for node in nodes if node.core.leads_and_is_current]
         return (
@@ -223,7 +225,7 @@ class CrashWorld:
         )
 
     def broken(self) -> list[str]:
-        """Every promise that was broken so far; to be asked once the cluster is settled."""
+        """Return all violations so far. Call this once the cluster has settled."""
         violations = list(dict.fromkeys(self.watch.violations))
         if not self.settled():
             return [*violations, "never settled"]
@@ -241,7 +243,8 @@ class CrashWorld:
     # Crashes.
 
     def _make(self, cluster: Cluster, node: int) -> CrashNode:
-        """Open a voter's folder, formatting it first if it is not; again if it crashes there."""
+        """Open a voter's folder, formatting it if necessary. Retry if the voter crashes
+        meanwhile."""
         files = self.down.pop(node, None) or TracedFiles(self.traces[node])
         while True:
             try:
@@ -283,7 +286,7 @@ class CrashWorld:
         trace = self.traces[node]
         if trace.crashes and self.crashed is None:
             self.crashed = node
-            if self.fate.random() < 0.3:  # and once more while it recovers
+            if self.fate.random() < 0.3:  # Crash again during recovery.
                 trace.crash_at = len(trace.operations) + self.fate.randrange(12)
         return files.next_life(loss, self.fate)
 

@@ -1,6 +1,9 @@
-"""Random schedules in which disks are lost, too, and replaced as an operator would: tried again and
-again until it is allowed. The next disk is lost only when the one before is whole again, since for
-two at once there is no remedy."""
+"""Random schedules in which disks are also lost.
+
+A lost disk is replaced as an operator would do it, by retrying until the replacement is allowed.
+The next disk is lost only after the previous voter has recovered, since the loss of two disks at
+once cannot be repaired.
+"""
 
 from collections.abc import Callable, Sequence
 from typing import Any
@@ -15,12 +18,14 @@ from tests.fakes.raft_witness import Violation
 
 _ROUNDS_MAX = 100
 
-#: Makes the files of the new disk. The real one is ``promised``; others show that it is needed.
+#: Creates the files of the new disk. ``promised`` is the real procedure, and the alternatives show
+#: why it is needed.
 Replacement = Callable[["DiskLossSchedule", int, RecoveryPoint], CrashFiles]
 
 
 class _Bystander:
-    """The witness asks that a majority holds each entry at all times, which a lost disk breaks."""
+    """Replaces the witness, which requires a majority to hold each entry at all times. A lost disk
+    violates that."""
 
     refused_forward = 0
 
@@ -30,14 +35,14 @@ class _Bystander:
 
 
 def promised(schedule: "DiskLossSchedule", node: int, point: RecoveryPoint) -> CrashFiles:
-    """The folder as the command makes it."""
+    """Return the folder that the real replacement command creates."""
     files = CrashFiles()
     format_replacement("/raft", "sim", node, schedule.cluster.ids, files, point)
     return files
 
 
 class DiskLossSchedule(Schedule):
-    """``careless``: replaced as soon as anybody answers."""
+    """A schedule with lost disks. If ``careless``, a disk is replaced once any voter responds."""
 
     def __init__(
         self,
@@ -60,7 +65,7 @@ class DiskLossSchedule(Schedule):
         self.weights += [2.0, 6.0]
 
     def lose_disk(self) -> None:
-        """The disk of a voter is gone, and the voter with it."""
+        """Crash a voter and lose its disk."""
         for node in self._recovering.intersection(self.up):
             if not self.cluster[node].core.non_voting_until:
                 self._recovering.discard(node)
@@ -72,13 +77,14 @@ class DiskLossSchedule(Schedule):
         self.lost = (node, LostDisk("sim", node, others))
 
     def calm_without(self) -> None:
-        """Most that can replace a disk happens when the others are left in peace."""
+        """Let the other voters run undisturbed, which a replacement usually needs, and
+        then try it."""
         if self.lost is not None:
             self.calm()
             self.start(self.lost[0])
 
     def start(self, node: int) -> None:
-        """Start a voter; without a disk, try to replace it first."""
+        """Start a voter. If it has no disk, try to replace the disk first."""
         if self.lost is not None and node == self.lost[0]:
             try:
                 point = self._point(self.lost[1])
@@ -91,7 +97,7 @@ class DiskLossSchedule(Schedule):
         super().start(node)
 
     def heal(self) -> None:
-        """Let the others agree first, or the disk stays lost."""
+        """Heal the schedule. The other voters must agree first, or the disk cannot be replaced."""
         for number in range(_ROUNDS_MAX):
             if self.lost is None:
                 break
@@ -118,7 +124,7 @@ class DiskLossSchedule(Schedule):
 
 
 def report_of(schedule: DiskLossSchedule, node: int) -> VoterReport:
-    """What a voter would answer."""
+    """Return the report that a voter would send."""
     voter = schedule.cluster[node]
     leader = voter.core.leader_id
     if leader == node and not voter.is_current:
@@ -137,7 +143,7 @@ def report_of(schedule: DiskLossSchedule, node: int) -> VoterReport:
 def play_with_lost_disks(
     seed: int, count: int, make: Callable[..., Any], **options: Any
 ) -> DiskLossSchedule:
-    """A whole schedule, healed. Raises Violation."""
+    """Run and heal a whole schedule. Raises Violation."""
     schedule = DiskLossSchedule(seed, count, make, **options)
     play_out(schedule)
     return schedule

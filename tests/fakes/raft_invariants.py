@@ -1,7 +1,7 @@
-"""What must hold of a quorum at every moment, whatever happened to it: Raft's own invariants, seen
-on all voters at once, long before a broken one costs an acknowledged write.
+"""Checks Raft's own invariants on all voters at once, at every moment.
 
-Sections and figures are those of Ongaro's thesis, "Consensus: Bridging Theory and Practice".
+This detects a violation long before it loses an acknowledged write. Sections and figures refer to
+Ongaro's thesis, "Consensus: Bridging Theory and Practice".
 """
 
 from collections.abc import Iterator, Mapping
@@ -10,18 +10,19 @@ from typing import Any
 from millstream_raft.raft_messages import Position
 from tests.fakes.raft_views import View
 
-#: What is broken, always in the same words, and where.
+#: A violation: its fixed description, and where it occurred.
 Broken = tuple[str, str]
 
 
 class Invariants:
-    """Looks at a quorum after each event; remembers how far each process had applied its log."""
+    """Checks a quorum after each event, and remembers each process's applied index."""
 
     def __init__(self) -> None:
         self._applied: dict[int, tuple[Any, int]] = {}
 
     def broken(self, up: Mapping[int, Any], down: Mapping[int, View]) -> Iterator[Broken]:
-        """``up``: processes by node; ``down``: what is on the disks of the other nodes."""
+        """Yield violations. ``up`` has the running processes, and ``down`` the other
+        nodes' disks."""
         views = {node: process.view() for node, process in up.items()}
         everybody = {**views, **down}
         for node, view in views.items():
@@ -41,9 +42,10 @@ class Invariants:
 
 
 def _counted_but_not_held(node: int, leader: View, voters: Mapping[int, View]) -> Iterator[Broken]:
-    """A leader counts an entry for a voter only if that voter said so in the leader's own term, and
-    holds it (matchIndex of figure 3.1; by the log matching property of section 3.5 it then holds
-    all before). Once a voter is in a newer term, another leader may have replaced what it held."""
+    """A leader counts an entry for a voter only if that voter acknowledged it in the leader's term,
+    and holds it (matchIndex in figure 3.1). By the log matching property of section 3.5, the voter
+    then holds all earlier entries. Once a voter is in a newer term, another leader may have
+    replaced its entries."""
     for other, index in leader.matches.items():
         voter = voters[other]
         where = f"leader {node}, voter {other}: {index}"
@@ -59,8 +61,8 @@ def _counted_but_not_held(node: int, leader: View, voters: Mapping[int, View]) -
 
 
 def _committed_by_few(node: int, view: View, voters: Mapping[int, View]) -> Iterator[Broken]:
-    """What a voter takes for committed is held by a majority and stays so, since no later leader
-    lacks it (leader completeness, section 3.6.3)."""
+    """An entry that a voter considers committed is held by a majority. That stays true, since no
+    later leader lacks the entry (leader completeness, section 3.6.3)."""
     index = view.commit_index
     term = view.term_at(index)
     if term is None:

@@ -1,5 +1,6 @@
-"""Random schedules in which some voters start late, with empty folders, where the others may have a
-log already. Disks are lost, too: whoever lost one first tries to pass for a new voter."""
+"""Random schedules in which some voters start late with empty folders, when the others may already
+have a log. Disks are also lost, and a voter that lost its disk first tries to join as a new voter.
+"""
 
 from collections.abc import Callable
 from typing import Any
@@ -16,7 +17,7 @@ _ROUNDS_MAX = 100
 
 
 class LateVoterSchedule(DiskLossSchedule):
-    """``believing``: whoever has an empty folder is taken for a new voter that votes at once."""
+    """If ``believing`` is true, any node with an empty folder counts as new and votes at once."""
 
     def __init__(
         self, seed: int, count: int, make: Callable[..., Any], believing: bool = False
@@ -25,7 +26,7 @@ class LateVoterSchedule(DiskLossSchedule):
         self.believing = believing
         #: The voters that never ran.
         self.absent: set[int] = set()
-        #: By voter without a folder: an entry that was made since it is down.
+        #: For each voter without a folder, an entry that was proposed after it went down.
         self._entries: dict[int, str] = {}
         self.joined_late = self.refused = 0
         for node in self.chance.sample(self.cluster.ids, self.chance.randint(1, count // 2)):
@@ -33,12 +34,12 @@ class LateVoterSchedule(DiskLossSchedule):
             self.absent.add(node)
 
     def lose_disk(self) -> None:
-        """Only while the others make a majority."""
+        """Lose a disk, but only if the other voters still form a majority."""
         if len(self.absent) + 1 <= (len(self.cluster.ids) - 1) // 2:
             super().lose_disk()
 
     def start(self, node: int) -> None:
-        """Start a voter; without a folder, make one first."""
+        """Start a voter. If it has no folder, create one first."""
         lost = self.lost is not None and node == self.lost[0]
         if node not in self.absent and not lost:
             super().start(node)
@@ -48,11 +49,11 @@ class LateVoterSchedule(DiskLossSchedule):
             self.lost = None if lost else self.lost
             super().start(node)
         elif lost and self._has_newer_entry(node):
-            self._entries.pop(node, None)  # each attempt needs one of its own
-            super().start(node)  # by the way for lost disks
+            self._entries.pop(node, None)  # Each attempt needs its own entry.
+            super().start(node)  # Use the procedure for lost disks.
 
     def heal(self) -> None:
-        """Let the others agree first, or nobody joins late."""
+        """Heal the schedule. The other voters must agree first, or no voter can join late."""
         for number in range(_ROUNDS_MAX):
             for node in list(self.disks):
                 self.start(node)
@@ -92,11 +93,11 @@ class LateVoterSchedule(DiskLossSchedule):
         format_late_voter("/raft", "sim", node, self.cluster.ids, files, point)
         self.disks[node] = files
         self.joined_late += 1
-        self._recovering.add(node)  # silent, so it does not make a majority yet
+        self._recovering.add(node)  # It does not vote yet, so it is not part of a majority.
         return True
 
     def _has_newer_entry(self, node: int) -> bool:
-        """True once an entry is committed that was made since the voter is down."""
+        """Return True once an entry that was proposed after the voter went down is committed."""
         entry = self._entries.get(node)
         if entry is not None and self.cluster.acks.get(entry):
             return True
@@ -111,7 +112,7 @@ class LateVoterSchedule(DiskLossSchedule):
 def play_with_late_voters(
     seed: int, count: int, make: Callable[..., Any], **options: Any
 ) -> LateVoterSchedule:
-    """A whole schedule, healed. Raises Violation."""
+    """Run and heal a whole schedule. Raises Violation."""
     schedule = LateVoterSchedule(seed, count, make, **options)
     play_out(schedule)
     return schedule

@@ -1,4 +1,4 @@
-"""One seed behind the layer: which kind of schedule it plays, on how many voters."""
+"""Selects the kind of schedule and the number of voters for a seed that tests the safety layer."""
 
 from collections.abc import Collection
 from functools import partial
@@ -11,13 +11,13 @@ from tests.fakes.raft_timed_schedule import TIMES, TimedSchedule
 
 
 def voters_of(seed: int) -> int:
-    """On how many voters a seed plays, if nobody says otherwise."""
+    """Return a seed's default number of voters."""
     return 5 if seed % 2 else 3
 
 
 def layer_schedule(seed: int, count: int = 0, dropped: Collection[Rule] = ()) -> Schedule:
-    """A schedule on 3 or 5 voters (0: as the seed has it), without some rules. Of three seeds one
-    is timed."""
+    """Return a schedule without the ``dropped`` rules. ``count`` is 3, 5, or 0 for the seed's
+    default. Every third seed gives a timed schedule."""
     count = count or voters_of(seed)
     if seed % 3 == 0:
         rules = ALL_RULES.difference(dropped)

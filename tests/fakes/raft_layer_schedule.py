@@ -1,8 +1,8 @@
-"""Random schedules behind the layer: what its transport allows, and stricter eyes.
+"""Random schedules for the safety layer, with its transport's behavior and stricter checks.
 
-A connection that breaks loses only the end of what is on it. The beginning may have arrived and
-wait to be taken, also from a voter that has crashed since; it is taken before anything that a later
-connection brings (``RaftServicer`` lets only the newest stream of a voter count).
+A broken connection loses only its last messages. Earlier ones may have arrived and still wait to be
+processed, even if their sender has crashed since. They are processed before any message of a later
+connection (``RaftServicer`` accepts only a voter's newest stream).
 """
 
 from collections.abc import Callable
@@ -14,7 +14,7 @@ from tests.fakes.raft_witness import Violation
 
 
 class LayerSchedule(Schedule):
-    """See above. Voters endure power loss, and queues run over."""
+    """A schedule in which voters also suffer power failures and queues overflow."""
 
     def __init__(self, seed: int, count: int, make: Callable[..., Any]) -> None:
         super().__init__(seed, count, make, power_loss=True, overflow=True)
@@ -25,7 +25,7 @@ class LayerSchedule(Schedule):
             self.events.append(event)
             self.weights.append(weight * 4 ** self.chance.uniform(-1, 1))
 
-    # What can happen.
+    # Events.
 
     def leave(self) -> None:
         """A leader is stopping, and resigns."""
@@ -36,11 +36,11 @@ class LayerSchedule(Schedule):
             self.leaving.add(node)
 
     def stop_leaver(self) -> None:
-        """Some time later its process ends."""
+        """Stop the process of a leader that resigned earlier."""
         if self.leaving:
             self.crash(self.chance.choice(sorted(self.leaving)))
 
-    # How it happens.
+    # Implementation of the events.
 
     def disconnect(self, one: int, other: int) -> None:
         links = self.cluster.network.links
@@ -63,7 +63,7 @@ class LayerSchedule(Schedule):
         links.update((link, queue) for link, queue in arrived.items() if link[1] not in self.disks)
 
     def beginning(self, link: tuple[int, int]) -> list[Any]:
-        """As much as may have arrived of what is on a link."""
+        """Return a random prefix of a link's messages, as those that have already arrived."""
         queue = self.cluster.network.links.get(link, [])
         return queue[: self.chance.randint(0, len(queue))]
 
@@ -72,7 +72,8 @@ class LayerSchedule(Schedule):
         super().heal()
 
     def stop_leavers(self) -> None:
-        """Who left never stands for election, until it is started again."""
+        """Stop the leaders that resigned, since they never stand for election until they
+        restart."""
         for node in sorted(self.leaving):
             self.crash(node)
 

@@ -1,21 +1,21 @@
-"""How often what happens in a random schedule: each seed draws weights and modes of its own.
+"""The frequencies of events in a random schedule. Each seed draws its own weights and modes.
 
-Faults need several rare things in the same schedule, which independent weights seldom bring
-together; a mode raises and lowers some together. Nothing in it says in which order they come.
+Some bugs need several rare events in the same schedule, which independent weights seldom produce. A
+mode raises or lowers several weights together. It does not fix the order of the events.
 """
 
 from collections.abc import Callable, Mapping
 from math import prod
 from random import Random
 
-#: Events by name, with what their weights are multiplied by.
+#: Each mode maps event names to multipliers of their weights.
 MODES: tuple[dict[str, float], ...] = (
     {"stand": 4},
     {"reset": 3, "lose": 3},
     {"separate": 3, "join": 2},
     {"calm": 0.25},
     {"compact": 2, "crash_some": 3, "start_some": 2},
-    # Connections last, but some of them stall, so that what arrives may be of an older term.
+    # Connections stay up but some stall, so messages may arrive from an older term.
     {
         "hold": 3,
         "release": 0.2,
@@ -33,7 +33,7 @@ MODE_WEIGHTS = (1, 1, 1, 1, 2, 3)
 
 
 def drawn_weights(chance: Random, events: Mapping[Callable[[], None], float]) -> list[float]:
-    """The weights of events in one schedule, from what they weigh on average."""
+    """Draw one schedule's event weights from their average weights."""
     modes = chance.choices(MODES, MODE_WEIGHTS, k=chance.randint(0, 2))
     return [
         weight * 4 ** chance.uniform(-1, 1) * prod(mode.get(event.__name__, 1) for mode in modes)

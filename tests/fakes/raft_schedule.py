@@ -1,10 +1,10 @@
-"""Random schedules on the real core: delays, losses, cuts, kills, power losses, snapshots and
-elections at any moment, and an oracle that looks after every event.
+"""Random schedules on the real core, with an oracle that checks the state after every event.
 
-No sequence is scripted. What makes schedules find faults is that each seed draws its own weights
-(swarm testing: one seed partitions much and never crashes, another holds links back and compacts),
-that entries come in bursts, that links may be stuck for long, and that calm periods in between let
-entries be committed, so that there is something to lose.
+Delays, message loss, network partitions, kills, power failures, snapshots and elections can happen
+at any moment, and no sequence is scripted. Several things help schedules find bugs. Each seed draws
+its own weights (swarm testing: one seed often partitions the network and never crashes, while
+another delays links and compacts). Entries come in bursts, and links may be stuck for long. Calm
+periods let entries be committed, so that there is something to lose.
 """
 
 from collections import Counter
@@ -18,16 +18,16 @@ from tests.fakes.raft_cluster import Cluster, NodeStopped
 from tests.fakes.raft_modes import drawn_weights
 from tests.fakes.raft_witness import ALTERNATES, QuorumWitness, Violation
 
-#: Of an election at each event while nobody leads a majority.
+#: The probability of an election at each event while no leader is connected to a majority.
 NEW_LEADER_CHANCE = 0.04
 
 
 class Schedule:
-    """One random run of a cluster. ``make`` makes a node, from the files of the one before;
-    ``power_loss`` and ``overflow`` (a queue loses messages and the connection stays) say what its
-    kind of node must endure."""
+    """One random run of a cluster. ``make`` creates a node from the files of its previous run.
+    ``power_loss`` and ``overflow`` (a queue drops messages but the connection stays up) say which
+    faults that kind of node must tolerate."""
 
-    #: How many things happen before it is healed.
+    #: The number of events before the cluster is healed.
     length = 400
 
     def __init__(
@@ -45,10 +45,10 @@ class Schedule:
         self.power_loss = power_loss
         self.disks: dict[int, Any] = {}
         self.values = 0
-        #: The node that was asked last for a snapshot.
+        #: The node that was last asked to write a snapshot.
         self.compacted = 0
         self.joined = {node: set(self.cluster.ids) - {node} for node in self.cluster.ids}
-        #: By term: who led in it.
+        #: The leader of each term.
         self.leaders: dict[int, int] = {}
         self.longest: list[str] = []
         events: dict[Callable[[], None], float] = {
@@ -70,25 +70,25 @@ class Schedule:
         }
         if overflow:
             events[self.lose] = 1.5
-        #: Links on which everything is old when it arrives.
+        #: Slow links, on which every message arrives late.
         links = list(permutations(self.cluster.ids, 2))
         self.slow = set(self.chance.sample(links, self.chance.randint(0, count - 1)))
         self.cluster.network.held |= self.slow
         self.happened: Counter[str] = Counter()
         self.events = list(events)
         self.weights = drawn_weights(self.chance, events)
-        if self.chance.random() < 0.5:  # the way back is as slow
+        if self.chance.random() < 0.5:  # The reverse direction is slow too.
             self.slow |= {(other, one) for one, other in self.slow}
             self.cluster.network.held |= self.slow
         self.events.append(self.stand_again)
         self.weights.append(1.5 * 4 ** self.chance.uniform(-1, 1))
-        # What disturbs much hides what needs time: each seed leaves some of it out.
+        # Frequent disruptions hide bugs that need time, so each seed omits some of them.
         disturbing = (self.calm, self.hold, self.reset, self.separate, self.crash_some, self.lose)
         for at, event in enumerate(self.events):
             if event in disturbing and self.chance.random() < 0.25:
                 self.weights[at] = 0
 
-    # What can happen.
+    # Events.
 
     @property
     def up(self) -> list[int]:
@@ -104,7 +104,7 @@ class Schedule:
         return self.chance.choice(busy) if busy else None
 
     def some_node(self) -> int:
-        """One that is up, and rather a leader: there faults tell most."""
+        """Choose a running node, preferably a leader, because faults there reveal the most."""
         leaders = [node for node in self.up if self.cluster[node].leads]
         return self.chance.choice(leaders if leaders and self.chance.random() < 0.5 else self.up)
 
@@ -143,13 +143,14 @@ class Schedule:
     def stand(self) -> None:
         able = [node for node in self.up if self.joined[node]]
         again = [node for node in able if node in self.leaders.values()]
-        if again and self.chance.random() < 0.5:  # to these, messages may still be on the way
+        # Former leaders may still have messages in flight to them.
+        if again and self.chance.random() < 0.5:
             able = again
         if able:
             self.cluster[self.chance.choice(able)].campaign()
 
     def stand_again(self) -> None:
-        """Who was deposed stands for election, while messages to it are still on the way."""
+        """A deposed leader stands for election while messages to it are still in flight."""
         able = {node for node in self.leaders.values() if node in self.up and self.joined[node]}
         deposed = sorted(node for node in able if not self.cluster[node].leads)
         if deposed:
@@ -157,7 +158,7 @@ class Schedule:
 
     def hold(self) -> None:
         one, other = self.chance.sample(self.cluster.ids, 2)
-        if self.chance.random() < 0.5:  # late messages tell most to a leader
+        if self.chance.random() < 0.5:  # Late messages matter most to a leader.
             other = self.some_node()
         if one != other and len(self.cluster.network.held - self.slow) < len(self.joined) // 2:
             self.cluster.network.held.add((one, other))
@@ -179,24 +180,24 @@ class Schedule:
             network.deliver(*self.chance.choice(slow), 1)
 
     def lose(self) -> None:
-        # A queue that ran over: messages go, the connection stays.
+        # A queue overflows: messages are dropped, but the connection stays up.
         if (link := self.some_link()) is not None:
             queue = self.cluster.network.links[link]
             first = self.chance.randrange(len(queue))
             del queue[first : first + self.chance.randint(1, len(queue))]
 
     def reset(self) -> None:
-        # A connection breaks, with what is on it, and is there again.
+        # A connection breaks, loses its messages, and is reestablished.
         if (link := self.some_link()) is not None:
             self.disconnect(*link)
             self.connect(*link)
 
     def separate(self) -> None:
-        if self.chance.random() < 0.8:  # else the rest falls apart further
+        if self.chance.random() < 0.8:  # Otherwise, split the existing groups further.
             self.join_all()
         size = self.chance.randint(1, len(self.joined) // 2)
         group = self.chance.sample(self.cluster.ids, size)
-        if self.chance.random() < 0.7:  # what a leader does in a minority must not last
+        if self.chance.random() < 0.7:  # The writes of a leader in a minority must not survive.
             group[0] = self.some_node()
         late = [link for link in sorted(self.cluster.network.held) if self.leads(link[1])]
         if size > 1 and late and self.chance.random() < 0.5:
@@ -225,9 +226,11 @@ class Schedule:
         if len(self.up) == 1:
             return
         node = self.some_node()
-        if self.compacted in self.up and self.chance.random() < 0.5:  # rather one that is busy
+        # Prefer a node that is busy with a snapshot.
+        if self.compacted in self.up and self.chance.random() < 0.5:
             node = self.compacted
-        if self.power_loss and self.chance.random() < 0.5:  # in the middle of what it writes next
+        # Crash in the middle of its next writes.
+        if self.power_loss and self.chance.random() < 0.5:
             files = self.cluster[node].files
             files.crash_at = len(files.operations) + self.chance.randrange(8)
         else:
@@ -237,7 +240,7 @@ class Schedule:
         if self.disks:
             self.start(self.chance.choice(sorted(self.disks)))
 
-    # How it happens.
+    # Implementation of the events.
 
     def cut(self, ones: Iterable[int], others: Iterable[int]) -> None:
         for one in ones:
@@ -269,7 +272,7 @@ class Schedule:
             self.connect(one, other)
 
     def crash(self, node: int) -> None:
-        """End a node: by power loss or by ``kill -9``, which leaves the page cache."""
+        """Crash a node by a power failure or by ``kill -9``, which preserves the page cache."""
         power_loss = self.power_loss and self.chance.random() < 0.5
         self.disks[node], entries = self.cluster[node].crash(self.chance if power_loss else None)
         self.witness.crashed(node, entries)
@@ -290,12 +293,12 @@ class Schedule:
                 self.crash(node)
 
     def event(self) -> None:
-        """Let one thing happen; a node that crashed in it is down afterwards."""
+        """Run one random event. A node that crashed during it is down afterwards."""
         happens = self.chance.choices(self.events, self.weights)[0]
         if not self.up:
             happens = self.start_some
         elif self.chance.random() < NEW_LEADER_CHANCE and not any(map(self.leads_many, self.up)):
-            happens = self.stand  # without a leader little happens that could go wrong
+            happens = self.stand  # Without a leader, little can go wrong.
         self.happened[happens.__name__] += 1
         try:
             happens()
@@ -306,7 +309,7 @@ class Schedule:
     # The oracle.
 
     def look(self) -> None:
-        """Raise Violation for what must never be, not even for a moment."""
+        """Raise Violation if a safety property does not hold at this moment."""
         for node in map(self.cluster.__getitem__, self.up):
             if node.leads and self.leaders.setdefault(node.term, node.node_id) != node.node_id:
                 raise Violation("two leaders", f"in term {node.term}")
@@ -314,16 +317,17 @@ class Schedule:
                 raise Violation("voters applied different entries")
             if len(node.log) > len(self.longest):
                 self.longest = list(node.log)
-            newest = node.term == max(self.leaders, default=0)  # older ones may not know yet
+            # Leaders of older terms may not know yet that they are deposed.
+            newest = node.term == max(self.leaders, default=0)
             if newest and node.is_current and self.cluster.lost_on(node.node_id):
                 raise Violation("a leader lacks", f"{self.cluster.lost_on(node.node_id)}")
         if len(set(self.longest)) != len(self.longest):
             raise Violation("applied twice")
 
-    # The end.
+    # The end of the schedule.
 
     def heal(self) -> None:
-        """Everybody up and connected, until they agree."""
+        """Start and connect all voters, and run until they agree."""
         for node in self.up:
             self.cluster[node].files.crash_at = None
         for node in list(self.disks):
@@ -334,12 +338,13 @@ class Schedule:
             self.connect_all(one)
         alternates = False
         for attempt in range(3 * len(self.cluster.ids)):
-            # Elections are by hand here: each voter's time-out comes in turn.
+            # Elections are triggered explicitly here, so each voter times out in turn.
             self.cluster[self.cluster.ids[attempt % len(self.cluster.ids)]].campaign()
             seen = []
             for _ in range(20):
                 forward = self.witness.refused_forward
-                # To go back along a long tail, entry by entry, takes the library some time.
+                # The library backtracks over a long divergent tail entry by entry, which takes
+                # time.
                 self.cluster.step(rounds=20)
                 if self.settled():
                     return
@@ -350,7 +355,7 @@ class Schedule:
         raise Violation(ALTERNATES if alternates else "never settled", str(self.positions()))
 
     def positions(self) -> list[tuple[object, ...]]:
-        """Where everybody is; the same again after a while: nothing will come of it any more."""
+        """Return each voter's position. If the positions repeat, there will be no more progress."""
         views = [self.cluster[node].view() for node in self.cluster.ids]
         return [
             (view.term, view.applied_index, view.last_index, tuple(view.nexts.values()))
@@ -358,7 +363,8 @@ class Schedule:
         ]
 
     def settled(self) -> bool:
-        """One leader, and everybody applied all of its log, which ends in its own term."""
+        """Return True if there is one leader, its log ends in its term, and all voters
+        applied it."""
         nodes = [self.cluster[node] for node in self.cluster.ids]
         leaders = [node for node in nodes if node.is_current]
         return (
@@ -369,12 +375,12 @@ class Schedule:
 
 
 def play(seed: int, count: int, make: Callable[..., Any]) -> Schedule:
-    """A whole schedule with all that may happen to a node, healed. Raises Violation."""
+    """Run and heal a whole schedule with all kinds of faults. Raises Violation."""
     return play_out(Schedule(seed, count, make, power_loss=True, overflow=True))
 
 
 def play_out(schedule: Schedule) -> Schedule:
-    """Let things happen, and heal. Raises Violation."""
+    """Run a schedule's events, and then heal it. Raises Violation."""
     try:
         for _ in range(schedule.length):
             schedule.event()

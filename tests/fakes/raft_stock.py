@@ -1,4 +1,4 @@
-"""Voters on PySyncObj as it is shipped, without the layer, for what it does wrong."""
+"""Voters on unmodified PySyncObj, without the safety layer, to demonstrate the library's bugs."""
 
 import os
 import shutil
@@ -90,7 +90,7 @@ class StockNode:
 
     @property
     def log(self) -> list[str]:
-        """What was applied. A dump that is loaded replaces the list."""
+        """The applied values. Loading a dump replaces the list."""
         return self.core.values
 
     @property
@@ -134,13 +134,13 @@ class StockNode:
 
 
 def stock_schedule(seed: int, count: int) -> Schedule:
-    """A schedule with what the library should endure: no power loss, since it syncs nothing, and
-    no messages lost but at the end of what a connection carried, since it trusts TCP."""
+    """Return a schedule with the faults that the library should tolerate. It has no power failures,
+    since the library never syncs. Only the last messages of a connection are lost, as with TCP."""
     return Schedule(seed, count, StockFileNode, power_loss=False, overflow=False)
 
 
 def _known(message: dict[str, Any]) -> Message:
-    """A message as a value; what the layer does not know is nothing to a witness."""
+    """Convert a message for the witness. A message that the layer does not know is a TermNotice."""
     known = from_pysyncobj(message)
     if isinstance(known, AppendEntries):
         return replace(known, entries=tuple(LogEntry(*entry) for entry in known.entries))
@@ -148,9 +148,8 @@ def _known(message: dict[str, Any]) -> Message:
 
 
 class StockFiles:
-    """The folder of one voter, in shared memory where there is some. ``kill -9`` leaves the page
-    cache, so nothing that was written is lost; power loss is not for the library, which syncs
-    nothing."""
+    """The folder of one voter, in shared memory if available. ``kill -9`` preserves the page cache,
+    so no write is lost. Power failures are not simulated, because the library never syncs."""
 
     def __init__(self) -> None:
         where = _SHARED_MEMORY if os.access(_SHARED_MEMORY, os.W_OK) else None
@@ -181,7 +180,7 @@ class StockFileNode(StockNode):
         )
         self._open = True
         cluster.closing.callback(self._close_journal)
-        # The first tick loads the dump; only then does the library look for messages.
+        # The first tick loads the dump. Only then does the library process messages.
         self.core.doTick(0)
 
     def crash(self, power: None) -> tuple[StockFiles, list[LogEntry]]:
@@ -192,13 +191,13 @@ class StockFileNode(StockNode):
         return self.files, entries
 
     def _close_journal(self) -> None:
-        """Changes nothing in the files: the pages are the same for whoever opens them next."""
+        """Close the journal. The files do not change, so the next process sees the same pages."""
         if self._open:
             self.core._SyncObj__raftLog._destroy()
         self._open = False
 
     def _run(self, work: Callable[..., object], *arguments: object) -> None:
-        """As the library's own thread does: log what is raised, and go on with the next tick."""
+        """Like the library's own thread, log any exception and continue with the next tick."""
         try:
             work(*arguments)
         except Exception as error:  # noqa: BLE001 - whatever it is
@@ -211,7 +210,7 @@ class _StockTransport(syncobj.Transport):  # type: ignore[misc]
         self._core, self._network, self._me = core, core.owner.cluster.network, me.id
 
     def send(self, node: VoterNode, message: dict[str, Any]) -> bool:
-        # The library sends no terms with its replies; the witness wants to know them.
+        # The library's replies have no term, but the witness needs it.
         sent = int(self._core.raftCurrentTerm), dict(message)
         return bool(self._network.send(self._me, node.id, sent))
 
@@ -220,7 +219,7 @@ class _StockCore(syncobj.SyncObj):  # type: ignore[misc]
     def __init__(self, owner: StockNode, me: VoterNode, others: Any, conf: Any) -> None:
         self.owner = owner
         super().__init__(me, others, conf, transportClass=_StockTransport)
-        self.values: list[str] = []  # named after construction, hence part of a dump
+        self.values: list[str] = []  # Set after construction, so it is part of a dump.
 
     @syncobj.replicated
     def put(self, value: str) -> None:

@@ -1,9 +1,9 @@
-"""Random schedules in which voters stand for election by themselves, with the production times.
+"""Random schedules in which voters start elections by themselves, with production timeouts.
 
-Here links also break in one direction only: a voter's port is closed to some, while it still
-reaches them by its own connections. What is looked for is an end of service, not a loss: where a
-majority is connected and left alone, it must have one leader and keep it; and once everything is
-connected, everybody must follow.
+Links also fail in only one direction: some voters cannot connect to a voter's port, while it still
+reaches them through its own connections. These schedules check liveness rather than data loss. A
+connected, undisturbed majority must elect one leader and keep it. Once all voters are connected,
+they must all follow that leader.
 """
 
 from collections.abc import Callable
@@ -13,7 +13,7 @@ from typing import Any
 from tests.fakes.raft_layer_schedule import LayerSchedule
 from tests.fakes.raft_witness import Violation
 
-#: Of ``RaftConfig``, so that a leader is heard, and found missing, as in production.
+#: Settings for ``RaftConfig``, so that heartbeats and failure detection work as in production.
 TIMES = {
     "heartbeat_interval_ms": 80,
     "election_timeout_min_ms": 300,
@@ -21,15 +21,15 @@ TIMES = {
     "leader_fallback_ms": 1_000,
 }
 _STEP_MS = 25
-#: Time in which a connected majority agrees on a leader, and then: how long it must keep it.
+#: The time in which a connected majority must elect a leader, and how long it must then keep it.
 _AGREE_MS = 6_000
 _KEEP_MS = 2_000
-#: Time in which everybody follows it: to go back along a long tail takes a heartbeat per entry.
+#: The time in which all voters must catch up. Backtracking takes one heartbeat per entry.
 _FOLLOW_MS = 20_000
 
 
 class TimedSchedule(LayerSchedule):
-    """See above. ``make`` makes nodes with ``TIMES`` and all rules but those that are dropped."""
+    """A schedule with real timeouts. ``make`` creates nodes with ``TIMES`` and the tested rules."""
 
     length = 60
 
@@ -44,26 +44,26 @@ class TimedSchedule(LayerSchedule):
         self.events, self.weights = list(weights), list(weights.values())
 
     def stand(self) -> None:
-        """Nobody stands before its time."""
+        """Only advance the clock, since voters start elections by their own timeouts."""
         self.pass_time()
 
     def calm(self) -> None:
-        """Nothing but time."""
+        """Advance the clock without faults."""
         self.run(self.chance.randint(50, 1_500))
 
     def pass_time(self) -> None:
-        """A moment."""
+        """Advance the clock briefly."""
         self.run(self.chance.randint(1, 10) * _STEP_MS)
 
     def deafen(self) -> None:
-        """A voter no longer hears some of the others, or all."""
+        """A voter no longer receives messages from some or all of the others."""
         deaf = self.some_node()
         others = [node for node in self.cluster.ids if node != deaf]
         for other in self.chance.sample(others, self.chance.randint(1, len(others))):
             self.break_one_way(other, deaf)
 
     def break_one_way(self, here: int, there: int) -> None:
-        """The stream from ``here`` to ``there`` ends, and none can be opened."""
+        """Break the stream from ``here`` to ``there``, and prevent new ones."""
         self.cluster.network.cut.add((here, there))
         self.cluster.network.lose(here, there)
         if here not in self.disks and there in self.joined[here]:
@@ -71,14 +71,14 @@ class TimedSchedule(LayerSchedule):
             self.cluster[here].disconnected(there)
 
     def run(self, milliseconds: int) -> None:
-        """Let time pass for everybody who is up."""
+        """Advance the clock, and step all running voters."""
         for _ in range(max(1, milliseconds // _STEP_MS)):
             self.cluster.step(self.up, rounds=1, wait_ms=_STEP_MS)
 
-    # The end.
+    # The end of the schedule.
 
     def heal(self) -> None:
-        """First only time passes; then everybody is up and connected."""
+        """First let time pass without healing, and then start and connect all voters."""
         self.stop_leavers()
         for node in self.up:
             self.cluster[node].files.crash_at = None
@@ -97,7 +97,7 @@ class TimedSchedule(LayerSchedule):
         raise Violation("never settled")
 
     def connected_majority(self) -> bool:
-        """True if enough voters are up of whom each reaches each other."""
+        """Return True if a majority of the voters are running and can all reach one another."""
         enough = len(self.cluster.ids) // 2 + 1
         cut = self.cluster.network.cut
         return any(
@@ -105,8 +105,8 @@ class TimedSchedule(LayerSchedule):
         )
 
     def keep_one_leader(self) -> None:
-        """A leader that a majority hears must not be deposed by those who do not hear it, or who
-        are not heard (section 4.2.3)."""
+        """A leader that reaches a majority must not be deposed by voters that cannot receive its
+        messages or send to it (section 4.2.3)."""
         self.run(_AGREE_MS)
         newest = self.newest_leader()
         if newest is None:
@@ -117,6 +117,6 @@ class TimedSchedule(LayerSchedule):
                 raise Violation("a connected majority does not keep its leader")
 
     def newest_leader(self) -> tuple[int, int] | None:
-        """The highest term that has a leader, and who that is."""
+        """Return the highest term that has a leader, and that leader."""
         leaders = [(self.cluster[node].term, node) for node in self.up if self.cluster[node].leads]
         return max(leaders, default=None)

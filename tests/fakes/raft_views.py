@@ -1,4 +1,4 @@
-"""What a witness of a simulated quorum sees: voters from outside, before and after each step."""
+"""The views of voters that a witness of a simulated quorum receives before and after each step."""
 
 from dataclasses import dataclass
 from typing import Protocol
@@ -16,9 +16,9 @@ class View:
     entries: list[LogEntry]
     commit_index: int
     applied_index: int
-    #: For a leader: the index up to which it believes each other voter to hold its log.
+    #: For a leader, the match index of each other voter.
     matches: dict[int, int]
-    #: For a leader: the index of what it sends next to each other voter.
+    #: For a leader, the index of the next entry to send to each other voter.
     nexts: dict[int, int]
 
     @property
@@ -32,8 +32,8 @@ class View:
         return self.entries[offset].term if 0 <= offset < len(self.entries) else None
 
     def holds(self, position: Position) -> bool:
-        """True if an entry is in the journal, or behind it in the snapshot."""
-        # The library empties a journal that it trims behind its end.
+        """Return True if an entry is in the journal, or precedes it and is in the snapshot."""
+        # The library empties a journal that it trims beyond its end.
         first_index = self.entries[0].index if self.entries else self.applied_index + 1
         if position.index < first_index:
             return True
@@ -41,7 +41,7 @@ class View:
 
 
 class Witness(Protocol):
-    """Who is shown the steps."""
+    """An observer of every step."""
 
     def stepped(self, node: int, after: View, sender: int, envelope: Envelope | None) -> None:
-        """A voter ticked (no envelope) or took a message. May raise."""
+        """A voter ticked (no envelope) or received a message. May raise."""

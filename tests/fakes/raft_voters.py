@@ -1,4 +1,4 @@
-"""Drivers of voters stepped by hand on a fake clock, joined by perfect links."""
+"""Raft drivers that a test steps on a fake clock, connected by perfect links."""
 
 import asyncio
 from random import Random
@@ -40,7 +40,7 @@ class Listing:
 
 
 class Voters:
-    """Drivers joined by perfect links, unless cut."""
+    """Drivers connected by perfect links, except for the voters in ``cut_off``."""
 
     def __init__(self, count: int, **config) -> None:
         self.clock = SteppedClock()

@@ -1,15 +1,15 @@
-"""A witness of a simulated quorum: it sees every step of every voter, says when a promise of Raft
-is broken, and names the cause from the steps that led there.
+"""A witness of a simulated quorum. It observes every step of every voter, reports violations of
+Raft's guarantees, and infers their cause from the preceding steps.
 
-What counts as broken is never that suspicious code ran, only one of these effects:
+Running suspicious code is never a violation by itself. Only these effects are:
 
-* a leader committed an entry that a majority does not hold;
-* a voter applied an entry that is not the committed one, or that a majority does not hold;
-* an entry that was committed is held by a minority only.
+- a leader committed an entry that a majority does not hold;
+- a voter applied an entry that is not the committed one, or that a majority does not hold;
+- an entry that was committed is held by a minority only.
 
-The name comes from what was seen to happen to the voters concerned, S1 to S6 as in
-``tests/simulation/raft``: how an entry left a journal, which message raised a commit index, in
-which term an acknowledgement was given that a leader counted.
+The cause is named S1 to S6, as in ``tests/simulation/raft``. It is inferred from how an entry left
+a journal, which message raised a commit index, and the term of an acknowledgement that a leader
+counted.
 """
 
 from collections.abc import Mapping, Sequence
@@ -28,13 +28,13 @@ from tests.fakes.raft_views import View
 
 #: A message removed entries that conflict with nothing in it.
 TRUNCATED = "S1"
-#: A commit index rose over entries that the message had not compared.
+#: A commit index advanced over entries that the message had not verified.
 UNVERIFIED = "S2"
 #: A leader counted an acknowledgement that was given in an older term.
 STALE_ACK = "S3"
 #: A restart found a journal that did not begin at its snapshot, and wiped the tail that matches.
 WIPED_AT_START = "S6"
-#: Refusals move a leader's position forward and back for ever.
+#: Rejections move a leader's next index back and forth forever.
 ALTERNATES = "S11"
 WIPED_BY_SNAPSHOT = "matching tail wiped by a snapshot that arrived"
 LOST_IN_CRASH = "lost in a crash"
@@ -43,31 +43,33 @@ UNEXPLAINED = "unexplained"
 
 
 class Violation(Exception):
-    """What a schedule broke."""
+    """A violation that a schedule found."""
 
     def __init__(self, name: str, detail: str = "") -> None:
         super().__init__(f"{name}: {detail}" if detail else name)
-        #: The cause, or the effect if the cause was not seen: the same for the same fault.
+        #: The cause, or the effect if the cause was not seen. The same bug always has the same
+        #: name.
         self.name = name
 
 
 class QuorumWitness:
-    """See ``Witness``. ``views`` are the voters as they begin, by node."""
+    """Implements ``Witness``. ``views`` has the initial view of each voter."""
 
     def __init__(self, views: Mapping[int, View]) -> None:
-        #: The voters as they are; of one that is down, what its disk holds.
+        #: The current view of each voter. For a voter that is down, this is its disk's content.
         self.views = dict(views)
-        #: Entries known to be committed, by index; and who called them so without a comparison.
+        #: The terms of committed entries by index, and the entries that each voter considered
+        #: committed without verifying them.
         self._committed: dict[int, int] = {}
         self._unverified: dict[int, set[Position]] = {node: set() for node in views}
         self._left: dict[int, dict[Position, str]] = {node: {} for node in views}
-        #: By leader and voter: in which term the acknowledgement was given that counts now.
+        #: By leader and voter, the term of the acknowledgement that currently counts.
         self._acknowledged_in: dict[tuple[int, int], int] = {}
-        #: How many refusals moved a leader's position forward.
+        #: How many rejections moved a leader's next index forward.
         self.refused_forward = 0
 
     def stepped(self, node: int, after: View, sender: int, envelope: Envelope | None) -> None:
-        """A voter ticked (no envelope) or took a message. Raises Violation."""
+        """A voter ticked (no envelope) or received a message. Raises Violation."""
         message = envelope and envelope.message
         before, self.views[node] = self.views[node], after
         self._note_commit(node, before, after, message)
@@ -81,7 +83,7 @@ class QuorumWitness:
         self._check_applied(node, before, after, message)
 
     def crashed(self, node: int, on_disk: Sequence[LogEntry]) -> None:
-        """A voter is down; these entries are what is left. Raises Violation."""
+        """A voter crashed, and ``on_disk`` has its remaining entries. Raises Violation."""
         before = self.views[node]
         after = replace(before, leads=False, entries=list(on_disk), matches={}, nexts={})
         self.views[node] = after
@@ -155,7 +157,7 @@ class QuorumWitness:
 
 
 def why_removed(before: View, after: View, message: Message | None) -> str:
-    """How the entries went that a step removed from a journal, if it did."""
+    """Return the cause to report if this step removed entries from a journal."""
     match message:
         case AppendEntries(entries=entries):
             conflict = any(
@@ -186,7 +188,7 @@ def _missing(before: View, after: View) -> list[Position]:
 
 
 def _verified(before: View, after: View, message: Message | None) -> int:
-    """Up to which index a message has shown a journal to be its sender's."""
+    """Return the index up to which a message proves that a journal matches the sender's."""
     match message:
         case AppendEntries(previous=Position(index=index), entries=entries):
             return index + len(entries)

@@ -1,4 +1,4 @@
-"""A client that sends whatever frames a test wants, to a server of the test."""
+"""An HTTP/2 client that sends arbitrary frames to a test's own server."""
 
 import asyncio
 
@@ -48,7 +48,7 @@ class RawClient:
         self.writer.write(frame(HEADERS, END_HEADERS, stream_id, block))
 
     async def frames(self) -> list[tuple[int, int, int, bytes]]:
-        """Everything until the server closes the connection."""
+        """Read all frames until the server closes the connection."""
         found = []
         while True:
             try:
@@ -59,7 +59,7 @@ class RawClient:
             found.append((head[3], head[4], int.from_bytes(head[5:], "big"), payload))
 
     async def goaway(self) -> tuple[int, str]:
-        """Why the server closed the connection."""
+        """Return the code and message of the GOAWAY with which the server closed the connection."""
         frames = [payload for kind, _, _, payload in await self.frames() if kind == GOAWAY]
         _, code, message = read_goaway(frames[-1])
         return code, message

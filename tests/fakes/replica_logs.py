@@ -14,11 +14,11 @@ class Broker:
     running: bool = True
     healthy: bool = True
     log: list[Record] = field(default_factory=list)
-    # Records that a power cut leaves.
+    # The number of records that survive a power failure.
     synced: int = 0
     directory: int = 0
     incarnation: int = 0
-    # What the log directory remembers.
+    # The state that the log directory stores.
     epoch: int = 0
     clean: bool = False
     # Leader epoch under which the log was last a prefix of the leader's.
@@ -26,12 +26,12 @@ class Broker:
 
 
 def end_of(log: list[Record]) -> tuple[int, int]:
-    """Leader epoch of the last record, and how many there are: what logs are compared by."""
+    """Return the last record's leader epoch and the log's length, by which logs are compared."""
     return (log[-1][0] if log else 0), len(log)
 
 
 def common_length(one: list[Record], other: list[Record]) -> int:
-    """How many records at their beginning are the same."""
+    """Return the length of the common prefix of two logs."""
     for length, (left, right) in enumerate(zip(one, other, strict=False)):
         if left != right:
             return length

@@ -1,9 +1,9 @@
-"""One partition on four brokers: the real decisions and commands, and logs that are lists.
+"""A model of one partition on four brokers, with the real metadata logic and lists as logs.
 
-The leader appends, followers copy, and acknowledged is what all in-sync replicas have, at least
-the minimum of them. What a crash takes from a log depends on what was synced. So it can be said of
-every image whether the replicas that it lets lead hold everything acknowledged (invariants 5, 7, 8
-and 17). Broker and leader act at once on every image; messages on their way are not modelled.
+The leader appends and the followers replicate. A record is acknowledged when the whole ISR has it
+and the ISR has its minimum size. A crash can lose unsynced records. So for every image, the model
+can check that all electable replicas have every acknowledged record (invariants 5, 7, 8 and 17).
+Brokers act on every image immediately, and messages in flight are not modelled.
 """
 
 import contextlib
@@ -29,7 +29,7 @@ _DEFAULTS = ClusterDefaults()
 
 
 class ReplicaModel:
-    """Take steps with ``step``; everything is checked after each."""
+    """Advance the model with ``step``, which also runs all checks."""
 
     def __init__(self, seed: int, *, flush_mode: str, replicas: int, min_isr: int) -> None:
         self.random = random.Random(seed)
@@ -56,7 +56,7 @@ class ReplicaModel:
 
     @property
     def partition(self) -> PartitionState:
-        """As the image has it."""
+        """The partition's state in the image."""
         return self.image.topics[TOPIC].partitions[0]
 
     @property
@@ -299,7 +299,7 @@ class ReplicaModel:
         was_cut = False
         if power_cut and broker.synced < len(broker.log):
             del broker.log[self.random.randint(broker.synced, len(broker.log)) :]
-            was_cut = self.random.random() < 0.5  # a tail may vanish without a trace
+            was_cut = self.random.random() < 0.5  # Recovery may not notice that the tail was lost.
         broker.followed_epoch = -1
         registration = pb.Registration(
             cluster_id=self.image.cluster_id,
@@ -369,7 +369,8 @@ class ReplicaModel:
                 self.acknowledged = leader.log[:end]
 
     def _check_logs(self) -> None:
-        """Whoever may be elected cleanly holds everything acknowledged (invariants 5 and 17)."""
+        """Assert that every replica that can be elected cleanly has every acknowledged record
+        (invariants 5 and 17, clean elections and leader completeness)."""
         if self.partition.flush_mode != FLUSH_FSYNC:
             self._always_fsync = False
         for node_id in (*self.partition.isr, *self.partition.elr):

@@ -1,4 +1,4 @@
-"""A follower that says what the test says: it reports by hand and records what is pushed."""
+"""A scripted follower. A test sends its reports, and it records the leader's pushes."""
 
 import asyncio
 from collections import deque
@@ -50,7 +50,7 @@ class ScriptedFollower:
         self._credit = credit
         self.calls: dict[int, Any] = {}
         self.rounds = 0
-        # Pushes read and not asked for yet, by lane.
+        # Pushes that were received but not yet returned to the test, by lane.
         self._read: dict[int, deque[pb.ReplicatedPartition]] = {lane: deque() for lane in LANES}
 
     async def __aenter__(self) -> Self:
@@ -78,7 +78,7 @@ class ScriptedFollower:
         return int(answer.welcome.leader_node_epoch)
 
     async def end_of(self, lane: pb.ReplicationLane.ValueType) -> ServiceError:
-        """Why the leader ended a lane."""
+        """Return the error with which the leader closed a lane."""
         call = self.calls[lane]
         async with asyncio.timeout(10):
             try:
@@ -112,7 +112,7 @@ class ScriptedFollower:
         partition: int = 0,
         partition_epoch: int = 0,
     ) -> int:
-        """Begin to copy; returns the round."""
+        """Begin to replicate, and return the round."""
         self.rounds += 1
         position = pb.FollowerPosition(
             topic_id=topic_id,
@@ -136,7 +136,7 @@ class ScriptedFollower:
         leader_epoch: int = 1,
         partition: int = 0,
     ) -> None:
-        """Tell how far the log reaches."""
+        """Report the follower's end offsets."""
         position = pb.FollowerPosition(
             topic_id=topic_id,
             partition=partition,
@@ -149,7 +149,7 @@ class ScriptedFollower:
     async def next(
         self, lane: pb.ReplicationLane.ValueType = TAIL, *, news: bool = True
     ) -> pb.ReplicatedPartition:
-        """What the leader says next of any partition; without ``news``, of records or errors."""
+        """Return the next push. If ``news`` is false, skip pushes that carry only offsets."""
         async with asyncio.timeout(10):
             while True:
                 while self._read[lane]:
@@ -163,7 +163,7 @@ class ScriptedFollower:
     async def records(
         self, count: int, lane: pb.ReplicationLane.ValueType = TAIL
     ) -> list[pb.ReplicatedPartition]:
-        """Pushes until so many records came."""
+        """Return the next pushes, until they hold ``count`` records."""
         pushes: list[pb.ReplicatedPartition] = []
         while sum(records_in(push) for push in pushes) < count:
             push = await self.next(lane, news=False)

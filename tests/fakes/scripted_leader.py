@@ -1,4 +1,4 @@
-"""A leader that says what the test says: it records what followers tell it and pushes by hand."""
+"""A scripted leader. It records the followers' messages, and a test sends its pushes."""
 
 import asyncio
 from collections.abc import Callable
@@ -33,7 +33,7 @@ def leader_frame(
 
 
 class ScriptedLeader(pb_grpc.ReplicationServiceServicer):
-    """Start with ``start``; ``position`` waits for what a follower says next."""
+    """A leader that serves after ``start``. ``position`` waits for a follower's next position."""
 
     def __init__(self, node_id: int = 2) -> None:
         self.node_id = node_id
@@ -53,7 +53,7 @@ class ScriptedLeader(pb_grpc.ReplicationServiceServicer):
         await self._server.stop(0)
 
     async def Replicate(self, _: Any, context: Any) -> None:
-        """See the service."""
+        """Serve one lane of a follower's session."""
         first = await context.read()
         lane = first.hello.lane
         self.hellos.append(first.hello)
@@ -93,7 +93,7 @@ class ScriptedLeader(pb_grpc.ReplicationServiceServicer):
         return await self.position(lambda position: position.HasField("begin"))
 
     async def reported(self, end_offset: int) -> pb.FollowerPosition:
-        """The report that this end is synced."""
+        """Wait for the report that ``end_offset`` is synced."""
         return await self.position(lambda position: position.synced_end_offset == end_offset)
 
     async def push(

@@ -1,4 +1,4 @@
-"""Files of a disk that a test slows down or fills: only logs are touched, not checkpoints."""
+"""A disk that a test can slow down or fill. Only log files are affected, not checkpoints."""
 
 import threading
 from collections.abc import Sequence
@@ -41,7 +41,7 @@ class SlowFiles(SystemFiles):
         self.sync_error = 0
 
     def hold_syncs(self) -> None:
-        """Let the next sync wait until ``syncing`` is set; ``sync_begun`` tells that it does."""
+        """Block syncs until ``syncing`` is set. ``sync_begun`` signals that a sync is blocked."""
         self.syncing.clear()
         self.sync_begun.clear()
 

@@ -1,4 +1,4 @@
-"""What storage tests need beside files: an executor stepped by hand, batches, a directory."""
+"""Helpers for storage tests: a manually stepped executor, batches and a log directory."""
 
 from collections import deque
 from collections.abc import Callable, Sequence
@@ -35,7 +35,7 @@ class ManualExecutor:
         self.jobs.append((job, done))
 
     def post(self, callback: Callable[[], None]) -> None:
-        """See ``Executor``: the event loop has time at once, while the job runs."""
+        """Run the callback immediately, as if the event loop were idle while the job runs."""
         callback()
 
     def pending(self) -> int:
@@ -121,7 +121,7 @@ class Appender:
 
     @property
     def log(self) -> Log:
-        """The log of partition 0, made on first use."""
+        """The log of partition 0, which is created on first use."""
         found = self.directory.logs.get((TOPIC_ID, 0))
         return found or self.directory.create_log(TOPIC_ID, 0, self.config)
 

@@ -13,7 +13,7 @@ from tests.fakes.kafka_batches import Sent, kafka_batch, taken_in
 
 
 def stored_batch(records, *, span=None, epoch=1, producer_id=0, sequence=0):
-    """A columnar batch. ``span``: the offsets that it covers, if some have no record."""
+    """Build a columnar batch. ``span`` is its range of offsets, if some of them have no record."""
     offsets, times_ms, keys, values, headers = zip(*records, strict=True)
     deltas = span and [offset - span.start for offset in offsets]
     span = span or range(offsets[0], offsets[-1] + 1)

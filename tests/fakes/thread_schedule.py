@@ -1,4 +1,4 @@
-"""Runs threads by turns that a seed decides, switching between any two bytecodes."""
+"""Runs threads one at a time in a seeded order, switching between any two bytecodes."""
 
 import sys
 import threading
@@ -9,7 +9,7 @@ from typing import Any
 
 
 class ThreadSchedule:
-    """One run; the same seed gives the same one. Turns end in the given files only."""
+    """One deterministic run for a seed. Threads are switched only in the given files."""
 
     def __init__(self, random: Random, files: Collection[str | None]) -> None:
         self._random = random
@@ -20,7 +20,7 @@ class ThreadSchedule:
         self.errors: list[BaseException] = []
 
     def run(self, jobs: Mapping[str, Callable[[], None]]) -> None:
-        """Run each job in a thread of its own, one thread at a time, until all have ended."""
+        """Run each job on its own thread, one thread at a time, until all have finished."""
         self._turns = {name: threading.Semaphore(0) for name in jobs}
         threads = [
             threading.Thread(target=self._work, args=(name, job), name=name, daemon=True)
@@ -34,7 +34,7 @@ class ThreadSchedule:
             thread.join()
 
     def switch(self) -> None:
-        """Let another thread go on; called by the one that runs."""
+        """Yield from the running thread to a random one."""
         own = self._turns[threading.current_thread().name]
         following = self._next()
         if following is not own:

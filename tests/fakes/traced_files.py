@@ -1,5 +1,6 @@
-"""Files that write down every operation that could be the last one before a crash, and crash at a
-chosen one. What is on the list is what the code did in a real run; nobody types it.
+"""Files that record every operation at which a crash could happen, and crash at a chosen one.
+
+The list of operations comes from a real run of the code, so it needs no manual maintenance.
 """
 
 import os.path
@@ -14,11 +15,11 @@ from tests.fakes.crash_files import CrashFile, CrashFiles
 
 
 class Loss(Enum):
-    """What the crash does to what was not synced."""
+    """The effect of a crash on unsynced data."""
 
     #: kill -9: the page cache survives.
     NOTHING = "nothing"
-    #: The power goes, and everything with it.
+    #: A power failure loses all unsynced data.
     ALL = "all"
     #: The beginning of each file had been written back.
     PART = "part"
@@ -28,7 +29,7 @@ class Loss(Enum):
 
 @dataclass(frozen=True, slots=True, order=True)
 class Operation:
-    """One kind of operation: what, on which file, and who asked for it."""
+    """One kind of operation: its name, its file, and the function that requested it."""
 
     what: str
     file: str
@@ -40,18 +41,18 @@ class Operation:
 
 @dataclass
 class Trace:
-    """All operations of one node, over all of its lives."""
+    """All operations of one node, across its restarts."""
 
     operations: list[Operation] = field(default_factory=list)
     #: Position in ``operations`` at which the node crashes next.
     crash_at: int | None = None
-    #: Positions at which it did.
+    #: Positions at which the node has crashed.
     crashes: list[int] = field(default_factory=list)
-    #: Syncs of these are skipped, as (what, file): how a test plants a bug.
+    #: The (operation, file) pairs whose syncs are skipped. Tests use this to plant a bug.
     skipped: frozenset[tuple[str, str]] = frozenset()
 
     def note(self, operation: Operation) -> bool:
-        """Write an operation down; True if the crash comes in it."""
+        """Record an operation. Return True if the crash happens during it."""
         position = len(self.operations)
         self.operations.append(operation)
         if position != self.crash_at:
@@ -80,25 +81,25 @@ class _TracedFile(CrashFile):
 
 
 class TracedFiles(CrashFiles):
-    """See ``CrashFiles``. ``next_life`` gives what the node finds when it starts again."""
+    """``CrashFiles`` with a trace. ``next_life`` returns the files after a restart."""
 
     def __init__(self, trace: Trace) -> None:
         super().__init__()
         self.trace = trace
-        #: File or directory of the operation under way.
+        #: The file or directory of the operation in progress.
         self.touched = ""
-        #: A crash in the next write that is part of the script, not one of the points.
+        #: If true, the next write crashes. That crash is scripted, and is not a traced crash point.
         self.crash_in_write = False
 
     def operation(self, name: str) -> bool:
-        """See ``CrashFiles``. After the crash nothing happens any more."""
+        """Record an operation, and return True from the crash on."""
         if not self.crashed:
             crash = self.trace.note(Operation(name, self.touched, _caller()))
             self.crashed = crash or (self.crash_in_write and name == "write")
         return self.crashed
 
     def skips(self, what: str) -> bool:
-        """True if a test took this operation out."""
+        """Return True if a test has disabled this operation."""
         return (what, self.touched) in self.trace.skipped
 
     def open(self, path: str, *, create: bool = False, read_only: bool = False) -> CrashFile:
@@ -119,7 +120,7 @@ class TracedFiles(CrashFiles):
             super().sync_directory(path)
 
     def next_life(self, loss: Loss, chance: Random) -> "TracedFiles":
-        """What the node finds after a crash that loses this."""
+        """Return the files that the node finds after a crash with this kind of loss."""
         if loss is Loss.NOTHING:
             found = self.after_kill()
         elif loss is Loss.TORN:
@@ -146,7 +147,7 @@ class TracedFiles(CrashFiles):
 
 
 def _caller() -> str:
-    """The product's function that wanted the operation, past the one that replaces files."""
+    """Return the production function that requested the operation, skipping ``checked_file``."""
     frame: FrameType | None = sys._getframe(1)
     while frame is not None:
         module = frame.f_globals.get("__name__", "")

@@ -1,9 +1,9 @@
-"""Waiting for what the tasks of the loop bring about."""
+"""Waits for a condition that the event loop's other tasks will make true."""
 
 import asyncio
 from collections.abc import Callable
 
-# Only there to end a test that hangs: some wait for seconds of work, on a machine that may be busy.
+# This only stops a test that hangs. Some tests wait for seconds of work on a busy machine.
 LIMIT_S = 60
 
 
