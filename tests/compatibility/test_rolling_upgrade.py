@@ -21,7 +21,7 @@ pytestmark = pytest.mark.slow
 
 
 class Versions:
-    """Which sources the next process of a cluster runs."""
+    """Selects the source tree that the cluster's next process runs."""
 
     def __init__(self, released: Path) -> None:
         self._upgraded = released / "upgraded"
@@ -31,15 +31,17 @@ class Versions:
         self._upgraded.touch()
 
     def command(self, node: NodePlan) -> list[str]:
-        """A cluster asks for it once, so the command itself chooses at every start."""
+        """Return a command that selects the version at each start, since a cluster asks only
+        once."""
         new = serve_command(node)
-        # The release refuses to start with a key that it does not know.
+        # The release does not start if it is given an unknown setting.
         old = ["/usr/bin/env", f"PYTHONPATH={self._path}", *new[: new.index("-X")]]
         upgraded = shlex.join(["test", "-e", str(self._upgraded)])
         return ["/bin/sh", "-c", f"{upgraded} && exec {shlex.join(new)}; exec {shlex.join(old)}"]
 
     def count_released(self, cluster: LocalCluster) -> int:
-        """How many nodes run the release. The version that they report is the installed one."""
+        """Count the nodes that run the release. Every node reports the installed version, so the
+        reported version does not identify them."""
         commands = [Path(f"/proc/{cluster.pid(one.name)}/cmdline") for one in cluster.plan.nodes]
         return sum("-X" not in command.read_text().split("\0") for command in commands)
 

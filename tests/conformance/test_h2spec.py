@@ -1,6 +1,6 @@
-"""h2spec, which judges HTTP/2 servers, finds nothing wrong but what is listed here.
+"""The HTTP/2 conformance suite h2spec reports only the failures that are listed here.
 
-``go install github.com/summerwind/h2spec/cmd/h2spec@latest`` brings it.
+Install it with ``go install github.com/summerwind/h2spec/cmd/h2spec@latest``.
 """
 
 import asyncio
@@ -9,8 +9,9 @@ import re
 from tests.conformance.grpc_peers import peers
 from tests.programs import installed
 
-# All of these send a request that is no gRPC call, and expect that the server goes on reading it.
-# Ours refuses it at once, with HTTP status 405, and has forgotten the stream when the rest comes.
+# These cases send a request that is not a gRPC call, and expect the server to keep reading it. Our
+# server rejects it immediately with HTTP status 405, and has discarded the stream when the rest
+# arrives.
 EXPECTED = {
     "Sends a WINDOW_UPDATE frame on half-closed (remote) stream",
     "Sends a PRIORITY frame on half-closed (remote) stream",

@@ -1,19 +1,19 @@
 """gRPC's own interoperability tests, between its Go implementation and our transport.
 
-These commands bring the Go programs; the tests with them run where both are on PATH::
+The tests that use the Go programs run if both are on PATH. To install them::
 
     go install google.golang.org/grpc/interop/client@latest
     go install google.golang.org/grpc/interop/server@latest
 
-Cases that do not apply:
+These cases do not apply:
 
-* client_compressed_…, server_compressed_…: the Go programs have none, and our client neither
-  compresses nor accepts it, because records are compressed already. ``test_grpc`` has the
-  compressed requests that our server reads.
-* compute_engine_…, service_account_…, jwt_…, oauth2_…, per_rpc_creds, google_default_credentials:
-  they need accounts of Google.
-* pick_first_unary, orca_…: they test balancing over several servers, and load reports for it.
-* concurrent_large_unary and cacheable_unary: the Go programs have none.
+- client_compressed_…, server_compressed_…: the Go programs do not implement them. Our client
+  neither sends nor accepts compressed messages, because records are already compressed.
+  ``test_grpc`` tests that our server reads compressed requests.
+- compute_engine_…, service_account_…, jwt_…, oauth2_…, per_rpc_creds, google_default_credentials:
+  they need Google accounts.
+- pick_first_unary, orca_…: they test load balancing over several servers, and its load reports.
+- concurrent_large_unary and cacheable_unary: the Go programs do not implement them.
 """
 
 import asyncio
@@ -31,13 +31,13 @@ from tests.conformance.interop import CASES, service
 from tests.fakes.certificate_authority import Authority
 from tests.programs import skip_or_fail
 
-# Many calls on one connection, and a connection for each of many calls.
+# Many calls on one connection, and many calls that each open a connection.
 SOAKS = ("rpc_soak", "channel_soak")
 _ADDRESS = b"interop server listening on "
 
 
 def go_program(name: str) -> str:
-    """``client`` is a name that others have too."""
+    """Find a Go interop program. Check its contents, because ``client`` is a common name."""
     program = shutil.which(name)
     if program is None or b"google.golang.org/grpc/interop" not in Path(program).read_bytes():
         skip_or_fail(f"gRPC's interoperability {name} for Go is not installed")
@@ -51,7 +51,7 @@ def authority(request: pytest.FixtureRequest, tmp_path: Path) -> Authority | Non
 
 @asynccontextmanager
 async def own_server(authority: Authority | None) -> AsyncIterator[int]:
-    """The port of the service on our transport."""
+    """The port of the test service on our transport."""
     server = Server()
     server.add_generic_rpc_handlers((service(),))
     if authority is None:
@@ -70,7 +70,7 @@ async def own_server(authority: Authority | None) -> AsyncIterator[int]:
 
 @asynccontextmanager
 async def go_server(authority: Authority | None) -> AsyncIterator[int]:
-    """The port of the service in Go."""
+    """The port of the test service's Go implementation."""
     options = ["-port=0"]
     if authority is not None:
         certificate, key = authority.issue("server", "localhost")

@@ -1,6 +1,6 @@
 """Commits of a group member, sent one at a time to keep their order.
 
-Pure: time is an argument, ``now_ms`` (monotonic milliseconds).
+This module does no I/O, and receives the monotonic time as ``now_ms``.
 """
 
 from collections import deque

@@ -1,4 +1,4 @@
-"""Invalid configurations are refused with the name of the field."""
+"""Invalid configurations are rejected with the name of the field."""
 
 from dataclasses import replace
 

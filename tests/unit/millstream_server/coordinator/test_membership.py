@@ -1,4 +1,5 @@
-"""The rules of group membership, one test each (invariants 25 to 27, 36, 40)."""
+"""The rules of group membership, one test each (invariants 25 to 27, 36 and 40: partition
+ownership, member epochs, commit fencing, clocks and bounded resources)."""
 
 from dataclasses import replace
 
@@ -171,7 +172,7 @@ def test_the_epoch_of_the_join_answer_does_not_confirm_a_grant(world: GroupWorld
     world.join(one)
     world.serve_one(one)
     world.store_one()
-    world.receive_one(one)  # the answer; the assignment has not arrived yet
+    world.receive_one(one)  # the response; the assignment has not arrived yet
     world.heartbeat(one)
     world.serve_one(one)
     session = world.core.sessions.get(GROUP, one.member_id)
@@ -197,7 +198,8 @@ def test_a_member_that_does_not_release_partitions_keeps_them_until_its_session_
         world.pass_time(250)
     world.drain(one)
     assert one.reasons == ["UNKNOWN_MEMBER"]
-    # The member may not know of the error, so its partitions are only free when its session ends.
+    # The member may not have received the error, so its partitions are released only when its
+    # session expires.
     assert len(two.using) == 2 or not two.using
     world.check()
     assert len(world.group.members) == 2

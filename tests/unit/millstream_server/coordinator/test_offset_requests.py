@@ -1,4 +1,4 @@
-"""Who may commit, reset and delete offsets, and when they expire."""
+"""Which callers may commit, reset and delete offsets, and when offsets expire."""
 
 import pytest
 

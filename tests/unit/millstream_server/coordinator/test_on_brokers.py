@@ -89,7 +89,7 @@ async def test_the_log_refuses_writes_of_a_former_owner(
 ) -> None:
     async with CoordinatorNode(cluster) as former:
         await former.ask("CommitOffsets", commit(0))
-        # It is not notified of the new owner.
+        # The former owner is not notified of the new owner.
         cluster.metadata.views.remove(former.view)
         async with CoordinatorNode(cluster, 2) as owner:
             assert await committed(owner) == [0]
@@ -132,7 +132,7 @@ async def test_commits_go_back_where_a_log_was_cut_before_it_grows_past_them(
     await other.start(epoch=2)
     async with CoordinatorNode(cluster) as node:
         await node.ask("CommitOffsets", commit(5))
-        # It has nothing of the partition, and leads all the same.
+        # Broker 8 becomes the leader although it has none of the partition's records.
         cluster.metadata.change_partition(
             TOPIC, 0, leader_id=8, leader_epoch=2, replicas=(8,), isr=(8,), recovering=True
         )

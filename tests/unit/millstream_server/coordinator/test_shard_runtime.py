@@ -1,4 +1,4 @@
-"""A shard with a fake log: take-over, fence, replay, and writes with an unknown outcome."""
+"""A shard with a fake log: failover, fencing, replay, and writes with an unknown outcome."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
@@ -148,7 +148,7 @@ async def test_a_repeated_commit_does_not_undo_a_reset(log: FakePartitionLog, ta
     runtime = await serving(take(1))
     await runtime.call(commit(500, generation=0))
     await runtime.call(reset(40))
-    (error,) = await runtime.call(commit(500, generation=0))  # its first answer was lost
+    (error,) = await runtime.call(commit(500, generation=0))  # a retry after a lost response
     assert error.reason == "INVALID_COMMIT_OFFSET"
     assert await committed(runtime) == [40]
     assert await runtime.call(commit(50, generation=1)) == [None]
@@ -195,7 +195,7 @@ async def test_heartbeats_go_on_while_the_log_takes_no_commits(
     )
     await asyncio.sleep(0.02)
     assert not joined.done()
-    assert not early.done()  # it says that the member exists, which is not stored yet
+    assert not early.done()  # the response would reveal a member that is not stored yet
     log.restart()
     await asyncio.gather(joined, early)
     log.stop()
@@ -254,7 +254,7 @@ async def test_a_definite_refusal_drops_the_shard_and_loads_it_again(
         await runtime.call(commit(8))
     await serving(runtime)
     assert await committed(runtime) == [7]
-    # The same epoch continues at the end of the log; one batch stands for the read.
+    # The same epoch continues at the end of the log. One of the batches was written for the read.
     await runtime.call(commit(9))
     assert [parse_header(batch).base_sequence for batch in log.batches] == [0, 1, 2, 3]
 
@@ -354,7 +354,7 @@ async def test_drain_waits_until_everything_is_stored(log: FakePartitionLog, tak
 async def test_what_changes_in_the_cluster_is_not_missed_without_a_session(
     log: FakePartitionLog, take: Take
 ) -> None:
-    """Nobody tells it again."""
+    """The shard is notified of each change only once."""
     session = [True]
     runtime = take(1, in_session=lambda: session[0])
     await serving(runtime)

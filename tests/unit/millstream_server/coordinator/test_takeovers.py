@@ -1,4 +1,4 @@
-"""What a coordinator that takes a shard over makes of the leases and members that it finds."""
+"""How a coordinator that takes over a shard treats the existing leases and members."""
 
 import asyncio
 from dataclasses import replace
@@ -16,8 +16,8 @@ from tests.fakes.group_world import Observer
 async def test_a_lease_from_before_a_restart_does_not_count() -> None:
     cluster = CoordinatorCluster()
     async with CoordinatorNode(cluster) as node:
-        # The controller has not heard of the restart yet: these leases are those of the process
-        # before, whose members may still be served.
+        # The controller does not know of the restart yet. These leases belong to the previous
+        # process, which may still be serving its members.
         image = cluster.metadata.image
         before = replace(image.nodes[1], incarnation_id=b"before the start")
         cluster.metadata.change(replace(image, nodes={**image.nodes, 1: before}))

@@ -1,4 +1,4 @@
-"""The production implementations fulfil the contracts in ``ports.py``."""
+"""The production clock, files and executor implement their interfaces correctly."""
 
 import asyncio
 import subprocess

@@ -149,7 +149,7 @@ def test_losing_leadership_fails_every_waiter_for_good() -> None:
     outcomes = partition.follow(replace(THREE, leader_id=2, leader_epoch=6, partition_epoch=8))
     assert refused(outcomes) == ["NOT_LEADER", "NOT_LEADER"]
     assert all(outcome.failure and outcome.failure.indeterminate for outcome in outcomes)
-    # A later mark of another epoch completes nothing (invariant 11).
+    # A high watermark in a later epoch completes no request (invariant 11, acknowledgements).
     assert partition.written(12, 12) == []
     with pytest.raises(ServiceError, match="NOT_LEADER"):
         partition.check_produce(None, True)
@@ -283,7 +283,7 @@ def test_rule_9_a_new_leader_epoch_knows_no_follower_and_starts_at_the_log_end()
     partition.begin_epoch(6, 12, 12, 12)
     assert partition.epoch_start_offset == 12
     report(partition, 2, 6, 12, 12)
-    assert partition.high_watermark == 10  # what node 3 said before counts no more
+    assert partition.high_watermark == 10  # node 3's report from the old epoch is ignored
     report(partition, 3, 6, 12, 12)
     assert partition.high_watermark == 12
 
@@ -299,7 +299,7 @@ def test_rule_9_nothing_is_answered_before_the_epoch_is_durable() -> None:
 def test_rule_10_the_own_end_counts_when_it_is_synced() -> None:
     partition = leading(THREE)
     append(partition, 2)
-    partition.written(12, 10)  # pushed from here on, not counted
+    partition.written(12, 10)  # written, so it is pushed, but not synced
     report(partition, 2, 5, 12, 12)
     report(partition, 3, 5, 12, 12)
     assert partition.high_watermark == 10
