@@ -72,7 +72,7 @@ class GroupRuntime(ShardRuntime[GroupShard]):
     def _on_stopped_serving(self) -> None:
         streams = list(self.streams.values())
         self.streams.clear()
-        message = f"shard {self.lease.shard} is not served here"
+        message = f"shard {self.lease.shard} is not served by this node"
         for stream in streams:
             stream.end(ServiceError(Reason.NOT_COORDINATOR, message))
 

@@ -60,7 +60,7 @@ def partitions_of(entries: Iterable[pb.TopicPartitions], topics: TopicIndex) -> 
                 continue
             topic_id = topic.topic_id
         if len(topic_id) != _TOPIC_ID_BYTES:
-            raise ServiceError(Reason.INVALID_REQUEST, "topic_id: not 16 bytes long")
+            raise ServiceError(Reason.INVALID_REQUEST, "topic_id: must be 16 bytes long")
         partitions.update((topic_id, number) for number in entry.partitions)
         if len(partitions) > _PARTITIONS_MAX:
             raise ServiceError(Reason.INVALID_REQUEST, f"more than {_PARTITIONS_MAX} partitions")

@@ -35,7 +35,7 @@ class ShardConfig:
         """Raise a ValueError that names the invalid field."""
         for field in fields(self):
             if (value := getattr(self, field.name)) < 1:
-                raise ValueError(f"{field.name} is {value}, at least 1 is needed")
+                raise ValueError(f"{field.name} is {value}, but must be at least 1")
         if self.writes_in_flight_max > 5:
             raise ValueError(
                 "writes_in_flight_max is above 5, the most that the log can deduplicate"

@@ -64,7 +64,7 @@ class BrokerChannels:
             raise LogUnavailable("the partition is not known yet")
         node = image.node(partition.leader_id)
         if node is None:
-            raise LogUnavailable("the partition has no leader at present")
+            raise LogUnavailable("the partition currently has no leader")
         return node.node_id, channels.to(node.node_id, node.address)
 
     async def close(self) -> None:
@@ -131,7 +131,7 @@ class _BrokerShardLog:
                 async with asyncio.timeout(_READ_TIMEOUT_S):
                     response = await call.read()
                 if response is grpc.aio.EOF:
-                    raise LogUnavailable("the leader ended the fetch")
+                    raise LogUnavailable("the leader closed the fetch stream")
                 for entry in response.partitions:
                     if entry.error and Reason.of_number(entry.error) == Reason.OFFSET_OUT_OF_RANGE:
                         if entry.log_start_offset <= offset:
@@ -148,7 +148,7 @@ class _BrokerShardLog:
         except (grpc.RpcError, asyncio.InvalidStateError) as error:
             raise LogUnavailable(_details(error)) from None
         except TimeoutError:
-            raise LogUnavailable("the leader does not answer") from None
+            raise LogUnavailable("the leader does not respond") from None
         finally:
             call.cancel()
 
@@ -201,7 +201,7 @@ class _BrokerLink:
             self._raise_if_aborted()
             raise
         if response is grpc.aio.EOF:
-            raise LogUnavailable("the leader ended the stream")
+            raise LogUnavailable("the leader closed the produce stream")
         return [
             WriteAnswer(
                 result.correlation_id,

@@ -65,7 +65,7 @@ class ShardReplay:
                 await asyncio.sleep(delay_ms / 1000)
                 delay_ms = min(2 * delay_ms, self._config.log_retry_ms_max)
         if not self._fence_seen:
-            raise LogUnavailable("the log ends before the fence")
+            raise LogUnavailable("the log ends before the fence batch")
 
     async def _read_to_end(self) -> None:
         async for chunk in self._partition.read(self._offset):

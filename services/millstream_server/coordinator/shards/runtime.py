@@ -181,7 +181,9 @@ class ShardRuntime(Generic[Machine]):
                 Reason.NOT_COORDINATOR, "this coordinator has no session with the controller"
             )
         if not essential and self._outbox.waiting_bytes >= self._config.pending_bytes_max:
-            raise ServiceError(Reason.THROTTLED, f"shard {self.lease.shard} is waiting for its log")
+            raise ServiceError(
+                Reason.THROTTLED, f"shard {self.lease.shard} has too many pending writes"
+            )
 
     # Hooks for a subclass that keeps connections to clients
 

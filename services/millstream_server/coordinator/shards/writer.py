@@ -205,7 +205,7 @@ class ShardWriter:
         if answer.reason not in _STORED and self._rejected is None:
             if any(not write.answered for write in list(self._writes)[:index]):
                 # It may only have been rejected because an earlier batch was.
-                raise LogUnavailable(f"{answer.reason}: behind a batch that is not stored yet")
+                raise LogUnavailable(f"{answer.reason}: an earlier batch is not stored yet")
             self._rejected = WriteRejected(answer.reason, answer.message)
             while not self._writes[-1].sent:
                 self._writes.pop()

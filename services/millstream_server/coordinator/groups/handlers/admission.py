@@ -53,11 +53,12 @@ class Admission:
         if assignor not in ASSIGNORS:
             known = ", ".join(sorted(ASSIGNORS))
             raise ServiceError(
-                Reason.UNSUPPORTED_ASSIGNOR, f"no assignor {assignor!r}; there are {known}"
+                Reason.UNSUPPORTED_ASSIGNOR,
+                f"assignor {assignor!r} is not supported; the assignors are {known}",
             )
         if needs_topics and not metadata.topics and not metadata.topic_pattern:
             raise ServiceError(
-                Reason.INVALID_REQUEST, "topics: name at least one, or set topic_pattern"
+                Reason.INVALID_REQUEST, "topics: name at least one topic, or set topic_pattern"
             )
         return replace(
             request,
@@ -112,7 +113,8 @@ class Admission:
         if not lowest <= metadata.session_timeout_ms <= highest:
             raise ServiceError(
                 Reason.INVALID_SESSION_TIMEOUT,
-                f"session.timeout.ms is {metadata.session_timeout_ms}, not {lowest} to {highest}",
+                f"session.timeout.ms is {metadata.session_timeout_ms}, "
+                f"but must be between {lowest} and {highest}",
             )
         if not protocol_type or not 0 < len(member.protocols) <= config.protocols_per_member_max:
             raise ServiceError(
@@ -150,7 +152,8 @@ class Admission:
         if count > self._config.offsets_per_commit_max:
             raise ServiceError(
                 Reason.REQUEST_TOO_LARGE,
-                f"{count} offsets; at most {self._config.offsets_per_commit_max} are allowed",
+                f"the request has {count} offsets; "
+                f"at most {self._config.offsets_per_commit_max} are allowed",
             )
 
     def _check_ids(self, **ids: str) -> None:

@@ -210,7 +210,8 @@ class ClassicMembership:
         if sender.generation != group.group_epoch:
             raise ServiceError(
                 Reason.ILLEGAL_GENERATION,
-                f"generation {sender.generation}; the current one is {group.group_epoch}",
+                f"generation {sender.generation} is not valid; "
+                f"the current generation is {group.group_epoch}",
             )
         self._rebalancer.renew(group, sender.member_id, now)
         return group
@@ -245,17 +246,19 @@ class ClassicMembership:
                 raise ServiceError(
                     Reason.REQUEST_TOO_LARGE,
                     f"a member's protocols or assignment take {size} bytes; "
-                    f"at most {config.record_bytes_max} are stored",
+                    f"at most {config.record_bytes_max} are allowed",
                 )
         limit = config.classic_bytes_per_group_max
         if (group.classic_bytes if group else 0) + growth > limit:
             raise ServiceError(
-                Reason.GROUP_FULL, f"the group's members would take more than {limit} bytes"
+                Reason.GROUP_FULL,
+                f"the group's protocols and assignments would exceed {limit} bytes",
             )
         limit = config.classic_bytes_per_shard_max
         if self._state.classic_bytes + growth > limit:
             raise ServiceError(
-                Reason.THROTTLED, f"the shard's members would take more than {limit} bytes"
+                Reason.THROTTLED,
+                f"the shard's protocols and assignments would exceed {limit} bytes",
             )
 
 
@@ -264,7 +267,7 @@ def _with_member(group: Group | None, member_id: str, instance_id: str) -> Group
         holder = group.classic_instances.get(instance_id) if instance_id else member_id
         if holder not in (None, member_id):
             raise ServiceError(
-                Reason.FENCED_INSTANCE, f"instance {instance_id} is now another member"
+                Reason.FENCED_INSTANCE, f"instance {instance_id} now belongs to another member"
             )
         if holder in group.classic_members:
             return group

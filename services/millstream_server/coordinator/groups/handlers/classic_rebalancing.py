@@ -172,7 +172,7 @@ class ClassicRebalancer:
     def hand_over(self, group: Group, former_id: str, member_id: str, changes: Changes) -> None:
         """A static member was restarted: its new id gets what the former one had."""
         assignment = group.classic_assignments.get(former_id)
-        error = ServiceError(Reason.FENCED_INSTANCE, "the instance is now another member")
+        error = ServiceError(Reason.FENCED_INSTANCE, "the instance now belongs to another member")
         self._drop(group, former_id, error, changes)
         if assignment is not None:
             changes.emit(ClassicAssignmentRecord(group.group_id, member_id, assignment))

@@ -112,7 +112,8 @@ class KafkaRequests:
         group = self._groups.known(group_id)
         if group.classic_members and classic_type(group) != CONSUMER:
             raise ServiceError(
-                Reason.GROUP_NOT_EMPTY, "the group has members that may use any offset"
+                Reason.GROUP_NOT_EMPTY,
+                "the group has members that are not consumers, so any offset may be in use",
             )
         existing = self._existing(partitions)
         result = self._offsets.delete_unused(group, existing.values())

@@ -225,7 +225,7 @@ class Membership:
         if group is None or member_id not in group.members or session is None:
             if group is not None and instance_id in group.instances:
                 raise ServiceError(
-                    Reason.FENCED_INSTANCE, f"instance {instance_id} is now another member"
+                    Reason.FENCED_INSTANCE, f"instance {instance_id} now belongs to another member"
                 )
             raise ServiceError(Reason.UNKNOWN_MEMBER, f"member {member_id} is not in the group")
         _check_rebalance_timeout(session, member_id)
@@ -292,13 +292,15 @@ class Membership:
             return ""
         known = group.members.get(request.member_id)
         if known is not None and known.instance_id != instance_id:
-            raise ServiceError(Reason.INVALID_REQUEST, "instance_id: a member cannot change it")
+            raise ServiceError(
+                Reason.INVALID_REQUEST, "instance_id: a member cannot change its instance id"
+            )
         holder = group.instances.get(instance_id) if instance_id else None
         if holder is None or holder == request.member_id:
             return ""
         if request.member_epoch > 0:
             raise ServiceError(
-                Reason.FENCED_INSTANCE, f"instance {instance_id} is now another member"
+                Reason.FENCED_INSTANCE, f"instance {instance_id} now belongs to another member"
             )
         if not group.current(holder).away:
             raise ServiceError(
@@ -448,7 +450,7 @@ def check_room(state: ShardState, group: Group | None, config: CoordinatorConfig
     if group is None:
         if len(state.groups) >= config.groups_per_shard_max:
             raise ServiceError(
-                Reason.THROTTLED, f"the shard has {len(state.groups)} groups already"
+                Reason.THROTTLED, f"the shard has reached its limit of {len(state.groups)} groups"
             )
     elif group.member_count >= config.entries_max(config.members_per_group_max, group.group_id):
         raise ServiceError(Reason.GROUP_FULL, f"the group has {group.member_count} members already")

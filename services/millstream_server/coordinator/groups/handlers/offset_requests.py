@@ -89,7 +89,7 @@ class OffsetRequests:
         if member_epoch != current:
             stale = ServiceError(
                 Reason.STALE_MEMBER_EPOCH,
-                f"member epoch {member_epoch}; the current one is {current}",
+                f"member epoch {member_epoch} is stale; the current epoch is {current}",
             )
             return Result([stale] * len(commits))
         return self._change(group_id, group, after_commit, commits, bounds, now)
@@ -244,7 +244,8 @@ class OffsetRequests:
             )
         if group is None and len(self._state.groups) >= self._config.groups_per_shard_max:
             raise ServiceError(
-                Reason.THROTTLED, f"the shard has {len(self._state.groups)} groups already"
+                Reason.THROTTLED,
+                f"the shard has reached its limit of {len(self._state.groups)} groups",
             )
         return group
 
@@ -311,7 +312,8 @@ class OffsetRequests:
             self._config.offsets_per_group_max, group.group_id
         ):
             raise ServiceError(
-                Reason.THROTTLED, f"the group has {len(group.committed_offsets)} offsets already"
+                Reason.THROTTLED,
+                f"the group has reached its limit of {len(group.committed_offsets)} offsets",
             )
 
     def _forget(self, group: Group, partitions: Collection[Partition]) -> Result[None]:

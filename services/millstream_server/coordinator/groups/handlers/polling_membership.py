@@ -61,11 +61,11 @@ class Poll:
         if not self.member_id and (client_chooses_id or epoch != JOIN_EPOCH):
             raise ServiceError(Reason.INVALID_REQUEST, "member_id: must not be empty")
         if epoch < LEAVE_TEMPORARILY_EPOCH:
-            raise ServiceError(Reason.INVALID_REQUEST, f"member_epoch: {epoch} has no meaning")
+            raise ServiceError(Reason.INVALID_REQUEST, f"member_epoch: {epoch} is not valid")
         if epoch == JOIN_EPOCH:
             if self.topics is None and self.topic_pattern is None:
                 raise ServiceError(
-                    Reason.INVALID_REQUEST, "a member that joins must say what it subscribes to"
+                    Reason.INVALID_REQUEST, "a member that joins must send its subscription"
                 )
             if self.owned:
                 raise ServiceError(

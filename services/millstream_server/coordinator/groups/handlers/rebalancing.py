@@ -366,7 +366,7 @@ class Rebalancer:
             if not group.is_free_for(partition, member_id)
         ]
         if taken:
-            raise IllegalState(f"group {group.group_id}: {taken[:3]} are held by others")
+            raise IllegalState(f"group {group.group_id}: {taken[:3]} are held by other members")
         changes.emit(CurrentAssignmentRecord(group.group_id, member_id, current))
 
 

@@ -65,7 +65,7 @@ def check_member_epoch(
     if epoch > current.member_epoch:
         raise ServiceError(
             Reason.FENCED_MEMBER_EPOCH,
-            f"member epoch {epoch} is ahead of {current.member_epoch}, the newest one given out",
+            f"member epoch {epoch} is ahead of the current epoch {current.member_epoch}",
         )
     oldest = current.previous_epoch
     if confirmed_epoch is not None:
@@ -73,7 +73,7 @@ def check_member_epoch(
     if epoch < current.member_epoch and epoch < oldest:
         raise ServiceError(
             Reason.FENCED_MEMBER_EPOCH,
-            f"member epoch {epoch} is behind {oldest}; the current one is {current.member_epoch}",
+            f"member epoch {epoch} is behind {oldest}; the current epoch is {current.member_epoch}",
         )
     if not owned <= current.held:
         raise ServiceError(

@@ -68,8 +68,8 @@ def after_commit(
     elif commit.generation is not None and commit.generation < known.generation:
         raise ServiceError(
             Reason.INVALID_COMMIT_OFFSET,
-            f"the group was reset to offset {known.offset} after this client had begun to read; "
-            "begin again there",
+            f"the group was reset to offset {known.offset} after this client started reading; "
+            "resume from that offset",
         )
     elif _was_truncated(known, commit, bounds):
         known = CommittedOffset(0, generation=known.generation)
@@ -86,7 +86,7 @@ def after_commit(
         raise ServiceError(
             Reason.INVALID_REQUEST,
             f"ranges: {len(ranges)} ranges would follow the committed offset, "
-            f"at most {limits.ranges_max} are kept; commit a higher offset",
+            f"at most {limits.ranges_max} are allowed; commit a higher offset",
         )
     moved = commit.offset >= known.offset
     return CommittedOffset(
@@ -151,7 +151,9 @@ def after_reset(
     _check(commit, bounds, limits)
     offset, ranges = union(0, (), commit.offset, commit.ranges, 0)
     if len(ranges) > limits.ranges_max:
-        raise ServiceError(Reason.INVALID_REQUEST, f"ranges: at most {limits.ranges_max} are kept")
+        raise ServiceError(
+            Reason.INVALID_REQUEST, f"ranges: at most {limits.ranges_max} are allowed"
+        )
     generation = 1 if known is None else known.generation + 1
     return CommittedOffset(
         offset, commit.leader_epoch, commit.metadata, wall_ms, generation, ranges
@@ -222,7 +224,7 @@ def _check(commit: OffsetCommit, bounds: LogBounds | None, limits: OffsetLimits)
     if size > limits.metadata_characters_max:
         raise ServiceError(
             Reason.INVALID_REQUEST,
-            f"metadata: {size} characters, at most {limits.metadata_characters_max} are kept",
+            f"metadata: {size} characters, at most {limits.metadata_characters_max} are allowed",
         )
     if commit.offset > _OFFSET_MAX:
         raise ServiceError(Reason.INVALID_COMMIT_OFFSET, f"offset {commit.offset} is out of range")

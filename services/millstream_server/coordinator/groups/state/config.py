@@ -89,12 +89,12 @@ class CoordinatorConfig:
         for name in self.__slots__:
             lowest = 0 if name in may_be_zero else 1
             if name != "shards" and getattr(self, name) < lowest:
-                raise ValueError(f"{name} is {getattr(self, name)}, at least {lowest} is needed")
+                raise ValueError(f"{name} is {getattr(self, name)}, but must be at least {lowest}")
         if not (
             self.session_timeout_ms_min <= self.session_timeout_ms <= self.session_timeout_ms_max
         ):
             raise ValueError(
-                f"session_timeout_ms {self.session_timeout_ms} is not within "
+                f"session_timeout_ms {self.session_timeout_ms} is not between "
                 f"{self.session_timeout_ms_min} and {self.session_timeout_ms_max}"
             )
         self.shards.validate()

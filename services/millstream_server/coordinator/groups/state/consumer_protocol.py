@@ -84,7 +84,7 @@ def _topic_count(data: bytes) -> int:
 def _read_name(data: bytes, at: int) -> tuple[str, int]:
     end = at + 2 + struct.unpack_from(">H", data, at)[0]
     if not at + 2 < end <= len(data):
-        raise ValueError("a name is empty or cut off")
+        raise ValueError("a name is empty or truncated")
     return data[at + 2 : end].decode(), end
 
 
