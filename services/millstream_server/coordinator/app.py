@@ -1,4 +1,4 @@
-"""Builds the group coordinator of a node, starts it and stops it."""
+"""Builds, starts and stops the group coordinator of a node."""
 
 import asyncio
 from random import Random
@@ -42,8 +42,8 @@ class CoordinatorApp:
         logs: ShardLogs | None = None,
         dial: Dial = dial_plaintext,
     ) -> None:
-        """Starts nothing. ``logs`` replaces the partitions of ``__consumer_offsets`` on brokers.
-        Raises ValueError for a bad configuration."""
+        """Build the coordinator without starting it. If ``logs`` is given, it replaces the
+        partitions of ``__consumer_offsets``. Raises ValueError for an invalid configuration."""
         config.validate()
         self._config = config
         self._cluster = cluster
@@ -111,8 +111,8 @@ class CoordinatorApp:
         return self._random.randbytes(16).hex()
 
     async def _poll_end_offsets(self) -> None:
-        """Fetch the end offsets of the logs in which groups have committed offsets,
-        periodically."""
+        """Periodically fetch the end offsets of the partitions in which groups have committed
+        offsets."""
         while True:
             await asyncio.sleep(self._config.lag_interval_ms / 1000)
             groups = [

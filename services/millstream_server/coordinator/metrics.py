@@ -51,11 +51,11 @@ class CoordinatorMetrics:
             self._collector = None
 
     def rebalance_started(self, group_id: str) -> None:
-        """See ``RebalanceObserver``."""
+        """Count a rebalance of the group."""
         self.rebalances[group_id] += 1
 
     def rebalance_finished(self, group_id: str, duration_ms: int) -> None:
-        """See ``RebalanceObserver``."""
+        """Record the duration of a rebalance."""
         self._durations.labels(group_id).observe(duration_ms / 1000)
 
     def forget_others(self, group_ids: Iterable[str]) -> None:
@@ -110,7 +110,8 @@ class _GroupCollector(Collector):
         yield from self._offsets(groups, prefix)
 
     def _phases(self) -> Metric:
-        """Shards by state. Groups of a shard that stays in loading cannot work."""
+        """Return the number of shards in each state. Groups are unavailable while their shard is
+        loading."""
         phases = GaugeMetricFamily(
             "millstream_coordinator_shards",
             "Shards of consumer groups on this node, by whether they are serving or loading.",

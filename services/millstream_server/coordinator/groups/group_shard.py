@@ -95,13 +95,14 @@ class GroupShard:
         self.state.apply(record)
 
     def loaded(self, now: Moment) -> Result[None]:
-        """The replay is complete: start a full session for every member, and handle what changed
-        while the shard had no owner (invariant 25)."""
+        """Start serving after the replay. Every member gets a full session timeout (invariant 25,
+        one owner per partition), and changes that happened while the shard had no owner are
+        handled."""
         former, self._rebalancer.topics = self.topics, self._current_topics()
         changes = Changes(self.state)
         for group in list(self.state.groups.values()):
             for member_id in (group.currents.keys() | group.targets.keys()) - group.members.keys():
-                # Only left over if the log ends between records that belong together.
+                # Such assignments remain only if the log ends between records that belong together.
                 changes.emit(CurrentAssignmentRecord(group.group_id, member_id, None))
                 changes.emit(TargetAssignmentRecord(group.group_id, member_id, None))
             for member_id, member in group.members.items():
@@ -125,13 +126,13 @@ class GroupShard:
         return changes.result(None)
 
     def topics_changed(self, topics: TopicIndex, now: Moment) -> Result[None]:
-        """Topics were created or deleted, or got more partitions."""
+        """Handle topics that were created or deleted, or that got more partitions."""
         created = frozenset(topics.by_id.keys() - self.topics.by_id.keys())
         former, self._rebalancer.topics = self.topics, topics
         changes = Changes(self.state)
         for group in self.state.groups.values():
             if group.group_epoch > group.target_epoch:
-                # The assignment that is about to be made takes these changes into account.
+                # The pending target assignment will take these changes into account.
                 names = self._changed_topics(group, former, _partition_counts(group, former))
                 if names:
                     self._rebalancer.note(group, AssignmentReason.TOPICS_CHANGED, now, topics=names)
@@ -162,7 +163,7 @@ class GroupShard:
                 yield self.offsets.expire(now)
 
     def next_timer_ms(self) -> int | None:
-        """When the next timer is due, monotonic milliseconds; None without timers."""
+        """Return the monotonic time at which the next timer is due, or None if there is none."""
         return self.sessions.timers.next_due_ms()
 
     def _expect_expiry(self, now: Moment) -> None:
@@ -188,15 +189,16 @@ class GroupShard:
                     AssignmentReason.TOPICS_CHANGED,
                     changes,
                     now,
-                    # Since the last assignment, maybe one that another owner of the shard made.
+                    # Compare with the last assignment, which a former owner of the shard may have
+                    # computed.
                     topics=self._changed_topics(group, former, assigned_counts(group)),
                 )
 
     def _changed_topics(
         self, group: Group, former: TopicIndex, before: Mapping[bytes, int]
     ) -> tuple[str, ...]:
-        """Names of the topics that were created, deleted or grown since they had ``before``
-        partitions, by id."""
+        """Return the names of the topics that were created, deleted or extended. ``before`` maps
+        topic ids to their former partition counts."""
         after = _partition_counts(group, self.topics)
         known = {**former.by_id, **self.topics.by_id}
         candidates = after.keys() | _partition_counts(group, former)
@@ -208,6 +210,6 @@ class GroupShard:
 
 
 def _partition_counts(group: Group, topics: TopicIndex) -> dict[bytes, int]:
-    """The topics that a group subscribes to: number of partitions by id."""
+    """Return the partition count of each topic that a group subscribes to, by topic id."""
     ids = frozenset().union(*map(topics.subscribed, group.members.values()))
     return {one: topics.by_id[one].partition_count for one in ids}

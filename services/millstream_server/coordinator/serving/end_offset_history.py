@@ -1,4 +1,4 @@
-"""When a log was first seen to reach each end offset, to measure the lag of groups in time.
+"""Records when a log was first seen to reach each end offset, to measure group lag in time.
 
 Every commit of every group can add a sample, and a group may be days behind. So old samples are
 thinned out instead of dropped: the distance between two samples grows with their age.
@@ -42,7 +42,8 @@ class EndOffsetHistory:
                 tolerance *= 1.25
 
     def age_ms(self, offset: int, now_ms: int) -> int:
-        """How long the log has at least had a record at this offset; 0 if it has none."""
+        """Return the minimum age of the record at this offset, or 0 if the log has no such
+        record."""
         index = bisect_right(self._samples, offset, key=_end_offset)
         return now_ms - self._samples[index][0] if index < len(self._samples) else 0
 

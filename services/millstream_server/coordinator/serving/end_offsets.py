@@ -1,8 +1,8 @@
 """End offsets of the logs that groups read, to check commits and to measure lag.
 
-They are requested from the partitions' leaders with `ListOffsets`. Each leader gets one call at a
-time, for everything requested since the call before. A commit is only checked if the end offset is
-known.
+They are requested from the partitions' leaders with `ListOffsets`. Each leader has at most one call
+in flight, which covers all partitions requested since the previous call. A commit is checked only
+if the end offset is known.
 """
 
 import asyncio
@@ -33,7 +33,7 @@ class _Known:
     """The known bounds of one log."""
 
     bounds: LogBounds
-    # True if the log may have grown since: a look-up was not answered.
+    # True if the last lookup got no response, so the log may have grown since.
     unsure: bool = False
     history: EndOffsetHistory = field(default_factory=EndOffsetHistory)
 
@@ -57,9 +57,12 @@ class EndOffsets:
         self._asking: dict[int, asyncio.Task[None]] = {}
 
     async def bounds_for(self, commits: Iterable[OffsetCommit]) -> Mapping[Partition, LogBounds]:
-        """Bounds to check commits against. Only fetches them for offsets after the last known end,
-        because an end offset never goes back (invariant 18), and once for each new leader, because
-        an unclean election breaks that rule."""
+        """Return the bounds to check commits against.
+
+        An end offset never decreases (invariant 18, visibility), so bounds are fetched only for
+        offsets beyond the last known end offset. They are also fetched once for each new leader,
+        because an unclean election can lower the end offset.
+        """
         last = {
             (commit.topic_id, commit.partition): commit.ranges[-1][1]
             if commit.ranges
@@ -89,7 +92,8 @@ class EndOffsets:
         }
 
     async def ending_before(self, offsets: Mapping[Partition, int]) -> dict[Partition, LogBounds]:
-        """The bounds of the logs whose current leader confirms that they end before the offset."""
+        """Return the bounds of the logs that end before the given offset, as confirmed by their
+        current leader."""
         doubtful = [
             partition
             for partition, offset in offsets.items()
@@ -108,7 +112,7 @@ class EndOffsets:
         return 0 if state is None else state.leader_epoch
 
     async def refresh(self, partitions: Collection[Partition]) -> set[Partition]:
-        """Fetch the end offsets of some partitions; returns those that were answered in time."""
+        """Fetch end offsets, and return the partitions whose leaders responded in time."""
         waiting = {partition: self._ask(partition) for partition in partitions}
         futures = [future for future in waiting.values() if future is not None]
         if futures:
@@ -122,8 +126,9 @@ class EndOffsets:
     async def at(
         self, partitions: Sequence[Partition], position: pb.Position
     ) -> Mapping[Partition, int]:
-        """The offset of ``position`` in each partition. If no record is as new as a requested time,
-        this is the end offset. Raises ServiceError unless all partitions are answered."""
+        """Return the offset of ``position`` in each partition. If no record is as new as a
+        requested time, this is the end offset. Raises ServiceError if the lookup fails for any
+        partition."""
         queries = [
             pb.OffsetQuery(topic_id=topic_id, partition=number, position=wanted)
             for topic_id, number in partitions
@@ -131,7 +136,7 @@ class EndOffsets:
         ]
         answers: list[pb.OffsetAnswer] = []
         try:
-            # Every broker also answers for partitions that others lead.
+            # Any broker can respond for partitions that other brokers lead.
             _, channel = self._channels.leader(self._image(), *partitions[0])
             stub = pb_grpc.BrokerServiceStub(channel)
             for first in range(0, len(queries), _QUERIES_PER_CALL):
@@ -161,7 +166,7 @@ class EndOffsets:
         return None if known is None else known.bounds.end_offset
 
     def bounds(self, partition: Partition) -> LogBounds:
-        """What a leader answered last for a partition. Raises KeyError if none did."""
+        """Return the bounds that a leader last reported. Raises KeyError if there are none."""
         return self._known[partition].bounds
 
     def lag_ms(self, partition: Partition, offset: int) -> int:
@@ -242,8 +247,8 @@ class EndOffsets:
         return answered
 
     def _learn(self, partition: Partition, bounds: LogBounds) -> bool:
-        """Store an answer. Returns False if it came from a former leader, whose end offset may be
-        too low."""
+        """Store the bounds from a response. Returns False if they came from a former leader, whose
+        end offset may be too low."""
         known = self._known.get(partition)
         if known is None:
             known = self._known[partition] = _Known(bounds)

@@ -105,7 +105,7 @@ def join_request(message: pb.Join, client_host: str, topics: TopicIndex) -> Join
 
 
 def joined(reply: JoinReply) -> pb.Joined:
-    """The answer to a join."""
+    """Convert the response to a join."""
     return pb.Joined(
         member_id=reply.member_id,
         member_epoch=reply.member_epoch,
@@ -155,7 +155,8 @@ def commit_results(
     commits: Sequence[OffsetCommit | ServiceError],
     outcomes: Iterable[ServiceError | None],
 ) -> list[pb.OffsetCommitResult]:
-    """One result per entry. ``outcomes`` has those of the entries that could be converted."""
+    """Return one result per entry. ``outcomes`` has an item for each entry that could be
+    converted."""
     remaining = iter(outcomes)
     results = []
     for entry, commit in zip(entries, commits, strict=True):

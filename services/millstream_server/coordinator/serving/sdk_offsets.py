@@ -23,14 +23,15 @@ from millstream_server.coordinator.serving.group_shards import GroupRuntime
 async def fetch_offsets(
     shard: GroupRuntime, end_offsets: EndOffsets, group_id: str, wanted: Sequence[Partition] | None
 ) -> CommittedOffsets:
-    """The offsets at which to start reading these partitions. None: all committed offsets of the
-    group. Raises ServiceError."""
+    """Return the offsets at which to start reading these partitions, or all committed offsets of
+    the group if ``wanted`` is None. Raises ServiceError."""
     stored = await shard.call(
         lambda core, _: core.offsets.fetch_with_added(group_id, wanted, provisional=True)
     )
     found = dict(stored)
     if wanted is not None:
-        # The log may have grown past such an offset by the time of the reader's first commit.
+        # Check now whether an offset is beyond the end of its log, because the log may have grown
+        # past it by the time of the consumer's first commit.
         too_short = await _note_beyond_end(shard, end_offsets, group_id, found)
         for partition, bounds in too_short.items():
             # Only a newer leader can have truncated the log. Any other epoch is that of another

@@ -1,4 +1,5 @@
-"""Moves committed offsets back after an unclean leader election truncated a log (invariant 29).
+"""Moves committed offsets back after an unclean leader election truncated a log (invariant 29,
+committed offsets).
 
 Otherwise a group would resume at its old offset once the log has grown past it again, and would
 skip the new records below that offset.
@@ -20,12 +21,12 @@ _RETRY_S = 0.2
 
 
 class TruncatedLogs:
-    """Checks the logs whose leaders were elected although they may lack records."""
+    """Checks the logs of partitions that had an unclean leader election."""
 
     def __init__(self, shards: GroupShards, end_offsets: EndOffsets) -> None:
         self._shards = shards
         self._end_offsets = end_offsets
-        # The epochs of these leaders.
+        # The leader epochs of the partitions that still have to be checked.
         self._doubtful: dict[Partition, int] = {}
         self._wake = asyncio.Event()
 

@@ -22,7 +22,8 @@ from millstream_server.coordinator.shards.state_machine import (
 
 
 def fence_batch(producer_id: int, shard_epoch: int, node_id: int, wall_ms: int) -> bytes:
-    """Build the control batch that starts an epoch, with sequence number 0 (invariant 28)."""
+    """Build the control batch that starts an epoch, with sequence number 0 (invariant 28, shard
+    ownership)."""
     value = pb.ShardFenceValue(node_id=node_id, shard_epoch=shard_epoch).SerializeToString()
     return build_batch(
         encode_records([value]),

@@ -19,7 +19,7 @@ class ShardConfig:
     # A change that is larger than this is split anyway, because the log would reject its batch.
     change_bytes_max: int = 4 * 1024 * 1024
     # The maximum number of batches in flight per shard. The log detects duplicates of only the last
-    # five batches (invariant 21).
+    # five batches (invariant 21, duplicate detection).
     writes_in_flight_max: int = 5
     # How long the partition's leader may take to respond to a write before the write is retried.
     write_timeout_ms: int = 10_000

@@ -6,12 +6,12 @@ from typing import Protocol
 
 
 class LogUnavailable(Exception):
-    """The partition's leader cannot be reached, or ended the call. Can be retried."""
+    """The partition's leader is unreachable or closed the call. The operation can be retried."""
 
 
 @dataclass(frozen=True, slots=True)
 class WriteAnswer:
-    """The leader's answer to one batch."""
+    """The leader's response to one batch."""
 
     # The number given to ``send``.
     number: int
@@ -27,10 +27,11 @@ class WriteLink(Protocol):
         """Send a batch. Raises LogUnavailable."""
 
     async def receive(self) -> Sequence[WriteAnswer]:
-        """The next answers, in any order. Raises LogUnavailable when the link has ended."""
+        """Return the next responses, in any order. Raises LogUnavailable when the link is
+        closed."""
 
     def abort(self) -> None:
-        """End the link; ``receive`` and ``send`` then raise LogUnavailable."""
+        """Close the link. ``receive`` and ``send`` then raise LogUnavailable."""
 
 
 @dataclass(frozen=True, slots=True)

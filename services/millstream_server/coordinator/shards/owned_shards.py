@@ -1,8 +1,8 @@
 """Starts and stops the shards of this node according to the leases in the image.
 
 A lease is valid only after this process has registered with the controller. Until then it belongs
-to the node's previous process, whose writes in the same epoch may still be in flight (invariant
-28).
+to the node's previous process, whose writes in the same epoch may still be in flight (invariant 28,
+shard ownership).
 """
 
 import asyncio

@@ -23,8 +23,8 @@ _RECORDS_PER_ITERATION = 2_000
 
 
 class ShardReplay:
-    """One replay. It resumes where it stopped if the log cannot be reached for a while. The fence
-    must be stored before."""
+    """One replay, which resumes where it stopped if the log is temporarily unreachable. The fence
+    batch must already be stored."""
 
     def __init__(
         self,
@@ -87,7 +87,8 @@ class ShardReplay:
                     self.sequence = (header.last_sequence + 1) % SEQUENCE_MODULUS
             for record in records_in(batch, header, self._kind.codec):
                 if isinstance(record, UnknownRecordError):
-                    # Written by a newer version. It does not affect the records known to this one.
+                    # A newer version wrote this record. It does not affect the records that this
+                    # version knows.
                     _log.warning("record of a newer version skipped", shard=self._lease.shard)
                 else:
                     self._apply(record)

@@ -1,4 +1,5 @@
-"""Runs a state machine on one shard: fences the log, replays it and serves requests (invariant 28).
+"""Runs a state machine on one shard: fences the log, replays it and serves requests (invariant 28,
+shard ownership).
 
     TAKING     the fence batch of this epoch is being written
     LOADING    the log is being replayed to its end
@@ -211,7 +212,7 @@ class ShardRuntime(Generic[Machine]):
                     shard=self.lease.shard,
                     reason=str(error),
                 )
-            except Exception:  # noqa: BLE001 - whatever it was, the log has the state
+            except Exception:  # noqa: BLE001 - the state can be reloaded from the log
                 _log.exception(self._kind.events.failed, shard=self.lease.shard)
             self._drop(ShardPhase.TAKING)
             if self._clock.monotonic_ms() - started_ms > _HEALTHY_MS:

@@ -19,7 +19,7 @@ EncodedRecord = tuple[bytes, bytes | None]
 @dataclass(frozen=True, slots=True)
 class Moment:
     """The current time on both clocks: the monotonic clock for timers, and the wall clock for
-    timestamps that are stored (invariant 36)."""
+    timestamps that are stored (invariant 36, clocks)."""
 
     monotonic_ms: int
     wall_ms: int

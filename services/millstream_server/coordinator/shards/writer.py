@@ -1,10 +1,10 @@
 """Writes a shard's batches in order, and retries each batch until its outcome is known.
 
 A retry has exactly the same bytes, including the sequence number. The log therefore detects
-duplicates (invariant 21), and a write with an unknown outcome can be sent again (invariant 28).
-After a definite rejection the writer sends nothing more, because a batch would be missing. It still
-waits for the responses to all batches in flight. Otherwise one of them could be stored after the
-next writer of the same epoch has started.
+duplicates (invariant 21, duplicate detection), and a write with an unknown outcome can be sent
+again (invariant 28, shard ownership). After a definite rejection the writer sends nothing more,
+because a batch would be missing. It still waits for the responses to all batches in flight.
+Otherwise one of them could be stored after the next writer of the same epoch has started.
 """
 
 import asyncio
@@ -49,7 +49,8 @@ _TRANSIENT = frozenset(
 )
 
 
-# Answers for a stored batch. DUPLICATE_SEQUENCE means that it was stored a while ago.
+# The reasons that mean that a batch is stored. DUPLICATE_SEQUENCE means that an earlier attempt
+# stored it.
 _STORED = frozenset({"", Reason.DUPLICATE_SEQUENCE})
 
 
@@ -78,7 +79,7 @@ class _Progress:
     # Number of writes, from the start of the queue, that were sent on this link.
     sent: int = 0
     wake: asyncio.Event = field(default_factory=asyncio.Event)
-    # Ends the link if the leader does not answer in time.
+    # Closes the link if the leader does not respond in time.
     watchdog: asyncio.TimerHandle | None = None
 
 
@@ -185,7 +186,7 @@ class ShardWriter:
     def _watch(
         self, link: WriteLink, progress: _Progress, *, answered: bool = False, last: bool = False
     ) -> None:
-        """Manage the timer that ends the link if the leader does not answer while batches are in
+        """Manage the timer that closes the link if the leader does not respond while batches are in
         flight."""
         if answered and progress.watchdog is not None:
             progress.watchdog.cancel()
@@ -195,16 +196,16 @@ class ShardWriter:
             progress.watchdog = asyncio.get_running_loop().call_later(timeout_s, link.abort)
 
     def _take(self, answer: WriteAnswer, progress: _Progress) -> None:
-        """Handle an answer. Raises LogUnavailable if batches must be sent again, and WriteRejected
+        """Handle a response. Raises LogUnavailable if batches must be sent again, and WriteRejected
         when the last batch gets its response after a rejection."""
         index = answer.number - self._writes[0].number if self._writes else -1
         if not 0 <= index < len(self._writes):
-            return  # already answered on an earlier link
+            return  # already handled on an earlier link
         if answer.reason in _TRANSIENT:
             raise LogUnavailable(f"{answer.reason}: {answer.message}")
         if answer.reason not in _STORED and self._rejected is None:
             if any(not write.answered for write in list(self._writes)[:index]):
-                # It may only have been rejected because an earlier batch was.
+                # The batch may have been rejected only because an earlier batch was rejected.
                 raise LogUnavailable(f"{answer.reason}: an earlier batch is not stored yet")
             self._rejected = WriteRejected(answer.reason, answer.message)
             while not self._writes[-1].sent:

@@ -49,7 +49,8 @@ def assigned_counts(group: Group) -> dict[bytes, int]:
 
 
 def added_without_offset(group: Group, partitions: Iterable[Partition]) -> list[Partition]:
-    """Those of the partitions that were added, are assigned, and have no committed offset yet."""
+    """Return the given partitions that were added to their topic and are assigned, but have no
+    committed offset yet."""
     known = known_counts(group)
     return [
         (topic_id, number)
@@ -62,8 +63,8 @@ def added_without_offset(group: Group, partitions: Iterable[Partition]) -> list[
 
 
 def note_created(group: Group, topic_ids: Iterable[bytes], changes: Changes) -> None:
-    """Topics were created to which the group is already subscribed: store that it knows none of
-    their partitions."""
+    """Record that the group knows no partitions yet of these new topics, to which it already
+    subscribes."""
     known = known_counts(group)
     created = [topic_id for topic_id in topic_ids if topic_id not in known]
     if created and group.metadata is not None:
@@ -82,7 +83,8 @@ def commit_start_of_added(
     grace: bool,
 ) -> tuple[tuple[bytes, int], ...]:
     """Commit offset 0 in the partitions that were added, if the group has committed offsets.
-    Otherwise they stay unknown if it has ``grace``. Returns the new partition counts to store."""
+    Otherwise the partitions stay unknown to the group if ``grace`` is set. Returns the new
+    partition counts to store."""
     known, commits = known_counts(group), bool(group.committed_offsets)
     for topic in subscribed:
         before = known.setdefault(topic.topic_id, topic.partition_count)

@@ -1,4 +1,4 @@
-"""Checks and limits for requests, applied before the handlers run (invariant 40)."""
+"""Checks requests against limits before the handlers run (invariant 40, bounded resources)."""
 
 from dataclasses import replace
 
@@ -37,7 +37,7 @@ class Admission:
             )
 
     def check_join(self, request: JoinRequest, *, needs_topics: bool = True) -> JoinRequest:
-        """The request with defaults filled in and its session timeout within the limits.
+        """Return the request with defaults filled in and its session timeout clamped to the limits.
 
         Raises ServiceError INVALID_GROUP_ID, UNSUPPORTED_ASSIGNOR or INVALID_REQUEST.
         """
@@ -103,8 +103,9 @@ class Admission:
         return self.check_join(request, needs_topics=False)
 
     def check_classic_member(self, protocol_type: str, member: ClassicMember) -> ClassicMember:
-        """The member with its default rebalance timeout filled in. Its session timeout cannot be
-        adjusted, because the response has no field for it.
+        """Return the member with its default rebalance timeout filled in. An invalid session
+        timeout is rejected rather than clamped, because the response has no field to report a
+        change.
 
         Raises ServiceError INVALID_SESSION_TIMEOUT, INCONSISTENT_GROUP_PROTOCOL or INVALID_REQUEST.
         """

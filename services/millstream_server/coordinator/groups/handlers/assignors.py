@@ -1,6 +1,6 @@
-"""The assignors decide which member should own which partition. Pure.
+"""The assignors, which decide which member should own which partition. They are pure.
 
-``uniform`` (default) keeps what members own as far as the result is balanced. If a partition could
+``uniform`` (default) is sticky as far as the result stays balanced. If a partition could
 move from one member to another, their counts differ by at most one. So the counts of members with
 the same subscription differ by at most one. ``range`` assigns consecutive partitions of each topic
 and gives a member the same partition numbers of every topic, for joining topics with equal keys.
@@ -19,13 +19,13 @@ DEFAULT_ASSIGNOR = "uniform"
 
 @dataclass(frozen=True, slots=True)
 class Subscriber:
-    """A member, with what an assignor needs to know."""
+    """The properties of a member that an assignor needs."""
 
     member_id: str
     # Ids of the subscribed topics that exist.
     topic_ids: frozenset[bytes]
     rack: str = ""
-    # Its target assignment so far.
+    # The member's previous target assignment.
     previous: Partitions = NO_PARTITIONS
     # Static members are sorted by this, so that a restart moves no partitions.
     instance_id: str = ""
@@ -71,8 +71,8 @@ ASSIGNORS: Mapping[str, Assignor] = {DEFAULT_ASSIGNOR: assign_uniform, "range": 
 
 
 def preferred_assignor(asked: Iterable[str]) -> str:
-    """The assignor that most members ask for. If several have the most votes, the default wins,
-    then the first by name."""
+    """Return the assignor that most members request. In a tie, the default assignor wins, and
+    otherwise the first by name."""
     votes: dict[str, int] = defaultdict(int)
     for name in asked:
         votes[name or DEFAULT_ASSIGNOR] += 1
@@ -111,8 +111,9 @@ class _Draft:
                     self._give(partition, one.member_id)
 
     def trim_to_quota(self) -> None:
-        """If all members have the same subscription, take partitions from members above their fair
-        share. If the division leaves a remainder, the members that own most keep one more."""
+        """Take partitions from members that exceed their fair share, assuming that all members have
+        the same subscription. If the division leaves a remainder, the members that own the most
+        partitions keep one extra."""
         total = sum(topic.partition_count for topic in self._topics.values())
         share, extra = divmod(total, max(1, len(self.subscribers)))
         for member in sorted(self.owned, key=lambda member: (-len(self.owned[member]), member)):
@@ -124,8 +125,8 @@ class _Draft:
                 self._take(partition)
 
     def fill(self) -> None:
-        """Assign the free partitions to the members that own fewest. Among these, prefer a member
-        in a rack of the partition."""
+        """Assign each free partition to a member with the fewest partitions, preferring a member in
+        the rack of one of the partition's replicas."""
         for topic_id, topic in self._topics.items():
             free = [
                 (topic_id, number)
@@ -148,7 +149,7 @@ class _Draft:
 
     def balance(self) -> None:
         """Move partitions from members to others that own at least two fewer, until there are no
-        such pairs. This ends, because every move lowers the sum of the squared counts."""
+        such pairs. The loop terminates because every move lowers the sum of the squared counts."""
         moved = True
         while moved:
             moved = False
@@ -181,8 +182,8 @@ class _Draft:
         first: str,
         heap: list[tuple[int, str]],
     ) -> str | None:
-        """A member in a rack of the partition that owns as few partitions as ``first``; None if
-        there is none or ``first`` is in such a rack itself."""
+        """Return a member that shares a rack with the partition and owns as few partitions as
+        ``first``. Returns None if there is no such member, or if ``first`` is in such a rack."""
         if not topic.racks or self._racks[first] in topic.racks[partition[1]]:
             return None
         racks = topic.racks[partition[1]]
@@ -190,8 +191,9 @@ class _Draft:
         return min(near, default=None)
 
     def _keeping_order(self, member: str) -> list[Partition]:
-        """The member's partitions, those to keep first: partitions in its rack come first, then one
-        of each topic before the second of any."""
+        """Return the member's partitions in the order in which it should keep them. Partitions in
+        its rack come first. Then the first partition of every topic precedes the second of any
+        topic."""
         seen: dict[bytes, int] = defaultdict(int)
         keys = []
         for partition in sorted(self.owned[member]):

@@ -1,7 +1,7 @@
 """Handlers for members of classic groups: join, sync, heartbeat and leave.
 
 Handlers do all their checks before they emit records, so an error changes nothing. A join or sync
-without a reply is held: its ticket is answered by the same result or a later one.
+that has no reply yet is held. The same result or a later one carries the response for its ticket.
 """
 
 from collections import OrderedDict
@@ -40,29 +40,29 @@ _NAME_IN_ID_MAX = 255
 
 @dataclass(frozen=True, slots=True)
 class ClassicJoin:
-    """A member that joins. Checked by ``admission.check_classic_member``."""
+    """A JoinGroup request, already checked by ``Admission.check_classic_member``."""
 
     group_id: str
-    # Empty for a new member, and for a static one that was restarted.
+    # Empty for a new member, and for a static member that was restarted.
     member_id: str
     protocol_type: str
     member: ClassicMember
-    # Whether the client understands ``IdGiven``, and ``Joined.skip_assignment``.
+    # Whether the client understands ``IdGiven`` and ``Joined.skip_assignment``, respectively.
     joins_in_two_steps: bool = True
     can_skip_assignment: bool = True
 
 
 @dataclass(frozen=True, slots=True)
 class IdGiven:
-    """The client has to join again with this id. So a join that it repeats adds no second member
-    (KIP-394)."""
+    """A response that requires the client to join again with this member id, so that a retried join
+    does not add a second member (KIP-394)."""
 
     member_id: str
 
 
 @dataclass(frozen=True, slots=True)
 class Sender:
-    """Who a request says that it is from."""
+    """The member identity that a request claims."""
 
     group_id: str
     member_id: str
@@ -71,8 +71,9 @@ class Sender:
 
 
 class ClassicMembership:
-    """The handlers of one shard. All raise ServiceError UNKNOWN_MEMBER or FENCED_INSTANCE, and
-    those with a ``Sender`` ILLEGAL_GENERATION."""
+    """The classic membership handlers of one shard. All of them can raise ServiceError
+    UNKNOWN_MEMBER or FENCED_INSTANCE. Handlers that take a ``Sender`` can also raise
+    ILLEGAL_GENERATION."""
 
     def __init__(
         self,
@@ -85,14 +86,14 @@ class ClassicMembership:
         self._rebalancer = rebalancer
         self._config = config
         self._new_member_id = new_member_id
-        # (group id, member id) that were given out and not used yet, oldest first. Nobody waits for
-        # them, and a client whose id was forgotten asks for another.
+        # The (group id, member id) pairs that were issued but not used yet, oldest first. No
+        # rebalance waits for them, and a client whose id was evicted requests a new id.
         self._pending: OrderedDict[tuple[str, str], None] = OrderedDict()
 
     def join(
         self, request: ClassicJoin, ticket: int, now: Moment
     ) -> Result[Joined | IdGiven | None]:
-        """Add a member, or let one join the next generation.
+        """Add a member, or let an existing member join the next generation.
 
         Raises ServiceError INCONSISTENT_GROUP_PROTOCOL, GROUP_FULL, THROTTLED or REQUEST_TOO_LARGE.
         """
@@ -104,7 +105,8 @@ class ClassicMembership:
             _check_protocols(group, request, former_id)
         if former is None:
             check_room(self._state, group, self._config)
-        # Assignors sort members by id, and tools show it: as in Kafka, it begins with a name.
+        # Assignors sort members by id, and tools display the id, so it begins with a name as in
+        # Kafka.
         name = (member.metadata.instance_id or member.metadata.client_id)[:_NAME_IN_ID_MAX]
         member_id = request.member_id or f"{name}-{self._new_member_id()}"
         record = ClassicMemberRecord(group_id, member_id, member)
@@ -148,7 +150,8 @@ class ClassicMembership:
         protocol_type: str | None = None,
         protocol: str | None = None,
     ) -> Result[None]:
-        """A member asks for its assignment. The leader brings those of all, by member id.
+        """Handle a member's request for its assignment. The leader's request contains the
+        assignments of all members, by member id.
 
         Raises ServiceError REBALANCE_IN_PROGRESS, INCONSISTENT_GROUP_PROTOCOL, GROUP_FULL,
         THROTTLED or REQUEST_TOO_LARGE.
@@ -169,7 +172,7 @@ class ClassicMembership:
         if classic.phase is ClassicPhase.SYNCING and sender.member_id == classic.leader_id:
             self._assign(group, assignments, changes)
         self._rebalancer.sync(group, sender.member_id, ticket, changes, now)
-        # Assignments count only from the last record on, which ends the phase.
+        # The assignments take effect only with the last record, which ends the phase.
         return changes.result(None, divisible=True)
 
     def heartbeat(self, sender: Sender, now: Moment) -> Result[bool]:
@@ -185,7 +188,7 @@ class ClassicMembership:
         now: Moment,
         reason: AssignmentReason = AssignmentReason.MEMBER_LEFT,
     ) -> Result[None]:
-        """Remove a member; without a member id, the one that has the instance id."""
+        """Remove a member. If ``member_id`` is empty, remove the member with this instance id."""
         if (group_id, member_id) in self._pending:
             del self._pending[group_id, member_id]
             return Result(None)
@@ -198,8 +201,8 @@ class ClassicMembership:
         return changes.result(None)
 
     def check_commit(self, sender: Sender, now: Moment) -> None:
-        """Members may commit until the next generation begins, and again once it has assignments.
-        Raises ServiceError REBALANCE_IN_PROGRESS in between."""
+        """Check that a member may commit. Raises ServiceError REBALANCE_IN_PROGRESS from the start
+        of a generation until the leader has sent its assignments."""
         if classic_of(self._heard_from(sender, now)).phase is ClassicPhase.SYNCING:
             raise rebalance_in_progress()
 
@@ -217,7 +220,7 @@ class ClassicMembership:
         return group
 
     def _former_id(self, group: Group | None, request: ClassicJoin) -> str:
-        """The id under which the group knows the member; empty for a new one."""
+        """Return the id under which the group knows the member, or "" for a new member."""
         instance_id = request.member.metadata.instance_id
         if not request.member_id:
             return "" if group is None else group.classic_instances.get(instance_id, "")
@@ -291,7 +294,7 @@ def _check_protocols(group: Group, request: ClassicJoin, former_id: str) -> None
     offered = dict(request.member.protocols).keys()
     former = group.classic_members.get(former_id)
     if former is not None and dict(former.protocols).keys() == offered:
-        return  # the usual case, in which not every join has to look at every member
+        return  # The common case, which avoids a scan of all members for every join.
     others = [one for key, one in group.classic_members.items() if key != former_id]
     if others and (shared := shared_protocols(others)).isdisjoint(offered):
         raise ServiceError(
@@ -301,10 +304,11 @@ def _check_protocols(group: Group, request: ClassicJoin, former_id: str) -> None
 
 
 def _repeated(group: Group, member_id: str, former: ClassicMember) -> Joined | None:
-    """The answer for a member that only missed it; None if its join asks for a rebalance."""
+    """Return the response for a member that only missed the previous response, or None if its join
+    requires a rebalance."""
     classic = classic_of(group)
     changed = group.classic_members[member_id].protocols != former.protocols
-    # This is how a leader says that topics have changed.
+    # A leader joins again to signal that topics have changed.
     leader_asks = classic.phase is ClassicPhase.SETTLED and member_id == classic.leader_id
     if changed or leader_asks or classic.phase is ClassicPhase.JOINING:
         return None
@@ -314,7 +318,8 @@ def _repeated(group: Group, member_id: str, former: ClassicMember) -> Joined | N
 def _restarted(
     group: Group, request: ClassicJoin, member_id: str, former_id: str, former: ClassicMember
 ) -> Joined | None:
-    """The answer for a static member that can go on with its assignment, else None."""
+    """Return the response for a restarted static member that can keep its assignment, or None if a
+    rebalance is required."""
     if (
         classic_of(group).phase is not ClassicPhase.SETTLED
         or chosen_protocol(group.classic_members.values()) != group.assignor
@@ -326,5 +331,6 @@ def _restarted(
         return reply
     if request.can_skip_assignment:
         return replace(reply, skip_assignment=True)
-    # An older client assigns unless it believes that another member leads (KIP-814).
+    # An older client computes a new assignment unless it believes that another member is the leader
+    # (KIP-814).
     return replace(reply, leader_id=former_id, members=())

@@ -1,11 +1,12 @@
-"""Rebalances and sessions of classic groups, in which one of the members assigns.
+"""Rebalances and sessions of classic groups, in which a member computes the assignment.
 
-    JOINING    something changed. Joins are held until all members are back or the time is up
+    JOINING    the group changed. Joins are held until all members rejoin or the timeout expires
     SYNCING    the next generation has begun. Syncs are held until its leader sends the assignments
     SETTLED    the assignments are stored, or the group is empty
 
-Phase, generation, members and assignments are stored, so another coordinator goes on where this one
-was. Held requests and deadlines are not: members ask again, and get their full time again.
+The phase, generation, members and assignments are stored, so another coordinator can continue a
+rebalance. Held requests and deadlines are not stored. After a failover, members retry their
+requests and their timeouts restart.
 """
 
 from collections import Counter
@@ -38,22 +39,22 @@ from millstream_server.coordinator.shards.state_machine import Moment
 
 @dataclass(frozen=True, slots=True)
 class Joined:
-    """The answer to a join."""
+    """The response to a join."""
 
     member_id: str
     generation: int
     protocol_type: str
     protocol: str
     leader_id: str
-    # For the leader: (member id, instance id, what the member sent for the protocol).
+    # Only for the leader: (member id, instance id, protocol metadata) of each member.
     members: Sequence[tuple[str, str, bytes]] = ()
-    # True for a leader that must not assign, because the generation has its assignments.
+    # True if the leader must not compute assignments, because the generation already has them.
     skip_assignment: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class Synced:
-    """The answer to a sync."""
+    """The response to a sync."""
 
     protocol_type: str
     protocol: str
@@ -62,12 +63,12 @@ class Synced:
 
 @dataclass(slots=True)
 class _Round:
-    """What is not stored of a group's newest rebalance."""
+    """The in-memory state of a group's latest rebalance."""
 
     started_ms: int
-    # True while the first members of a group wait for more.
+    # True during the initial delay, while the first members of a group wait for more to join.
     gathering: bool = False
-    # Tickets by member id: of joins while JOINING, of syncs while SYNCING.
+    # The tickets of held requests by member id: joins while JOINING, and syncs while SYNCING.
     held: dict[str, int] = field(default_factory=dict)
     # Members that have not asked for their assignment in this generation.
     unsynced: set[str] = field(default_factory=set)
@@ -90,11 +91,11 @@ class ClassicRebalancer:
         self._history = history
         self._observer = observer
         self._config = config
-        # Of every classic group that has members.
+        # Has an entry for every classic group with members.
         self._rounds: dict[str, _Round] = {}
 
     def loaded(self, group: Group, changes: Changes, now: Moment) -> None:
-        """Go on with a group after the replay."""
+        """Resume a group after the replay."""
         if group.classic is None:
             # A version that does not know classic members has deleted or reused their group.
             for member_id in sorted(group.classic_members):
@@ -110,7 +111,7 @@ class ClassicRebalancer:
                 self._limit_phase(group, now)
 
     def open(self, group: Group, protocol_type: str, changes: Changes, now: Moment) -> None:
-        """A group got its first member: it is a classic one now, whatever it was."""
+        """Turn a group that got its first member into a classic group, whatever its former type."""
         _store(
             group, group.group_epoch, "", ClassicGroup(protocol_type, ClassicPhase.JOINING), changes
         )
@@ -118,7 +119,7 @@ class ClassicRebalancer:
         self._observer.rebalance_started(group.group_id)
 
     def renew(self, group: Group, member_id: str, now: Moment) -> None:
-        """Give a member a full session from now."""
+        """Restart a member's session timeout."""
         timeout_ms = group.classic_members[member_id].metadata.session_timeout_ms
         self._timers.set(
             (CLASSIC_SESSION, group.group_id, member_id), now.monotonic_ms + timeout_ms
@@ -153,8 +154,8 @@ class ClassicRebalancer:
     def sync(
         self, group: Group, member_id: str, ticket: int, changes: Changes, now: Moment
     ) -> None:
-        """Answer a sync as soon as the generation has its assignments. If it is the leader's, they
-        were just emitted."""
+        """Respond to a sync as soon as the generation has its assignments. For the leader's sync,
+        the caller has just emitted them."""
         current, classic = self._rounds[group.group_id], classic_of(group)
         self._hold(group, member_id, ticket, changes)
         current.unsynced.discard(member_id)
@@ -170,7 +171,7 @@ class ClassicRebalancer:
             changes.answer(held, Synced(classic.protocol_type, group.assignor, assignment))
 
     def hand_over(self, group: Group, former_id: str, member_id: str, changes: Changes) -> None:
-        """A static member was restarted: its new id gets what the former one had."""
+        """Transfer the assignment and leadership of a restarted static member to its new id."""
         assignment = group.classic_assignments.get(former_id)
         error = ServiceError(Reason.FENCED_INSTANCE, "the instance now belongs to another member")
         self._drop(group, former_id, error, changes)
@@ -187,7 +188,7 @@ class ClassicRebalancer:
         changes: Changes,
         now: Moment,
     ) -> None:
-        """Remove members, and have the others join again."""
+        """Remove members, and require the remaining members to join again."""
         self._start_joining(group, changes, now)
         for member_id in sorted(member_ids):
             self._note(group, member_id, reason, now)
@@ -207,7 +208,7 @@ class ClassicRebalancer:
     def on_session_timer(
         self, group_id: str, member_id: str, due_ms: int, now: Moment
     ) -> Result[None]:
-        """A member was silent for a whole session: remove it, unless it waits for an answer."""
+        """Remove a member whose session has timed out, unless it is waiting for a response."""
         group, changes = self._state.groups[group_id], Changes(self._state)
         if member_id in self._rounds[group_id].held:
             self.renew(group, member_id, now)
@@ -216,7 +217,7 @@ class ClassicRebalancer:
         return changes.result(None)
 
     def on_phase_timer(self, group_id: str, due_ms: int, now: Moment) -> Result[None]:
-        """The time to join or to sync is up: go on without those who have not."""
+        """Handle the join or sync timeout by continuing without the members that are late."""
         group, changes = self._state.groups[group_id], Changes(self._state)
         current = self._rounds[group_id]
         if current.gathering:
@@ -231,7 +232,8 @@ class ClassicRebalancer:
         return changes.result(None)
 
     def _put_off(self, key: TimerKey, due_ms: int, now: Moment) -> bool:
-        """If this process was stalled, requests may be waiting to be read: set the timer again."""
+        """Restart the timer and return True if this process was stalled, because requests may be
+        waiting to be read."""
         stalled = now.monotonic_ms - due_ms > self._config.stall_ms
         if stalled:
             self._timers.set(key, now.monotonic_ms + self._config.heartbeat_interval_ms)
@@ -256,10 +258,10 @@ class ClassicRebalancer:
 
     def _stop_waiting_for_joins(self, group: Group, changes: Changes, now: Moment) -> None:
         current = self._rounds[group.group_id]
-        # Static members stay until their sessions end, and are assigned to in their absence.
+        # Static members stay until their sessions expire, and get an assignment while absent.
         late = group.classic_members.keys() - current.held.keys()
         late -= set(group.classic_instances.values())
-        # A member joins from its poll, and the rebalance timeout is its max.poll.interval.ms.
+        # A client joins from within poll(), and its rebalance timeout is its max.poll.interval.ms.
         self.remove(group, late, AssignmentReason.POLL_INTERVAL_EXCEEDED, changes, now)
         if current.held:
             self._begin_generation(group, changes, now)
@@ -292,7 +294,8 @@ class ClassicRebalancer:
         held[member_id] = ticket
 
     def _take_held(self, group: Group, now: Moment) -> Iterable[tuple[str, int]]:
-        """Member ids and tickets to answer. These members could send no heartbeats meanwhile."""
+        """Remove and return the member ids and tickets of the held requests. Their sessions are
+        renewed, because the members could not send heartbeats while they waited."""
         current = self._rounds[group.group_id]
         held, current.held = current.held, {}
         for member_id in held:
@@ -313,18 +316,18 @@ class ClassicRebalancer:
 
 
 def classic_of(group: Group) -> ClassicGroup:
-    """For a group that is known to be a classic one."""
+    """Return the classic state of a group that is known to be a classic group."""
     assert group.classic is not None
     return group.classic
 
 
 def rebalance_in_progress() -> ServiceError:
-    """Makes a member join again."""
+    """Return the error that makes a member join again."""
     return ServiceError(Reason.REBALANCE_IN_PROGRESS, "the group is rebalancing")
 
 
 def joined(group: Group, member_id: str) -> Joined:
-    """What a member is told of the current generation."""
+    """Return a member's join response for the current generation."""
     classic = classic_of(group)
     told = sorted(group.classic_members.items()) if member_id == classic.leader_id else []
     members = [(key, one.metadata.instance_id, one.offer(group.assignor)) for key, one in told]
@@ -344,7 +347,7 @@ def shared_protocols(members: Iterable[ClassicMember]) -> set[str]:
 
 
 def chosen_protocol(members: Collection[ClassicMember]) -> str:
-    """The shared protocol that most members prefer; of several, the first by name."""
+    """Return the shared protocol that most members prefer. In a tie, the first by name wins."""
     shared = shared_protocols(members)
     votes = Counter(next(name for name, _ in one.protocols if name in shared) for one in members)
     return min(votes, key=lambda name: (-votes[name], name))

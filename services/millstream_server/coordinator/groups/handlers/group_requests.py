@@ -24,7 +24,7 @@ class GroupSummary:
     group_id: str
     state: GroupState
     member_count: int
-    # See ``classic_type``.
+    # The protocol type of a classic group, and None for any other group.
     classic_type: str | None = None
 
 
@@ -60,7 +60,7 @@ class GroupRequests:
         self._rebalancer = rebalancer
 
     def list_groups(self, states: Collection[GroupState]) -> Result[Sequence[GroupSummary]]:
-        """The groups in one of these states; without states: all groups."""
+        """List the groups in the given states, or all groups if ``states`` is empty."""
         return Result(
             [
                 GroupSummary(group_id, group.state, group.member_count, classic_type(group))
@@ -103,7 +103,8 @@ class GroupRequests:
         if group.metadata is not None:
             changes.emit(GroupMetadataRecord(group_id, None))
         self._rebalancer.forget(group_id)
-        # After a crash in between, the group has fewer committed offsets and can be deleted again.
+        # After a crash between batches, the group has fewer committed offsets and can be deleted
+        # again.
         return changes.result(None, divisible=True)
 
     def known(self, group_id: str) -> Group:
@@ -121,8 +122,8 @@ class GroupRequests:
 
 
 def classic_type(group: Group) -> str | None:
-    """The protocol type of a classic group, None for any other. As in Kafka, a group that never had
-    members counts as a classic one with an empty type."""
+    """Return the protocol type of a classic group, or None for any other group. As in Kafka, a
+    group that never had members counts as a classic group with an empty protocol type."""
     if group.metadata is None:
         return ""
     return None if group.classic is None else group.classic.protocol_type

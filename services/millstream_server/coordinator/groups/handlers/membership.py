@@ -1,4 +1,5 @@
-"""Handlers for members: join, heartbeat, leave, and session timers (invariants 25 to 27).
+"""Handlers for joins, heartbeats, leaves and session timers (invariants 25 to 27: partition
+ownership, member epochs and commit fencing).
 
 Handlers do all their checks before they emit records, so a ServiceError changes nothing.
 """
@@ -28,7 +29,7 @@ from millstream_server.coordinator.groups.state.sessions import MemberSession, S
 from millstream_server.coordinator.groups.state.shard_state import ShardState
 from millstream_server.coordinator.shards.state_machine import Moment
 
-# Space in a record for the id that a new member is about to get.
+# Space to reserve in a record for the id that a new member is about to get.
 _NEW_MEMBER_ID_BYTES = 64
 CLASSIC_IN_USE = (
     "the group has members that use Kafka's classic protocol; stop them first, or use another group"
@@ -37,7 +38,7 @@ CLASSIC_IN_USE = (
 
 @dataclass(frozen=True, slots=True)
 class JoinRequest:
-    """A member that joins or rejoins. Checked by ``admission.check_join``."""
+    """A request to join or rejoin a group, already checked by ``Admission.check_join``."""
 
     group_id: str
     # Empty for a new member.
@@ -58,7 +59,8 @@ class HeartbeatRequest:
     # None if unchanged.
     topics: tuple[str, ...] | None = None
     topic_pattern: str | None = None
-    # From the join on this stream. Distinguishes a replaced static member from an unknown one.
+    # Taken from the join on this stream. It distinguishes a replaced static member from an unknown
+    # member.
     instance_id: str = ""
 
 
@@ -92,7 +94,7 @@ class Membership:
     # Requests of members
 
     def join(self, request: JoinRequest, stream: int, now: Moment) -> Result[JoinReply]:
-        """Add a member, or let one rejoin.
+        """Add a member, or let an existing member rejoin.
 
         Raises ServiceError UNKNOWN_MEMBER, FENCED_MEMBER_EPOCH, FENCED_INSTANCE,
         UNRELEASED_INSTANCE, GROUP_FULL, THROTTLED or INVALID_REQUEST.
@@ -208,7 +210,8 @@ class Membership:
         return changes.result(None)
 
     def stream_broken(self, group_id: str, member_id: str, stream: int) -> None:
-        """A stream ended. The member stays in the group until its session ends (invariant 26)."""
+        """Handle the end of a stream. The member stays in the group until its session expires
+        (invariant 25, one owner per partition)."""
         session = self._sessions.get(group_id, member_id)
         if session is not None and session.stream == stream:
             session.stream = None
@@ -257,11 +260,11 @@ class Membership:
         return changes.result(None)
 
     def on_release_timer(self, group_id: str, member_id: str) -> Result[None]:
-        """A member took too long to release partitions or to confirm new ones.
+        """Handle a member that took too long to release partitions or to confirm new partitions.
 
-        Its stream is ended and it can no longer renew its session. Its partitions only become free
-        when the session ends: until then it may still use them, because it may not know of the
-        error (invariant 25).
+        The member's stream is closed, and it can no longer renew its session. Its partitions become
+        free only when the session expires. Until then the member may not have received the error,
+        and may still use them (invariant 25, one owner per partition).
         """
         changes = Changes(self._state)
         session = self._sessions.get(group_id, member_id)
@@ -274,7 +277,8 @@ class Membership:
         return changes.result(None)
 
     def _check_size(self, group_id: str, member_id: str, member: MemberMetadata) -> None:
-        """A record that the log rejects would interrupt all groups of the shard."""
+        """Reject a member whose record is too large for the log. A record that the log rejects
+        would interrupt all groups of the shard."""
         key, value = encode_record(MemberMetadataRecord(group_id, member_id, member))
         size = len(key) + len(value or b"") + (0 if member_id else _NEW_MEMBER_ID_BYTES)
         if size > self._config.record_bytes_max:
@@ -285,8 +289,8 @@ class Membership:
             )
 
     def _holder_of_instance(self, group: Group | None, request: JoinRequest) -> str:
-        """Id of the static member that left temporarily and can be replaced by this request; empty
-        if there is none (invariant 27)."""
+        """Return the id of the static member that left temporarily and that this request can
+        replace, or "" if there is none (invariant 27, commit fencing)."""
         instance_id = request.metadata.instance_id
         if group is None:
             return ""
@@ -319,7 +323,7 @@ class Membership:
         member_id = request.member_id
         current = group.current(member_id)
         _check_rebalance_timeout(self._sessions.get(group.group_id, member_id), member_id)
-        # A member that rejoins with epoch 0 may have missed all answers.
+        # A member that rejoins with epoch 0 may have missed all responses.
         confirmed_epoch = 0 if request.member_epoch == 0 else None
         check_member_epoch(current, request.member_epoch, request.owned, confirmed_epoch)
         self._end_other_stream(group, member_id, stream, changes)
@@ -445,8 +449,8 @@ class Membership:
 
 
 def check_room(state: ShardState, group: Group | None, config: CoordinatorConfig) -> None:
-    """Raises ServiceError GROUP_FULL or THROTTLED unless a member may be added. None: to a new
-    group."""
+    """Raise ServiceError GROUP_FULL or THROTTLED unless a member can be added. ``group`` is None
+    for a new group."""
     if group is None:
         if len(state.groups) >= config.groups_per_shard_max:
             raise ServiceError(

@@ -35,10 +35,11 @@ from millstream_server.coordinator.groups.state.shard_state import ShardState
 from millstream_server.coordinator.shards.state_machine import Moment
 
 _log = structlog.get_logger()
-# Changes nothing: the group with the empty id never has members, so it has no metadata to delete.
+# A record that changes nothing. The group with the empty id never has members, so it has no
+# metadata to delete.
 _PROOF = (GroupMetadataRecord("", None),)
 Bounds = Mapping[Partition, LogBounds]
-# One for each requested offset, in order; None: stored.
+# The error for each requested offset, in order, or None if the offset was stored.
 Outcomes = Sequence[ServiceError | None]
 CommittedOffsets = Sequence[tuple[Partition, CommittedOffset]]
 _Change = Callable[
@@ -79,7 +80,7 @@ class OffsetRequests:
         stream: int,
         now: Moment,
     ) -> Result[Outcomes]:
-        """Commit for a member at its current epoch (invariant 27).
+        """Commit offsets for a member at its current epoch (invariant 27, commit fencing).
 
         With any other epoch, every outcome is STALE_MEMBER_EPOCH. Raises ServiceError
         UNKNOWN_MEMBER, FENCED_INSTANCE or FENCED_MEMBER_EPOCH.
@@ -104,8 +105,8 @@ class OffsetRequests:
     def reset(
         self, group_id: str, commits: Sequence[OffsetCommit], bounds: Bounds, now: Moment
     ) -> Result[Outcomes]:
-        """Replace committed offsets, forward or back, and increment their generations (invariant
-        29).
+        """Move committed offsets forward or back, and increment their generations (invariant 29,
+        committed offsets).
 
         Raises ServiceError GROUP_NOT_EMPTY or THROTTLED.
         """
@@ -115,8 +116,9 @@ class OffsetRequests:
     def overwrite(
         self, group_id: str, commits: Sequence[OffsetCommit], now: Moment, *, by_member: bool
     ) -> Result[Outcomes]:
-        """Commit by Kafka's rules: any offset, whatever the log holds. ``by_member``: the caller
-        has checked that a member asks. Raises ServiceError GROUP_NOT_EMPTY or THROTTLED."""
+        """Commit by Kafka's rules, which accept any offset regardless of the log's bounds.
+        ``by_member`` means that the caller has verified that the request comes from a member.
+        Raises ServiceError GROUP_NOT_EMPTY or THROTTLED."""
         group = self._state.group(group_id) if by_member else self._without_members(group_id)
         result = self._change(group_id, group, after_overwrite, commits, {}, now)
         return replace(result, divisible=True)
@@ -139,8 +141,9 @@ class OffsetRequests:
     def fetch_with_added(
         self, group_id: str, wanted: Collection[Partition] | None, *, provisional: bool
     ) -> Result[CommittedOffsets]:
-        """Like ``fetch``, with offset 0 for the wanted partitions that were added to the group's
-        topics. ``provisional``: even if the group has not committed (see ``added_partitions``)."""
+        """Like ``fetch``, but also return offset 0 for wanted partitions that were added to the
+        group's topics. With ``provisional``, this applies even if the group has never committed
+        (see ``added_partitions``)."""
         result, group = self.fetch(group_id, wanted), self._state.group(group_id)
         if group is None or wanted is None or not (provisional or group.committed_offsets):
             return result
@@ -150,7 +153,7 @@ class OffsetRequests:
     def fetch(
         self, group_id: str, wanted: Collection[Partition] | None
     ) -> Result[CommittedOffsets]:
-        """The committed offsets of these partitions; None: all of the group.
+        """Return the committed offsets of these partitions, or all of the group's offsets for None.
 
         The response waits for a write to the shard's log, which proves that this node still owns
         the shard: the log rejects writes from a former owner.
@@ -158,7 +161,8 @@ class OffsetRequests:
         group = self._state.group(group_id)
         known = {} if group is None else group.committed_offsets
         if wanted is None:
-            # Those of a topic that was deleted while the shard had no owner stay until they expire.
+            # Skip topics that were deleted while the shard had no owner. Their offsets stay until
+            # they expire.
             wanted = sorted(one for one in known if one[0] in self._rebalancer.topics.by_id)
         found = [(partition, known[partition]) for partition in wanted if partition in known]
         return Result(found, _PROOF)
@@ -177,8 +181,8 @@ class OffsetRequests:
         return self._forget(group, partitions)
 
     def delete_unused(self, group: Group, partitions: Collection[Partition]) -> Result[set[bytes]]:
-        """Delete committed offsets, except in topics that members subscribe to. The reply has the
-        ids of those."""
+        """Delete committed offsets, except in topics that members subscribe to. The reply contains
+        the ids of the subscribed topics."""
         subscribed = self._subscribed(group)
         result = self._forget(group, [one for one in partitions if one[0] not in subscribed])
         return Result(subscribed, result.records, divisible=True)
@@ -267,7 +271,7 @@ class OffsetRequests:
             beyond_end = known is not None and self._beyond_end.get((group_id, partition)) is known
             rule = after_commit_beyond_end if beyond_end and change is after_commit else change
             try:
-                # It may have been deleted while the request waited for the bounds of its log.
+                # The topic may have been deleted while the request waited for the log's bounds.
                 if commit.topic_id not in self._rebalancer.topics.by_id:
                     raise ServiceError(Reason.UNKNOWN_TOPIC, "the topic was deleted")
                 if known is None and group is not None:
@@ -330,7 +334,7 @@ class OffsetRequests:
         known = self._rebalancer.topics.by_name
         for classic_member in group.classic_members.values():
             names = topics_of(group, classic_member)
-            if names is None:  # it may use any
+            if names is None:  # the subscription is unknown, so any offset may be in use
                 return {topic_id for topic_id, _ in group.committed_offsets}
             subscribed.update(known[name].topic_id for name in names if name in known)
         return subscribed

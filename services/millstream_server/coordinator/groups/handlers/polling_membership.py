@@ -1,7 +1,7 @@
-"""Handlers for members that ask for their assignment instead of having it pushed (KIP-848).
+"""Handlers for members that poll for their assignment instead of having it pushed (KIP-848).
 
-They are ordinary members whose stream lasts for one request. So their epoch and partitions change
-only while they are being answered, and an answer that was lost is simply given again.
+These are ordinary members whose stream lasts for one request. Their epoch and partitions therefore
+change only while one of their requests is handled, and a lost response is simply sent again.
 """
 
 from collections.abc import Iterator
@@ -31,12 +31,14 @@ LEAVE_EPOCH = -1
 LEAVE_TEMPORARILY_EPOCH = -2
 # No real stream has this number.
 _REQUEST = -1
-# A large group asks less often, so that it sends some 200 heartbeats a second while it is stable.
+# Members of a large group poll less often, so that a stable group sends about 200 heartbeats per
+# second.
 _INTERVAL_MS_PER_MEMBER = 5
-# A member that waits for a change asks this many times as often.
+# A member that is waiting for a change polls more often by this factor.
 _HURRY = 5
-# Up to this size a group is assigned at each join, without waiting for others: librdkafka does not
-# leave if it is closed before its join is answered, and its partitions lie idle for a session.
+# A group of up to this size gets a new assignment at each join, without waiting for other members.
+# librdkafka does not leave the group if it is closed before it receives its join response, and its
+# partitions would then be idle for a session timeout.
 _SMALL_GROUP = 32
 
 
@@ -75,18 +77,19 @@ class Poll:
 
 @dataclass(frozen=True, slots=True)
 class PollReply:
-    """What a member should do."""
+    """The response to a heartbeat."""
 
     member_id: str
-    # 0 until the first target assignment with this member is made: it has to join again.
+    # 0 until a target assignment includes this member, which has to join again until then.
     member_epoch: int
     heartbeat_interval_ms: int
-    # None if the member is known to have it.
+    # None if the member is known to have its assignment already.
     assigned: Partitions | None
 
 
 class PollingMembership:
-    """The handlers of one shard. They raise the errors of ``Membership``."""
+    """The handlers for the polling members of one shard. They raise the errors of
+    ``Membership``."""
 
     def __init__(
         self,
@@ -103,7 +106,7 @@ class PollingMembership:
         self._config = config
 
     def join(self, request: JoinRequest, now: Moment) -> Result[PollReply]:
-        """Add a member, or let one begin again without partitions. Raises ServiceError
+        """Add a member, or let an existing member rejoin without partitions. Raises ServiceError
         UNKNOWN_GROUP for a classic group, as Kafka does."""
         group = self._state.group(request.group_id)
         if group is not None and group.classic_members:
@@ -127,9 +130,12 @@ class PollingMembership:
             if before.away:
                 raise ServiceError(Reason.FENCED_MEMBER_EPOCH, f"member {member_id} has left")
             owned = session.owned if poll.owned is None else poll.owned
-            # No assignment changes until its member has taken all of it, which it would never do.
+            # An assignment does not change until the member has taken all its partitions. Unusable
+            # partitions count as taken, because the member would never take them.
             taken = owned | self._unusable(group, member_id, owned)
-            if poll.owned is None:  # it may be taking them right now: only a report releases them
+            # The member may be taking the offered partitions right now, so only an explicit report
+            # releases them.
+            if poll.owned is None:
                 existing = self._rebalancer.topics.by_id
                 taken |= {one for one in before.revoking & session.offered if one[0] in existing}
             request = HeartbeatRequest(
@@ -147,7 +153,7 @@ class PollingMembership:
     def leave(
         self, group_id: str, member_id: str, instance_id: str, now: Moment, *, temporary: bool
     ) -> Result[None]:
-        """Remove a member; without a member id, the one that has the instance id."""
+        """Remove a member. If ``member_id`` is empty, remove the member with this instance id."""
         group = self._state.group(group_id)
         if group is not None and not member_id:
             member_id = group.instances.get(instance_id, "")
@@ -163,8 +169,8 @@ class PollingMembership:
             )
 
     def check_commit(self, group_id: str, member_id: str, instance_id: str, epoch: int) -> None:
-        """Raises ServiceError STALE_MEMBER_EPOCH unless the member has this epoch (invariant
-        27)."""
+        """Raise ServiceError STALE_MEMBER_EPOCH unless the member has this epoch (invariant 27,
+        commit fencing)."""
         with self._connected(group_id, member_id, instance_id) as (group, _):
             current = group.current(member_id)
         if current.away or epoch != current.member_epoch:
@@ -185,8 +191,8 @@ class PollingMembership:
             self._membership.stream_broken(group_id, member_id, _REQUEST)
 
     def _has_released(self, group_id: str, member_id: str) -> None:
-        """A member that was too slow keeps its id, and need not wait for the end of its session
-        once it says that it uses nothing."""
+        """Clear a member's rebalance timeout when it reports that it owns no partitions. The member
+        keeps its id, and does not have to wait for its session to expire."""
         session = self._sessions.get(group_id, member_id)
         if session is not None:
             session.rebalance_timed_out = False

@@ -1,9 +1,9 @@
-"""Rebalances: when a group needs a new target assignment, and how its members get there.
+"""Decides when a group needs a new target assignment, and moves its members to that target.
 
-A change increments the group epoch and starts a short timer. Further changes before it fires share
-the epoch (invariant 40). Then the target assignment is made, and every connected member advances by
-one step. Members advance further with each heartbeat and each released partition (see
-``reconciliation``).
+A change increments the group epoch and starts a short timer. Further changes before the timer fires
+share the epoch (invariant 40, bounded resources). The target assignment is then computed, and every
+connected member advances by one step. Members advance further with each heartbeat and each released
+partition (see ``reconciliation``).
 """
 
 from collections import deque
@@ -53,7 +53,7 @@ from millstream_server.coordinator.groups.state.topics import TopicIndex
 from millstream_server.coordinator.shards.state_machine import Moment
 
 _log = structlog.get_logger()
-# How many changes of a group are kept, and how many topics are named in one.
+# The number of changes in a group's history, and the number of topic names in each change.
 _CHANGES_KEPT = 50
 _TOPICS_TOLD = 20
 
@@ -77,7 +77,7 @@ class _Cause:
 
 
 class Rebalancer:
-    """Makes target assignments and moves the members to them."""
+    """Computes target assignments and moves the members to them."""
 
     def __init__(
         self, sessions: Sessions, observer: RebalanceObserver, config: CoordinatorConfig
@@ -95,7 +95,7 @@ class Rebalancer:
         return tuple(self._history.get(group_id, ()))
 
     def forget(self, group_id: str) -> None:
-        """The group was deleted."""
+        """Discard the history and the grace timer of a deleted group."""
         self._history.pop(group_id, None)
         self._sessions.timers.cancel(_grace_key(group_id))
 
@@ -162,8 +162,8 @@ class Rebalancer:
         topics: tuple[str, ...] = (),
         epoch: int = 0,
     ) -> None:
-        """Add a change to the history of a group. ``epoch``: the one that it leads to, if the group
-        does not have that yet."""
+        """Add a change to the history of a group. ``epoch`` is the group epoch that the change
+        leads to, if the group has not reached that epoch yet."""
         member_id, client_id = ("", "") if member is None else (member[0], member[1].client_id)
         change = GroupChange(
             now.wall_ms,
@@ -195,8 +195,8 @@ class Rebalancer:
             self._sessions.timers.set(key, now.monotonic_ms + self._config.rebalance_delay_ms)
 
     def make_target(self, group: Group, changes: Changes, now: Moment) -> None:
-        """Make the target assignment for the current group epoch, and start to move members to
-        it."""
+        """Compute the target assignment for the current group epoch, and start to move the members
+        to it."""
         metadata = group.metadata
         if metadata is None or not group.members or group.group_epoch == group.target_epoch:
             return

@@ -1,4 +1,5 @@
-"""How a member moves from its current to its target assignment (KIP-848, invariants 25 and 26).
+"""Moves a member from its current assignment to its target (KIP-848, and invariants 25 and 26 on
+partition ownership and member epochs).
 
 The member first releases the partitions that it should no longer own, and keeps its epoch until it
 has. Then it gets the epoch of the target and all free partitions of the target. Partitions that
@@ -25,11 +26,11 @@ def next_assignment(
     confirmed_epoch: int,
     is_free: Callable[[Partition], bool],
 ) -> CurrentAssignment:
-    """The next assignment of a member; ``current`` itself if there is nothing to change.
+    """Return the next assignment of a member, or ``current`` itself if nothing changes.
 
-    ``owned``: what the member last reported, after it received ``current``. ``confirmed_epoch``:
-    newest epoch that the member is known to have received. ``is_free``: True for a partition that
-    no other member holds.
+    ``owned`` has the partitions that the member last reported after it received ``current``.
+    ``confirmed_epoch`` is the newest epoch that the member is known to have received. ``is_free``
+    returns True for a partition that no other member holds.
     """
     still_used = current.revoking & owned
     if still_used:
@@ -54,13 +55,13 @@ def next_assignment(
 def check_member_epoch(
     current: CurrentAssignment, epoch: int, owned: Partitions, confirmed_epoch: int | None
 ) -> None:
-    """Check the epoch and partitions that a member reports (invariant 26). Raises ServiceError
-    FENCED_MEMBER_EPOCH.
+    """Check the epoch and partitions that a member reports (invariant 26, member epochs). Raises
+    ServiceError FENCED_MEMBER_EPOCH.
 
-    An older epoch is accepted if the member may not have received a newer one: several pushes in a
-    row can be lost or still on the way. ``confirmed_epoch``: newest epoch that the member is known
-    to have received on this stream. A member that uses partitions it does not hold is always
-    fenced.
+    An older epoch is accepted if the member may not have received a newer epoch, because several
+    consecutive pushes can be lost or still in flight. ``confirmed_epoch`` is the newest epoch that
+    the member is known to have received on this stream. A member that uses partitions that it does
+    not hold is always fenced.
     """
     if epoch > current.member_epoch:
         raise ServiceError(

@@ -34,21 +34,21 @@ class AssignmentReason(Enum):
 
 @dataclass(frozen=True, slots=True)
 class GroupChange:
-    """What made a group rebalance."""
+    """A change that caused a group to rebalance."""
 
     wall_ms: int
     reason: AssignmentReason
     group_epoch: int
-    # The member that came, changed or went, if it was one.
+    # The member that joined, changed or left, if a member caused the rebalance.
     member_id: str = ""
     client_id: str = ""
-    # Names of the topics that changed, if it was them.
+    # The names of the topics that changed, if topics caused the rebalance.
     topics: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
 class AssignmentPush:
-    """Sends a member its new assignment."""
+    """A message with a member's new assignment."""
 
     member_epoch: int
     partitions: Partitions
@@ -98,7 +98,7 @@ class Changes:
         self.pushes.append(Push(stream, message))
 
     def answer(self, ticket: int, reply: object) -> None:
-        """Answer a request that is held, maybe with a ServiceError."""
+        """Respond to a held request. ``reply`` may be a ServiceError."""
         self.answers.append((ticket, reply))
 
     def result(self, reply: T, *, divisible: bool = False, scope: str = "") -> Result[T]:

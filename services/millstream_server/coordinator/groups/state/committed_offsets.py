@@ -1,11 +1,12 @@
-"""Rules for committed offsets: commits, resets and expiry (invariants 27 and 29).
+"""Rules for commits, resets and expiry (invariant 27 on commit fencing, and invariant 29 on
+committed offsets).
 
 A committed offset stands for a set of processed offsets: [0, offset) and separate ranges after it.
-A commit adds to this set and never removes anything. Only a reset replaces the set, and increments
-its generation. If the log lost records, or never had those that the offset covers, the next commit
-replaces the set too.
+A commit adds to this set and never removes anything. A reset replaces the set and increments its
+generation. A commit replaces the set only if the log has lost, or never had, the records that the
+committed offset covers.
 
-Kafka's protocol has one request for both, which overwrites the offset.
+Kafka's protocol has one request for commits and resets, which overwrites the offset.
 """
 
 from collections.abc import Iterable, Sequence
@@ -29,23 +30,23 @@ class OffsetCommit:
     metadata: str = ""
     # (begin, end) after ``offset``, without overlaps, ascending.
     ranges: Ranges = ()
-    # The generation that the client began with. None: it does not say.
+    # The generation at which the client started reading, or None if the client did not send it.
     generation: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class LogBounds:
-    """First offset of a log, and the offset after its last readable record."""
+    """The log start offset and the high watermark of a partition."""
 
     start_offset: int
     end_offset: int
-    # Epoch of the leader that said so.
+    # The epoch of the leader that reported these offsets.
     leader_epoch: int = field(default=0, compare=False)
 
 
 @dataclass(frozen=True, slots=True)
 class OffsetLimits:
-    """See ``CoordinatorConfig``."""
+    """The limits for one committed offset, taken from ``CoordinatorConfig``."""
 
     metadata_characters_max: int
     ranges_max: int
@@ -58,7 +59,8 @@ def after_commit(
     limits: OffsetLimits,
     wall_ms: int,
 ) -> CommittedOffset:
-    """The committed offset after a commit. ``bounds`` is None if the log's are not known.
+    """Return the committed offset after a commit. ``bounds`` is None if the log's bounds are
+    unknown.
 
     Raises ServiceError INVALID_COMMIT_OFFSET or INVALID_REQUEST.
     """
@@ -118,8 +120,8 @@ def after_commit_beyond_end(
     limits: OffsetLimits,
     wall_ms: int,
 ) -> CommittedOffset:
-    """Like ``after_commit``, if ``known`` was found to be beyond the end of its log. It says
-    nothing about the records of this log, so the commit replaces it."""
+    """Like ``after_commit``, for a ``known`` offset that was found to be beyond the end of its log.
+    Such an offset says nothing about the records of this log, so the commit replaces it."""
     assert known is not None
     outdated = commit.generation is not None and commit.generation < known.generation
     start = known if outdated else CommittedOffset(0, generation=known.generation)
@@ -127,8 +129,8 @@ def after_commit_beyond_end(
 
 
 def after_truncation(known: CommittedOffset, bounds: LogBounds, wall_ms: int) -> CommittedOffset:
-    """The committed offset once the log's newest leader has told where it ends; ``known`` itself if
-    the log still has what was committed."""
+    """Return the committed offset after the partition's newest leader has reported its end offset.
+    Returns ``known`` itself if the log still reaches the committed offset."""
     newer = known.leader_epoch is None or bounds.leader_epoch > known.leader_epoch
     if not newer or bounds.end_offset >= known.offset:
         return known
@@ -167,9 +169,9 @@ def after_overwrite(
     limits: OffsetLimits,
     wall_ms: int,
 ) -> CommittedOffset | None:
-    """The committed offset after a commit by Kafka's rules. One that takes anything back counts as
-    a reset. Negative offsets are stored too, because clients read them back. Only -1 without
-    metadata deletes the offset, since that is what clients read if there is none.
+    """Return the committed offset after a commit by Kafka's rules. A commit that moves back counts
+    as a reset. Negative offsets are stored too, because clients read them back. Only -1 without
+    metadata deletes the offset, since clients read -1 if there is no committed offset.
 
     Raises ServiceError INVALID_REQUEST for too much metadata.
     """
@@ -186,8 +188,8 @@ def after_overwrite(
 def union(
     offset: int, ranges: Ranges, other_offset: int, other_ranges: Ranges, clip_offset: int
 ) -> tuple[int, Ranges]:
-    """Offset and ranges of both sets together. Everything before ``clip_offset`` counts as
-    processed."""
+    """Return the offset and ranges of the union of two sets. All offsets before ``clip_offset``
+    count as processed."""
     whole = [(0, max(offset, other_offset, clip_offset)), *ranges, *other_ranges]
     merged = merge(whole)
     return merged[0][1], tuple(merged[1:])
@@ -207,9 +209,9 @@ def merge(ranges: Iterable[tuple[int, int]]) -> list[tuple[int, int]]:
 def is_expired(
     committed: CommittedOffset, unused_since_ms: int, retention_ms: int, wall_ms: int
 ) -> bool:
-    """True if a committed offset that no member uses should be deleted. The times are wall-clock
-    milliseconds, because they must stay valid when another coordinator takes over (invariant
-    36)."""
+    """Return True if a committed offset that no member uses should be deleted. The times are
+    wall-clock milliseconds, because they must stay valid after a coordinator failover (invariant
+    36, clocks)."""
     return max(committed.commit_timestamp_ms, unused_since_ms) + retention_ms <= wall_ms
 
 

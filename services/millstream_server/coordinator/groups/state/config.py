@@ -9,15 +9,15 @@ from millstream_server.coordinator.shards.config import ShardConfig
 class CoordinatorConfig:
     """Limits and intervals of the group coordinator. Times are in milliseconds."""
 
-    # Time without a heartbeat after which a member is fenced, unless it asks for another one. This
-    # is Kafka's default: long enough for a garbage collection, short enough to notice a dead
-    # consumer.
+    # The time without a heartbeat after which a member is fenced, unless the member requests
+    # another timeout. This is Kafka's default: long enough for a garbage collection, and short
+    # enough to notice a dead consumer.
     session_timeout_ms: int = 45_000
     # Limits for the session timeout that a member asks for. Below the minimum a lost packet would
     # fence it; above the maximum a dead member would keep its partitions for hours.
     session_timeout_ms_min: int = 500
     session_timeout_ms_max: int = 1_800_000
-    # Heartbeat interval sent to members; never more than a third of their session.
+    # The heartbeat interval sent to members, capped at a third of their session timeout.
     heartbeat_interval_ms: int = 3_000
     # How long a member may take to release a partition, unless it asks for another time. This is
     # the longest time that the application may take between two polls.
@@ -26,12 +26,12 @@ class CoordinatorConfig:
     # members. Until then it keeps its provisional offsets, and the history of a slow member.
     first_commit_grace_ms: int = 600_000
     # Changes of a group within this time share a group epoch, so that a group whose members start
-    # at the same time is assigned once (invariant 40).
+    # at the same time is assigned once (invariant 40, bounded resources).
     rebalance_delay_ms: int = 50
-    # The first generation of a classic group begins when no member has joined for this long. One
-    # that comes later has to wait for the next heartbeat of all others.
+    # The first generation of a classic group begins when no member has joined for this long. A
+    # member that joins later has to wait for the next heartbeat of all other members.
     classic_gathering_ms: int = 100
-    # Heartbeat interval for members that learn of changes only by asking, in a small stable group.
+    # The heartbeat interval for polling members (Kafka's KIP-848 clients) in a small stable group.
     polling_interval_ms: int = 500
     # If the timer of a session fires this late, this process was stalled, and heartbeats may be
     # waiting to be read. The member then gets more time.
@@ -43,11 +43,12 @@ class CoordinatorConfig:
     # How often expired offsets are searched for. A search visits every committed offset.
     expiry_interval_ms: int = 600_000
 
-    # Each of these limits how much memory a client can use in the coordinator (invariant 40).
+    # These limits bound the memory that a client can use in the coordinator (invariant 40, bounded
+    # resources).
     groups_per_shard_max: int = 10_000
     members_per_group_max: int = 10_000
     offsets_per_group_max: int = 100_000
-    # More than fit into the one batch in which Kafka stores a commit.
+    # This is more than fits into the single batch in which Kafka stores a commit.
     offsets_per_commit_max: int = 25_000
     # Kafka counts characters too, although its setting is called offset.metadata.max.bytes.
     offset_metadata_characters_max: int = 4_096
@@ -57,22 +58,23 @@ class CoordinatorConfig:
     # The record of each member and offset repeats the group id. This limits their number for a
     # group with a very long id.
     repeated_id_bytes_max: int = 64 * 1024 * 1024
-    # The largest record that the log takes. A member's subscription has to fit into one, and so has
-    # the assignment of a classic member.
+    # The largest record that the log accepts. A member's subscription must fit into one record, and
+    # so must the assignment of a classic member.
     record_bytes_max: int = 1024 * 1024
     protocols_per_member_max: int = 1_000
-    # Protocols and assignments of all classic members.
+    # The total size of the protocols and assignments of classic members.
     classic_bytes_per_group_max: int = 16 * 1024 * 1024
     classic_bytes_per_shard_max: int = 64 * 1024 * 1024
-    # Member ids that were given out, and with which nobody has joined yet. The oldest is dropped.
+    # The maximum number of member ids that were issued but not yet used to join. At the limit, the
+    # oldest id is evicted.
     pending_members_per_shard_max: int = 10_000
     streams_max: int = 20_000
-    # Most messages of a stream that are not answered yet, and most messages not sent yet.
+    # Per stream, the maximum number of requests without a response, and of unsent messages.
     stream_unanswered_max: int = 100
     stream_unsent_max: int = 1_000
 
-    # How often the end offsets are fetched for partitions with committed offsets, to measure lag;
-    # 0: never.
+    # How often the end offsets of partitions with committed offsets are fetched to measure lag. 0
+    # disables this.
     lag_interval_ms: int = 10_000
     # How long a commit may wait for the end offset against which it is checked.
     end_offset_timeout_ms: int = 1_000
@@ -80,11 +82,12 @@ class CoordinatorConfig:
     shards: ShardConfig = field(default_factory=ShardConfig)
 
     def entries_max(self, usual: int, group_id: str) -> int:
-        """How many members or offsets this group may have, if the limit for most is ``usual``."""
+        """Return this group's limit on members or offsets, which is below ``usual`` only if the
+        group id is very long."""
         return min(usual, self.repeated_id_bytes_max // max(1, len(group_id.encode())))
 
     def validate(self) -> None:
-        """Raises ValueError that names the wrong field."""
+        """Raise a ValueError that names the invalid field."""
         may_be_zero = ("lag_interval_ms", "rebalance_delay_ms", "empty_group_retention_ms")
         for name in self.__slots__:
             lowest = 0 if name in may_be_zero else 1

@@ -1,7 +1,8 @@
-"""Subscriptions and assignments, as consumers in classic groups send them to one another.
+"""The subscriptions and assignments that consumers in classic groups send to one another.
 
-A rebalance passes them on unread. They are read to show a group, and to know which offsets are in
-use. Every version begins with its number and the topics; what follows is not needed here.
+A rebalance treats them as opaque bytes. They are parsed only to describe a group, and to find out
+which offsets are in use. Every version begins with its version number and the topics, and the
+remaining fields are not needed here.
 """
 
 import struct
@@ -23,7 +24,8 @@ _NO_USER_DATA = struct.pack(">i", 0)
 
 
 def topics_of(group: Group, member: ClassicMember) -> tuple[str, ...] | None:
-    """Sorted names of the topics that a member subscribes to; None if they cannot be told."""
+    """Return the sorted names of the topics that a member subscribes to, or None if its
+    subscription cannot be parsed."""
     if not _has_consumers(group):
         return None
     data = member.offer(group.assignor) or member.protocols[0][1]
@@ -38,7 +40,8 @@ def topics_of(group: Group, member: ClassicMember) -> tuple[str, ...] | None:
 
 
 def partitions_of(group: Group, member_id: str, topics: TopicIndex) -> Partitions:
-    """The existing partitions that a member was given; none if they cannot be told."""
+    """Return the existing partitions that are assigned to a member. The set is empty if the
+    assignment is not known or cannot be parsed."""
     if not _has_consumers(group) or group.state is not GroupState.STABLE:
         return NO_PARTITIONS
     data, at = group.classic_assignments.get(member_id, b""), _HEAD.size

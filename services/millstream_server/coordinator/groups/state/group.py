@@ -9,8 +9,9 @@ transitions between them::
     RECONCILING  the target assignment exists; members release and take over partitions
     STABLE       every member has the group epoch and owns its target
 
-A classic group (see ``classic_rebalancing``) has members of another kind, and never both kinds. It
-counts as ASSIGNING while they join, and as RECONCILING while they wait for their leader.
+A classic group (see ``classic_rebalancing``) has only classic members; a group never has both
+kinds. It counts as ASSIGNING while its members join, and as RECONCILING while they wait for the
+leader's assignments.
 
 Only the ``apply_…`` methods change a group, both for requests and during replay. They accept
 whatever the log contains: the checks are in ``membership``, ``rebalancing`` and
@@ -37,7 +38,7 @@ NOT_OWNED_EPOCH = -1
 
 
 class GroupState(Enum):
-    """See the module's docstring."""
+    """The states of a group, as reported by DescribeGroup."""
 
     EMPTY = "empty"
     ASSIGNING = "assigning"
@@ -86,22 +87,25 @@ class Group:
         self.committed_offsets: dict[Partition, CommittedOffset] = {}
         # Member id by instance id.
         self.instances: dict[str, str] = {}
-        # Member that holds a partition. The partition's epoch is the epoch of this member.
+        # The id of the member that holds each partition. The partition's epoch is that member's
+        # epoch.
         self.owners: dict[Partition, str] = {}
         # Members that do not own exactly their target yet.
         self.unreconciled: set[str] = set()
-        # Of a classic group: members and assignments by member id, member id by instance id.
+        # For a classic group: the members and assignments by member id, and the member ids by
+        # instance id.
         self.classic_members: dict[str, ClassicMember] = {}
         self.classic_assignments: dict[str, bytes] = {}
         self.classic_instances: dict[str, str] = {}
-        # Size of their protocols and assignments.
+        # The total size of the classic members' protocols and assignments.
         self.classic_bytes = 0
 
     # Properties
 
     @property
     def classic(self) -> ClassicGroup | None:
-        """None unless the group's members, or its last ones, are classic ones."""
+        """The classic state, or None unless the group's current or last members use the classic
+        protocol."""
         return self.metadata.classic if self.metadata is not None else None
 
     @property
@@ -126,7 +130,7 @@ class Group:
 
     @property
     def state(self) -> GroupState:
-        """See the module's docstring."""
+        """The state of the group, derived from its members, epochs and classic phase."""
         if self.classic_members and self.classic is not None:
             return _CLASSIC_STATES[self.classic.phase]
         if not self.members:
@@ -156,7 +160,8 @@ class Group:
         return self.currents.get(member_id, _NOT_A_MEMBER)
 
     def partition_epoch(self, partition: Partition) -> int:
-        """Epoch of the member that holds a partition, -1 if it is free (invariant 25)."""
+        """Return the epoch of the member that holds a partition, or -1 if the partition is free
+        (invariant 25, one owner per partition)."""
         owner = self.owners.get(partition)
         return NOT_OWNED_EPOCH if owner is None else self.current(owner).member_epoch
 

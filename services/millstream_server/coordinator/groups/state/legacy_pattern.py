@@ -1,9 +1,9 @@
-"""The topic patterns that versions up to 0.2.0 accepted, which had a parser of their own.
+"""The topic patterns that versions up to 0.2.0 accepted with their own parser.
 
 Their syntax is nearly a subset of RE2's. These are the exceptions, which keep their meaning:
 
 - A count may have leading zeros, as in ``a{02}``. RE2 would read that as literal text.
-- Any punctuation may be escaped, not only that of ASCII.
+- Any punctuation may be escaped, not only ASCII punctuation.
 - Nested counts may multiply to more than 1,000.
 - ``[:`` in a class is literal text. RE2 rejects it unless it names a class such as ``[:alpha:]``.
 """
@@ -18,7 +18,7 @@ _CHARACTERS_MAX = 256
 _COUNT_MAX = 100
 _STATES_MAX = 2_000
 _DEPTH_MAX = 20
-# Repeated empty groups take no states, but space when they are written out.
+# Repeated empty groups add no states, but they take space when they are expanded.
 _EXPANDED_MAX = 200_000
 
 _ESCAPE = r"\\[dDwWsStnrfv\W_]"
@@ -36,14 +36,15 @@ class _Part:
     """A part of a pattern, in RE2's syntax."""
 
     text: str = ""
-    # The same without counts and without named classes.
+    # The same part without counts and without named classes.
     expanded: str = ""
     # How many states it had in the automaton of those versions.
     states: int = 0
 
 
 def in_re2_syntax(pattern: str) -> Iterator[str]:
-    """Spellings of a pattern for RE2. The first one that it accepts has the right meaning."""
+    """Yield spellings of a pattern for RE2. The first spelling that RE2 accepts has the right
+    meaning."""
     parsed = _parse(pattern)
     yield from (pattern,) if parsed is None else (parsed.text, parsed.expanded)
 
@@ -54,13 +55,14 @@ def is_legacy_pattern(pattern: str) -> bool:
 
 
 def _parse(pattern: str) -> _Part | None:
-    """None if those versions rejected the pattern. Ranges in classes are left for RE2 to check."""
+    """Return None if versions up to 0.2.0 rejected the pattern. RE2 checks the ranges in
+    classes."""
     return _parse_short(pattern) if len(pattern) <= _CHARACTERS_MAX else None
 
 
 @lru_cache(maxsize=128)
 def _parse_short(pattern: str) -> _Part | None:
-    # The parts so far of each group that is open.
+    # The parts parsed so far, for each open group.
     groups: list[list[_Part]] = [[]]
     at, repeatable = 0, False
     while at < len(pattern):
@@ -117,7 +119,7 @@ def _repeated(part: _Part, token: re.Match[str]) -> _Part | None:
 
 
 def _counts(token: re.Match[str]) -> tuple[int, int | None]:
-    """Those versions read four digits of a count."""
+    """Return the bounds of a count. Versions up to 0.2.0 read only its first four digits."""
     low = int(token["low"][:4])
     if not token["comma"]:
         return low, low

@@ -12,7 +12,8 @@ from enum import Enum
 Partition = tuple[bytes, int]
 Partitions = frozenset[Partition]
 NO_PARTITIONS: Partitions = frozenset()
-# As a committed offset, it stands for the log start offset. Other negative offsets stand for none.
+# As a committed offset, this value stands for the log start offset. Other negative values mean that
+# there is no committed offset.
 EARLIEST_OFFSET = -2
 
 
@@ -25,7 +26,7 @@ def by_topic(partitions: Iterable[Partition]) -> dict[bytes, list[int]]:
 
 
 class ClassicPhase(Enum):
-    """How far a classic group is with its rebalance, see ``classic_rebalancing``."""
+    """The rebalance phase of a classic group (see ``classic_rebalancing``)."""
 
     SETTLED = 0
     JOINING = 1
@@ -34,7 +35,7 @@ class ClassicPhase(Enum):
 
 @dataclass(frozen=True, slots=True)
 class ClassicGroup:
-    """What only classic groups have."""
+    """The state that only classic groups have."""
 
     # What the group is for, such as "consumer" or "connect".
     protocol_type: str = ""
@@ -57,7 +58,8 @@ class GroupMetadata:
     empty_since_ms: int = 0
     # (topic id, number of partitions) at the last assignment, sorted.
     known_topics: tuple[tuple[bytes, int], ...] = ()
-    # Set for a classic group. Both epochs are then its generation, and the assignor its protocol.
+    # Set for a classic group. Both epochs then hold its generation, and ``assignor`` holds its
+    # protocol.
     classic: ClassicGroup | None = None
 
 
@@ -79,20 +81,21 @@ class MemberMetadata:
 
 @dataclass(frozen=True, slots=True)
 class ClassicMember:
-    """A member of a classic group, as it last joined."""
+    """A member of a classic group, as of its last join."""
 
-    # Without subscription and assignor: those are in the protocols.
+    # Has no subscription or assignor, because the protocols contain them.
     metadata: MemberMetadata
-    # (name, what the leader is told if it is chosen), the preferred one first.
+    # The (name, metadata) pairs in order of preference. The leader receives the metadata of the
+    # chosen protocol.
     protocols: tuple[tuple[str, bytes], ...]
 
     @property
     def size(self) -> int:
-        """Bytes of its protocols."""
+        """The size of the member's protocols in bytes."""
         return sum(len(name.encode()) + len(data) for name, data in self.protocols)
 
     def offer(self, protocol: str) -> bytes:
-        """What it sent for a protocol; empty if it does not offer it."""
+        """Return the member's metadata for a protocol, or b"" if the member does not offer it."""
         return dict(self.protocols).get(protocol, b"")
 
 
@@ -120,7 +123,7 @@ class CurrentAssignment:
 class CommittedOffset:
     """A committed offset: everything in [0, offset) and in ``ranges`` is processed."""
 
-    # Negative only if a Kafka client committed it so, see ``EARLIEST_OFFSET``.
+    # Negative only if a Kafka client committed a negative offset (see ``EARLIEST_OFFSET``).
     offset: int
     leader_epoch: int | None = None
     metadata: str = ""
@@ -187,7 +190,7 @@ class ClassicMemberRecord:
 
 @dataclass(frozen=True, slots=True)
 class ClassicAssignmentRecord:
-    """What the leader of a classic group gave a member."""
+    """The assignment that the leader of a classic group computed for a member."""
 
     group_id: str
     member_id: str

@@ -1,7 +1,7 @@
-"""Sessions and timers of group members: everything known about them that is not stored.
+"""The sessions and timers of group members, which are kept only in memory.
 
-When a shard gets a new owner, every member gets a full session timeout there (invariant 25), and
-reports the rest itself.
+When a shard gets a new owner, every member gets a full session timeout (invariant 25, one owner per
+partition), and reports the rest of its state again.
 """
 
 from collections.abc import Iterator
@@ -35,17 +35,18 @@ class MemberSession:
     confirmed_epoch: int
     # Newest epoch sent on this stream; the member may not have received it yet.
     sent_epoch: int
-    # End of the session if no heartbeat arrives, monotonic milliseconds.
+    # The monotonic time in milliseconds at which the session expires without a heartbeat.
     expires_ms: int
     # Partitions of the last push, while it is not known whether the member received it. Until then
     # a report without these partitions proves nothing, so the member's assignment is not changed.
     unconfirmed: Partitions = NO_PARTITIONS
-    # A report with this epoch confirms the push. None: only a report that contains one of the
-    # unconfirmed partitions does.
+    # A report with this epoch confirms the push. If it is None, only a report that contains one of
+    # the unconfirmed partitions confirms the push.
     confirming_epoch: int | None = None
     # True if the member took too long to release partitions. Its session can no longer be renewed.
     rebalance_timed_out: bool = False
-    # Of a polling member: all that it was told to take since it last reported what it owns.
+    # For a polling member: all partitions that were sent to it since it last reported its
+    # partitions.
     offered: Partitions = NO_PARTITIONS
 
     @property
@@ -64,7 +65,7 @@ class MemberSession:
         self.confirmed_epoch = max(self.confirmed_epoch, epoch)
 
     def sent(self, current: CurrentAssignment) -> None:
-        """``current`` was sent to the member."""
+        """Record that ``current`` was sent to the member."""
         self.unconfirmed = current.assigned - self.owned
         newer = current.member_epoch > self.sent_epoch
         self.sent_epoch = current.member_epoch
@@ -86,7 +87,7 @@ class Sessions:
         return self._sessions.get((group_id, member_id))
 
     def open(self, group_id: str, member_id: str, session: MemberSession) -> None:
-        """Start a session, or replace the one of an earlier stream."""
+        """Start a session, replacing the session of an earlier stream."""
         self._sessions[group_id, member_id] = session
         self.timers.set((SESSION, group_id, member_id), session.expires_ms)
         self.timers.cancel((RELEASE, group_id, member_id))
@@ -115,8 +116,8 @@ class Sessions:
         current: CurrentAssignment,
         now_ms: int,
     ) -> None:
-        """Limit how long a member may take to release partitions and to confirm new ones. The timer
-        runs from the first one that is outstanding."""
+        """Limit how long a member may take to release partitions and to confirm new partitions. The
+        timer starts when the first partition becomes outstanding."""
         key = (RELEASE, group_id, member_id)
         session = self._sessions.get((group_id, member_id))
         owes = bool(current.revoking) or (session is not None and bool(session.unconfirmed))
