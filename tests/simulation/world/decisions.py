@@ -141,11 +141,11 @@ class _Step:
         self, own: list[tuple[str, Any]], was: PartitionState, now: PartitionState
     ) -> Iterator[tuple[str, str]]:
         if now.partition_epoch <= was.partition_epoch:
-            yield "partition-epoch-not-stepped", "rule 1"
+            yield "partition-epoch-not-stepped", "invariant 1"
         if now.leader_epoch < was.leader_epoch or (
             now.leader_id != was.leader_id and now.leader_epoch == was.leader_epoch
         ):
-            yield "leader-epoch-not-stepped", "rule 2"
+            yield "leader-epoch-not-stepped", "invariant 2"
         for kind, body in own:
             if "expected_partition_epoch" in body.DESCRIPTOR.fields_by_name and not (
                 was.partition_epoch <= body.expected_partition_epoch < now.partition_epoch

@@ -297,7 +297,7 @@ class Partition:
 
     # Following
 
-    def copied(
+    def replicated(
         self, end_offset: int, written_end_offset: int, synced_end_offset: int, mark: int
     ) -> None:
         """Record this follower's end offsets and its leader's high watermark. The follower's high
@@ -307,7 +307,7 @@ class Partition:
         self.synced_end_offset = synced_end_offset
         self.high_watermark = max(self.high_watermark, min(mark, written_end_offset))
 
-    def cut_copy(self, start_offset: int, end_offset: int) -> None:
+    def truncated_as_follower(self, start_offset: int, end_offset: int) -> None:
         """Record that this follower's log was truncated to match the leader's. If the log restarted
         at a new offset, everything below that offset is committed (KAFKA-9491)."""
         self.end_offset = self.written_end_offset = end_offset

@@ -262,11 +262,11 @@ class Replica:
             return pb.DURABILITY_REPLICATED_DISK if acks_all else pb.DURABILITY_LEADER_DISK
         return pb.DURABILITY_REPLICATED_MEMORY if acks_all else pb.DURABILITY_LEADER_MEMORY
 
-    def copied(
+    def replicated(
         self, end_offset: int, written_end_offset: int, synced_end_offset: int, mark: int
     ) -> None:
         """Record the progress of this follower, and notify its clients of new readable records."""
-        self.state.copied(end_offset, written_end_offset, synced_end_offset, mark)
+        self.state.replicated(end_offset, written_end_offset, synced_end_offset, mark)
         self.deliver([])
 
     def deliver(self, outcomes: list[Outcome]) -> None:

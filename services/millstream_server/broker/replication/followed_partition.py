@@ -360,7 +360,7 @@ class FollowedPartition:
 
     def _update_replica(self) -> None:
         log = self._log
-        self.replica.copied(
+        self.replica.replicated(
             log.end_offset,
             log.written_end_offset,
             log.synced_end_offset,
@@ -464,7 +464,7 @@ class FollowedPartition:
                     Reason.OFFSET_NOT_AVAILABLE, "the log was truncated after a data loss"
                 )
                 self.replica.lose_readers(lost)
-            state.cut_copy(self._log.start_offset, self._log.end_offset)
+            state.truncated_as_follower(self._log.start_offset, self._log.end_offset)
             end = self._log.end_offset
             if error is None and end != before:
                 _log.info(
