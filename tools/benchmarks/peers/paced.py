@@ -89,7 +89,7 @@ class PacedRecords:
         ]
 
     def longest_gap_s(self) -> float:
-        """The longest time after the mark in which one partition acknowledged nothing."""
+        """Return the longest time after ``on_mark`` in which a partition acknowledged no record."""
         times: list[list[float]] = [[] for _ in range(PARTITIONS)]
         for number in range(len(self.sent_at)):
             times[self.lines[number][0]].append(self.acknowledged_at[number])

@@ -1,8 +1,7 @@
-"""One measurement of one client library, in a process of its own.
+"""Runs one measurement of one client library in its own process.
 
-``python -m tools.benchmarks.peers.workload NAME PARAMETERS`` with the parameters as JSON; prints
-one JSON row.
-"""
+``python -m tools.benchmarks.peers.workload NAME PARAMETERS`` takes the parameters as JSON and
+prints one JSON row."""
 
 import asyncio
 import faulthandler

@@ -72,7 +72,7 @@ class Traffic:
         return all(times and times[-1] > time_s for times in self._times_s.values())
 
     def gaps_ms(self, since_s: float) -> dict[str, float]:
-        """The longest pause of each kind that ended since then, in any partition."""
+        """Return the longest gap of each kind, in any partition, that ended after ``since_s``."""
         gaps: dict[str, float] = defaultdict(float)
         for (kind, _), times in self._times_s.items():
             for before, after in itertools.pairwise(list(times)):

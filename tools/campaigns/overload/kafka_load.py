@@ -106,7 +106,7 @@ async def produce(sender: Sender) -> None:
 
 
 async def fetch(sender: Sender) -> None:
-    """The same few records again and again."""
+    """Fetch the same few records repeatedly."""
     partition = _partition(READ_TOPIC, sender.target.read_partition)
     limits = struct.pack(">iiiib", -1, 500, 1, 1 << 20, 0)
     request = _request(1, 4, limits + partition + struct.pack(">qi", 0, 1 << 20))

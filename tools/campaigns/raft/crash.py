@@ -27,7 +27,7 @@ Skipped = frozenset[tuple[str, str]]
 
 @dataclass
 class Tally:
-    """What a campaign did and found."""
+    """The totals and the violations of a campaign."""
 
     known: Counter[Operation] = field(default_factory=Counter)
     hit: Counter[Operation] = field(default_factory=Counter)

@@ -38,7 +38,7 @@ _AHEAD = 4
 
 @dataclass
 class Totals:
-    """What a campaign found so far."""
+    """The totals of a campaign so far."""
 
     first_seed: int
     schedules: int = 0
