@@ -116,7 +116,8 @@ def _new_partitions(
         replicas = tuple(assignment.replica_ids)
         if not replicas or len(set(replicas)) != len(replicas):
             raise ServiceError(
-                Reason.INVALID_REQUEST, f"replicas {list(replicas)}: empty or repeated"
+                Reason.INVALID_REQUEST,
+                f"the replica list {list(replicas)} is empty or has duplicates",
             )
         for node_id in replicas:
             node = builder.nodes.get(node_id)

@@ -46,7 +46,7 @@ class ConfigKey:
         except ValueError:
             raise self._refusal(text, "is not an integer") from None
         if not self.minimum <= number <= self.maximum:
-            raise self._refusal(text, f"is not from {self.minimum} to {self.maximum}")
+            raise self._refusal(text, f"is not between {self.minimum} and {self.maximum}")
         return number
 
     def _parse_words(self, text: str) -> str:
@@ -66,7 +66,7 @@ class ConfigKey:
         except ValueError:
             raise self._refusal(text, "is not a number") from None
         if not 0 <= part <= 1:  # also for NaN
-            raise self._refusal(text, "is not from 0 to 1")
+            raise self._refusal(text, "is not between 0 and 1")
         return part
 
     def _refusal(self, text: str, problem: str) -> ServiceError:

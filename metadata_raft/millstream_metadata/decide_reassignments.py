@@ -26,7 +26,8 @@ def alter_partition_reassignments(
     if len(body.partitions) > REASSIGNMENTS_MAX:
         raise ServiceError(
             Reason.INVALID_REQUEST,
-            f"{len(body.partitions)} partitions; a request names at most {REASSIGNMENTS_MAX}",
+            f"the request has {len(body.partitions)} partitions; "
+            f"at most {REASSIGNMENTS_MAX} are allowed",
         )
     reply = pb.ExecuteResponse()
     reply.alter_partition_reassignments.SetInParent()

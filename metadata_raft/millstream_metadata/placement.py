@@ -50,7 +50,7 @@ def check_takes_replicas(image: Image, node_id: int, *, has_one: bool = False) -
         raise ServiceError(Reason.INVALID_REPLICA_ASSIGNMENT, f"there is no broker {node_id}{role}")
     if not has_one and node.decommissioning:
         raise ServiceError(
-            Reason.INVALID_REPLICA_ASSIGNMENT, f"broker {node_id} is leaving the cluster"
+            Reason.INVALID_REPLICA_ASSIGNMENT, f"broker {node_id} is being decommissioned"
         )
 
 

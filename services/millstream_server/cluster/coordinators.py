@@ -15,7 +15,7 @@ def check_group_id(group_id: str) -> None:
     if not 0 < size <= _GROUP_ID_BYTES_MAX:
         raise ServiceError(
             Reason.INVALID_GROUP_ID,
-            f"group_id is {size} bytes long, not 1 to {_GROUP_ID_BYTES_MAX}",
+            f"group_id is {size} bytes long, but must be 1 to {_GROUP_ID_BYTES_MAX}",
         )
 
 
@@ -34,7 +34,7 @@ async def ensure_shards(plane: MetadataPlane, timeout_ms: int) -> Image:
     image = await plane.wait_for_version(response.version)
     if not image.shards:
         raise ServiceError(
-            Reason.COORDINATOR_LOADING, "the topic of the group coordinators is being created"
+            Reason.COORDINATOR_LOADING, "the topic __consumer_offsets is being created"
         )
     return image
 
@@ -48,6 +48,6 @@ def coordinator_of(image: Image, group_id: str) -> tuple[ShardLease, NodeState]:
     owner = image.node(lease.owner_id)
     if owner is None:
         raise ServiceError(
-            Reason.COORDINATOR_LOADING, f"shard {number} has no coordinator right now"
+            Reason.COORDINATOR_LOADING, f"shard {number} currently has no coordinator"
         )
     return lease, owner

@@ -47,7 +47,7 @@ class History:
         """Read a token. Raises ValueError if ``encode`` cannot have written it."""
         count, rest = divmod(len(token) - _VERSION.size, _REGISTRATION.size)
         if rest or not 0 <= count <= _REGISTRATIONS_MAX:
-            raise ValueError("history is not the value of a WatchClusterResponse")
+            raise ValueError("history is not a token from a WatchClusterResponse")
         (version,) = _VERSION.unpack_from(token)
         return cls(version, tuple(_REGISTRATION.iter_unpack(token[_VERSION.size :])))
 

@@ -115,6 +115,6 @@ def out_of_touch() -> ServiceError:
     """The error of a node that cannot reach the metadata quorum."""
     return ServiceError(
         Reason.UNAVAILABLE,
-        "this node has no contact with the metadata quorum; ask another node",
+        "this node cannot reach the metadata quorum; try another node",
         indeterminate=False,
     )

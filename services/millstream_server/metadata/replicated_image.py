@@ -37,7 +37,7 @@ class ReplicatedImage:
         """See ``CommitListener``."""
         delta = self._machine.next_step()
         self.image = delta.image
-        self._watchers.drop_all("the metadata node replaced its image by a snapshot")
+        self._watchers.drop_all("the metadata node replaced its image with a snapshot")
         self._notify(delta)
 
     def _notify(self, delta: Delta) -> None:

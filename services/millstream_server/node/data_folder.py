@@ -84,7 +84,7 @@ class DataFolder:
         except OSError as error:
             raise DataFolderError(f"cannot read {path}: {error.strerror}") from None
         except (ValueError, KeyError, TypeError):
-            raise DataFolderError(f"{path} is damaged: restore it or use another folder") from None
+            raise DataFolderError(f"{path} is corrupt: restore it or use another folder") from None
         if version > FORMAT_VERSION:
             raise DataFolderError(
                 f"{self.path} was written by a newer version of the software (format {version}, "

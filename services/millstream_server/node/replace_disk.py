@@ -40,7 +40,7 @@ async def replace_disk(
         identity = _identity(folder, config)
         if is_formatted(folder.metadata_path, files):
             raise AlreadyFormattedError(
-                f"{folder.metadata_path} already has data: if it is damaged, move it away first"
+                f"{folder.metadata_path} already has data: if it is corrupt, move it away first"
             )
         point = await _recovery_point(config, identity, report_voters, commit_entry, retry_s)
         format_replacement(

@@ -19,7 +19,7 @@ def test_every_default_is_allowed_and_documented() -> None:
         ("retention.min", "1", "did you mean retention.ms"),
         ("flushmode", "fsync", "did you mean flush.mode"),
         ("zzz", "1", "no topic configuration 'zzz'"),
-        ("segment.bytes", "1", "not from 14 to"),
+        ("segment.bytes", "1", "not between 14 and"),
         ("segment.bytes", "1 GB", "not an integer"),
         ("cleanup.policy", "compact,drop", "not one of"),
         ("compression.type", "zsdt", "did you mean zstd"),

@@ -109,8 +109,8 @@ def test_a_second_process_cannot_use_the_folder(tmp_path: Path) -> None:
     ("content", "words"),
     [
         (json.dumps({"format_version": 99, "cluster_id": "c", "node_id": 1}), "newer version"),
-        ("rubbish", "damaged"),
-        ("{}", "damaged"),
+        ("rubbish", "corrupt"),
+        ("{}", "corrupt"),
     ],
 )
 def test_unusable_identities_are_refused(tmp_path: Path, content: str, words: str) -> None:
