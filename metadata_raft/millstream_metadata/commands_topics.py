@@ -1,4 +1,4 @@
-"""Commands about topics. See ``commands.py``."""
+"""Applies the commands about topics, for ``apply_entry``."""
 
 from collections.abc import Iterable
 from dataclasses import replace
@@ -70,8 +70,8 @@ def apply_add_partitions(builder: ImageBuilder, command: pb.AddPartitions) -> No
 
 
 def apply_change_topic_configs(builder: ImageBuilder, command: pb.ChangeTopicConfigs) -> None:
-    """Set and unset keys. Those that are also partition state raise the partition epochs
-    (invariant 1)."""
+    """Set and unset topic settings. Settings that are also partition state increment the partition
+    epochs (invariant 1, partition changes)."""
     topic = builder.topic(command.topic_id)
     if topic is None:
         raise ServiceError(Reason.UNKNOWN_TOPIC, "no topic has this id")

@@ -13,7 +13,8 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 
-# Most partitions in one request. It keeps the commands far below the size limit of an entry.
+# The maximum number of partitions in one request. It keeps the commands far below the size limit of
+# an entry.
 REASSIGNMENTS_MAX = 1_000
 
 Commands = tuple[command_pb.MetadataCommand, ...]
@@ -22,7 +23,7 @@ Commands = tuple[command_pb.MetadataCommand, ...]
 def alter_partition_reassignments(
     image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults
 ) -> Decision:
-    """Start or cancel moves of partitions."""
+    """Start or cancel partition reassignments."""
     if len(body.partitions) > REASSIGNMENTS_MAX:
         raise ServiceError(
             Reason.INVALID_REQUEST,
@@ -59,7 +60,7 @@ def alter_partition_reassignments(
 def decommission_broker(
     image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults
 ) -> Decision:
-    """Mark a broker as leaving. The controller then moves its replicas away in batches."""
+    """Mark a broker as decommissioning. The controller then moves its replicas away in batches."""
     node = image.nodes.get(body.node_id)
     if node is None or "broker" not in node.roles:
         raise ServiceError(Reason.UNKNOWN_NODE, f"there is no broker {body.node_id}")
@@ -172,7 +173,7 @@ def _alteration(
 def _with_factor(
     partition: PartitionState, factor: int, placers: Sequence[Placer]
 ) -> tuple[int, ...]:
-    # If replicas are removed, keep those that are in sync.
+    # When the replication factor decreases, prefer to keep the replicas in the ISR.
     ranked = sorted(partition.target, key=lambda one: one not in partition.isr)
     target = sorted(ranked[:factor], key=partition.target.index)
     for placer in placers:
@@ -192,8 +193,8 @@ def _begun(
     target: tuple[int, ...],
     defaults: ClusterDefaults,
 ) -> Commands:
-    """The command that starts a reassignment; none if the partition has or is getting these
-    replicas."""
+    """Return the command that starts a reassignment, or no command if the partition already has
+    these replicas or is being reassigned to them."""
     if partition.reassignment is not None and target == partition.target:
         return ()
     min_isr = topic_config.min_insync_replicas(topic.configs, defaults.topic_configs, len(target))

@@ -32,7 +32,8 @@ OFFSETS_TOPIC_CONFIGS: Mapping[str, str] = MappingProxyType({"cleanup.policy": "
 # Replicas of a topic if neither the request nor the configuration gives a number.
 _AUTOMATIC_FACTOR = 3
 
-# The replicas that a client chose for each new partition; None: they are placed by load and rack.
+# The replicas that a client chose for each new partition. None means that they are placed by load
+# and rack.
 _Chosen = Sequence[command_pb.ReplicaAssignment] | None
 
 
@@ -195,8 +196,8 @@ def _check_enough_registered(image: Image, name: str, factor: int) -> None:
 def _creation(
     image: Image, command: command_pb.AddTopic | command_pb.AddPartitions
 ) -> tuple[command_pb.MetadataCommand, ...]:
-    """The commands that create partitions: ``command`` without the brokers that are down, and a
-    reassignment for each partition that has some."""
+    """Return the commands that create partitions: ``command`` without the brokers that are down,
+    and a reassignment for each partition that has replicas on such brokers."""
     if isinstance(command, command_pb.AddTopic):
         creation, first = command_pb.MetadataCommand(add_topic=command), 0
         assignments = creation.add_topic.assignments
@@ -281,8 +282,9 @@ def _min_isr_exceptions(
 
 
 def default_factor(image: Image, configured: int) -> int:
-    """Replicas of a topic if the request gives no number: as configured, or three, or one per
-    broker if there are fewer. Brokers that are down count, because they will come back."""
+    """Return the replication factor for a request that gives none. It is the configured value, or
+    else three, or the number of brokers if there are fewer. Brokers that are down count, because
+    they will come back."""
     return configured or max(1, min(_AUTOMATIC_FACTOR, _broker_count(image)))
 
 

@@ -1,4 +1,4 @@
-"""The configuration that decisions use, and their result. See ``decide.py``."""
+"""The defaults that ``decide`` uses, and its result."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -12,15 +12,17 @@ from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 class ClusterDefaults:
     """Defaults and limits for requests, from the configuration of the metadata nodes."""
 
-    # Partitions of topics created without a number (num.partitions).
+    # The default number of partitions of a topic (num.partitions).
     partition_count: int = 1
-    # Replicas of topics created without a number (default.replication.factor), and of the topic of
-    # committed positions (offsets.topic.replication.factor). 0: three, or all brokers if fewer.
+    # The default replication factor of topics (default.replication.factor) and of
+    # __consumer_offsets (offsets.topic.replication.factor). 0 means three, or the number of brokers
+    # if there are fewer.
     replication_factor: int = 0
     offsets_topic_replication_factor: int = 0
     # Shards of the group coordinators (offsets.topic.num.partitions); fixed once in use.
     offsets_topic_partition_count: int = 16
-    # Most partitions of one topic, and of all topics. Every node has the image in memory.
+    # The maximum number of partitions per topic and per cluster. Every node holds the image in
+    # memory.
     topic_partition_count_max: int = 10_000
     partition_count_max: int = 50_000
     # Whether a write to an unknown topic may create it (auto.create.topics.enable).
@@ -31,8 +33,8 @@ class ClusterDefaults:
 
 @dataclass(frozen=True, slots=True)
 class Decision:
-    """Commands to commit, and the reply to send once they are. Without commands the reply is
-    complete."""
+    """The commands to commit, and the reply to send after the commit. Without commands, the reply
+    is already complete."""
 
     reply: pb.ExecuteResponse
     commands: tuple[command_pb.MetadataCommand, ...] = ()

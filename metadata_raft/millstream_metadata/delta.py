@@ -5,8 +5,9 @@ from dataclasses import dataclass, field
 
 from millstream_metadata.image import Image, NodeState, TopicState
 
-# Kinds of elections. Clean: from the ISR or the ELR. Preferred: of the preferred leader. Unclean:
-# ordered by an operator. Recovered: of the longest log, after ISR and ELR had become empty.
+# The kinds of elections. A clean election chooses from the ISR or the ELR, and a preferred election
+# chooses the preferred leader. An unclean election is ordered by an operator. A recovered election
+# chooses the longest log after the ISR and the ELR have become empty.
 CLEAN, PREFERRED, UNCLEAN, RECOVERED = "clean", "preferred", "unclean", "recovered"
 ELECTION_KINDS = (CLEAN, PREFERRED, UNCLEAN, RECOVERED)
 
@@ -21,7 +22,7 @@ class LossyElection:
     # UNCLEAN or RECOVERED.
     kind: str
     # False if every log that may hold acknowledged records was compared, and these records had been
-    # synced to disk (invariant 7).
+    # synced to disk (invariant 7, unclean restarts).
     possible_loss: bool
 
 

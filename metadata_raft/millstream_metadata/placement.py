@@ -14,11 +14,12 @@ Place = tuple[str, int]
 
 @dataclass(frozen=True, slots=True)
 class BrokerLoad:
-    """A broker that may take replicas, and how many it has."""
+    """A broker that may take replicas, with its current load."""
 
     node_id: int
     rack: str
-    # Partitions whose preferred leader it is, and all of its replicas.
+    # The number of partitions whose preferred leader is this broker, and the number of its
+    # replicas.
     leaders: int
     replicas: int
 
@@ -41,8 +42,8 @@ def broker_loads(image: Image, *, available: bool = True) -> list[BrokerLoad]:
 
 
 def check_takes_replicas(image: Image, node_id: int, *, has_one: bool = False) -> None:
-    """Check a broker that a client chose for a partition. It may be down, and if it ``has_one`` of
-    the replicas already, it may be decommissioned. Raises ServiceError
+    """Check a broker that a client chose for a partition. The broker may be down. It may also be
+    decommissioning if ``has_one`` says that it already holds a replica. Raises ServiceError
     INVALID_REPLICA_ASSIGNMENT."""
     node = image.nodes.get(node_id)
     if node is None or "broker" not in node.roles:
@@ -59,10 +60,10 @@ def place_partitions(
 ) -> list[tuple[int, ...]]:
     """Choose the replicas of ``count`` new partitions, the preferred leader first.
 
-    Leaders are spread evenly within the topic (``topic_leaders`` has the number that each broker
-    has now), then within the cluster. The other replicas go to other racks as long as there are
-    any, and there to the brokers with the fewest replicas. Raises ValueError if there are fewer
-    brokers than ``factor``.
+    Leaders are spread evenly within the topic, and then within the cluster. ``topic_leaders`` has
+    each broker's current number of leaders in the topic. The other replicas go to unused racks
+    while there are any, and within them to the brokers with the fewest replicas. Raises ValueError
+    if there are fewer brokers than ``factor``.
     """
     if not 1 <= factor <= len(loads):
         raise ValueError(f"{factor} replicas need {factor} brokers, but there are {len(loads)}")
@@ -89,9 +90,9 @@ def place_partitions(
 def add_replicas(
     loads: Sequence[BrokerLoad], kept: Sequence[int], count: int, racks: Mapping[int, str]
 ) -> list[int]:
-    """Choose ``count`` brokers for more replicas of a partition that keeps those on ``kept``, or
-    fewer if there are not enough. Brokers in other racks come first, then those with the fewest
-    replicas. ``racks`` must also have the brokers in ``kept``, even if they may take nothing."""
+    """Choose up to ``count`` brokers for additional replicas of a partition that keeps its replicas
+    on ``kept``. Brokers in other racks come first, and then brokers with the fewest replicas.
+    ``racks`` must include the brokers in ``kept``, even if they cannot take new replicas."""
     chosen = list(kept)
     for _ in range(count):
         used = Counter(racks[one] for one in chosen)
@@ -126,7 +127,7 @@ def lease_shards(
 ) -> tuple[ShardLease, ...]:
     """Distribute the shards over the available coordinators, so that their numbers of shards differ
     by at most one, with as few moves as possible. A new owner raises the epoch of the lease
-    (invariant 28)."""
+    (invariant 28, shard ownership)."""
     live = sorted(node_id for node_id, node in nodes.items() if node.may_coordinate)
     if not live:
         return tuple(_leased(lease, None) for lease in leases)
@@ -148,7 +149,7 @@ def lease_shards(
 
 
 def _even_targets(leases: Sequence[ShardLease], live: Collection[int]) -> dict[int, int]:
-    # The nodes that own most get the larger shares, so that the fewest shards move.
+    # The nodes that own the most shards get the larger shares, so that the fewest shards move.
     owned = Counter(lease.owner_id for lease in leases)
     share, larger = divmod(len(leases), len(live))
     by_owned = sorted(live, key=lambda one: (-owned[one], one))
@@ -164,9 +165,9 @@ def _leased(lease: ShardLease, owner: int | None) -> ShardLease:
 def even_out(
     partitions: Mapping[Place, Sequence[int]], racks: Mapping[int, str]
 ) -> dict[Place, tuple[int, ...]]:
-    """New replicas for the partitions that have to move to even out the brokers: so that their
-    numbers of replicas differ by at most one, and leaders are spread as evenly as the replicas
-    allow.
+    """Return new replica lists for the partitions that have to move to balance the brokers.
+    Afterwards, the brokers' replica counts differ by at most one, and leaders are spread as evenly
+    as the replicas allow.
 
     ``racks`` has the brokers that may take replicas. A replica moves only if the partition then
     spans at least as many racks as before. Partitions with a replica on any other broker stay as

@@ -53,7 +53,7 @@ def as_set(stored: Mapping[str, str]) -> dict[str, str]:
 
 
 def _substitutes(configs: Mapping[str, str]) -> dict[str, str]:
-    """What 0.2.0 gets instead of the values that it cannot parse."""
+    """Return the substitutes that are stored for the values that 0.2.0 cannot parse."""
     substitutes = dict(_KEEP_EVERYTHING) if configs.get("cleanup.policy") == "" else {}
     for name, (low, high) in _RELEASED_LIMITS.items():
         if name in configs and not low <= int(configs[name]) <= high:

@@ -1,7 +1,7 @@
-"""The configuration keys of topics. They have Kafka's names where the meaning is the same.
+"""The settings of topics. They have Kafka's names where the meaning is the same.
 
-Values are sent and stored as text. A value set on the topic wins over one in the node's
-configuration, and that one over the default in this table.
+Values are sent and stored as text. A value set on the topic overrides the node's configuration,
+which overrides the default in this table.
 """
 
 from collections.abc import Iterable, Mapping
@@ -197,13 +197,13 @@ TOPIC_CONFIG_KEYS: Mapping[str, ConfigKey] = MappingProxyType(
 
 
 def config_key(name: str) -> ConfigKey:
-    """The key with a name. Raises ServiceError INVALID_CONFIG, which suggests the nearest known
-    key."""
+    """Return the setting with this name. Raises ServiceError INVALID_CONFIG, which suggests the
+    nearest known name."""
     key = TOPIC_CONFIG_KEYS.get(name)
     if key is None:
         shown = name if len(name) <= 80 else name[:77] + "..."
-        # Shortened, because a search for names like a text of megabytes would stop the controller
-        # for seconds.
+        # Use the shortened name, because a fuzzy search for a name of several megabytes would stall
+        # the controller for seconds.
         near = get_close_matches(shown, TOPIC_CONFIG_KEYS, 1)
         hint = f"; did you mean {near[0]}?" if near else ""
         raise ServiceError(
@@ -213,9 +213,9 @@ def config_key(name: str) -> ConfigKey:
 
 
 def validate(configs: Mapping[str, str]) -> dict[str, str]:
-    """The configuration with values in canonical form; those of settings without effect stay as
-    they are. Raises ServiceError INVALID_CONFIG for the first key (by name) that is unknown or has
-    an invalid value."""
+    """Return the configuration with its values in canonical form. Settings without effect keep
+    their values as they are. Raises ServiceError INVALID_CONFIG for the first setting, by name,
+    that is unknown or has an invalid value."""
     checked = {}
     for name in sorted(configs):
         key, text = config_key(name), configs[name]
@@ -227,7 +227,7 @@ def validate(configs: Mapping[str, str]) -> dict[str, str]:
 
 
 def created(configs: Mapping[str, str]) -> dict[str, str]:
-    """What to store for a new topic with these settings. Raises ServiceError INVALID_CONFIG."""
+    """Return the stored form of a new topic's settings. Raises ServiceError INVALID_CONFIG."""
     return _checked_together(validate(configs))
 
 
@@ -237,7 +237,8 @@ def altered(
     to_unset: Iterable[str],
     defaults: Mapping[str, str],
 ) -> dict[str, str]:
-    """What to store for a topic after a change. Raises ServiceError INVALID_CONFIG."""
+    """Return the stored form of a topic's settings after a change. Raises ServiceError
+    INVALID_CONFIG."""
     changes = validate(to_set)
     configs = as_set(stored)
     for name in to_unset:
@@ -256,7 +257,7 @@ def altered(
 
 
 def _checked_together(configs: Mapping[str, str]) -> dict[str, str]:
-    """The stored form of settings whose single values are valid."""
+    """Check individually valid settings against each other, and return their stored form."""
     lag_ms_min = int(configs.get("min.compaction.lag.ms", 0))
     lag_ms_max = int(configs.get("max.compaction.lag.ms", INT64_MAX))
     if lag_ms_min > lag_ms_max:
@@ -298,7 +299,7 @@ class TopicSettings:
     delete_retention_ms: int
     dirty_ratio_min: float
     compaction_lag_ms: int
-    # None, here and below: no limit.
+    # For this limit and the limits below, None means no limit.
     compaction_lag_ms_max: int | None
     flush_mode: str
     flush_messages: int | None
@@ -336,8 +337,9 @@ def effective(
 def min_insync_replicas(
     configs: Mapping[str, str], defaults: Mapping[str, str], replication_factor: int
 ) -> int:
-    """The effective min.insync.replicas of partitions with so many replicas, never more than these.
-    If it is not set for the topic or the cluster, one replica of three or more may fail."""
+    """Return the effective min.insync.replicas for this replication factor, which it never exceeds.
+    If neither the topic nor the cluster sets it, it is 2 for three or more replicas, and otherwise
+    1."""
     text = configs.get(MIN_INSYNC_REPLICAS, defaults.get(MIN_INSYNC_REPLICAS))
     if text is None:
         return 2 if replication_factor >= 3 else 1

@@ -1,10 +1,10 @@
-"""Pauses between retries: they double up to a limit, with jitter."""
+"""Exponential backoff between retries, with a limit and jitter."""
 
 import random
 
 
 class Backoff:
-    """Each ``next_ms`` is longer than the one before until ``reset``."""
+    """The backoff doubles with each call of ``next_ms``, up to the limit, until ``reset``."""
 
     def __init__(self, ms_min: int, ms_max: int, random: random.Random) -> None:
         self._ms_min, self._ms_max = ms_min, ms_max

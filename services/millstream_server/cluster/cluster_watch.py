@@ -1,4 +1,4 @@
-"""What one ``WatchCluster`` client still has to be sent. Pure.
+"""Tracks the changes that one ``WatchCluster`` client has not been sent yet. This code is pure.
 
 Changes are merged, not queued: a slow client gets one message with the newest state of everything
 that changed. So the memory of a watch is limited by the number of topics and nodes watched.
@@ -131,7 +131,7 @@ def in_parts(
 
 
 def _differs(before: TopicState | None, after: TopicState) -> bool:
-    """True if clients can see a difference. Their messages do not include in-sync replicas."""
+    """Return True if clients can see a difference. Watch messages do not include the ISR."""
     if (
         before is None
         or before.configs != after.configs

@@ -20,8 +20,8 @@ def check_group_id(group_id: str) -> None:
 
 
 async def ensure_shards(plane: MetadataPlane, timeout_ms: int) -> Image:
-    """An image that has shards. The first use of a group creates the topic that stores them. Raises
-    ServiceError COORDINATOR_LOADING while that is not possible yet."""
+    """Return an image that has shards, creating ``__consumer_offsets`` on first use. Raises
+    ServiceError COORDINATOR_LOADING while the topic cannot be created yet."""
     if plane.image.shards:
         return plane.image
     request = pb.ExecuteRequest(ensure_offsets_topic=pb.EnsureOffsetsTopic())

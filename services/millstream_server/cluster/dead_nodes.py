@@ -1,7 +1,7 @@
-"""Finds out that a node has died, before the image says so.
+"""Detects that a node has died before the image shows it.
 
-Clients ask for a leader or coordinator a few milliseconds after its death. If it is told the dead
-one, librdkafka does not ask again for a second.
+Clients ask for a leader or coordinator a few milliseconds after it dies. If librdkafka receives the
+address of the dead node, it does not ask again for a second.
 """
 
 import asyncio
@@ -10,18 +10,20 @@ from collections import defaultdict
 from millstream_metadata.image import NodeState
 from millstream_server.runtime.network.reconnect_probe import ReconnectProbe
 
-# Before each probe: callers gather, and a process that ends closes the rest of its sockets.
+# The delay before each probe. It lets more callers share the probe, and lets an exiting process
+# close its remaining sockets.
 _PAUSE_S = 0.005
 _PROBE_MS = 100
 
 
 class DeadNodes:
-    """Callers share one probe of a node at a time."""
+    """Probes nodes. Concurrent callers share one probe per node."""
 
     def __init__(self, own_id: int, probe: ReconnectProbe) -> None:
         self._own_id = own_id
         self._probe = probe
-        # By node id: how many probes have begun; number and result of the last one that ended.
+        # By node id: the number of probes started, and the number and result of the last completed
+        # probe.
         self._begun: dict[int, int] = defaultdict(int)
         self._ended: dict[int, tuple[int, bool]] = defaultdict(lambda: (0, False))
         self._probing: dict[int, asyncio.Lock] = defaultdict(asyncio.Lock)

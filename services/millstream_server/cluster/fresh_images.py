@@ -1,4 +1,4 @@
-"""Images that include what clients have just changed through other nodes."""
+"""Provides images that include changes that clients have just made through other nodes."""
 
 import asyncio
 
@@ -11,8 +11,9 @@ _BARRIER_MS = 500
 
 
 class FreshImages:
-    """Brings the node's image up to date with read barriers. Only one is in flight and callers
-    share it, so a thousand clients that look for a missing topic cost the quorum as much as one."""
+    """Brings the node's image up to date with read barriers. Only one barrier is in flight and
+    callers share it, so a thousand clients that look for a missing topic cost the quorum as much as
+    one client."""
 
     def __init__(self, plane: MetadataPlane) -> None:
         self._plane = plane
@@ -23,8 +24,8 @@ class FreshImages:
         self._answered = False
 
     async def catch_up(self) -> bool:
-        """True once the node's image has all that was acknowledged before this call; False if that
-        cannot be known now."""
+        """Return True once the node's image has every change that was acknowledged before this
+        call, or False if that cannot be confirmed now."""
         if not self._plane.in_touch():
             return False
         needed = self._begun + 1
@@ -40,6 +41,6 @@ class FreshImages:
             return self._answered
 
     async def image(self) -> Image:
-        """The newest image that can be had now."""
+        """Return the newest image that is available now."""
         await self.catch_up()
         return self._plane.image

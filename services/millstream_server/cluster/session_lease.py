@@ -1,14 +1,15 @@
-"""Until when this node may rely on its session. Pure: time is an argument.
+"""Tracks how long this node may rely on its session. This code is pure: time is an argument.
 
-Every answered heartbeat extends the session, counted from its send (invariant 3). The extension
-takes effect once this node's image has the version named in the answer. Otherwise a leader that was
-deposed could continue to answer: its heartbeats are still answered, but the metadata node that it
-follows is behind and does not report the new leader.
+Every acknowledged heartbeat extends the session, counted from the time that it was sent (invariant
+3, node sessions). The extension takes effect once this node's image has the version named in the
+response. Otherwise a deposed leader could continue to serve: its heartbeats are still acknowledged,
+but the metadata node that it follows is behind and does not report the new leader.
 """
 
 from collections import deque
 
-# Most extensions that wait for the image. With this many, the oldest have expired long ago.
+# The maximum number of extensions that wait for the image. At this limit, the oldest extensions
+# expired long ago.
 _GRANTS_MAX = 64
 
 
@@ -16,18 +17,18 @@ class SessionLease:
     """The extensions of the current session."""
 
     def __init__(self) -> None:
-        # (version that the image must have, end by this node's monotonic clock), ascending.
+        # (required image version, expiry on this node's monotonic clock), in ascending order.
         self._grants: deque[tuple[int, int]] = deque(maxlen=_GRANTS_MAX)
         self._until_ms: int | None = None
 
     def grant(self, version: int, until_ms: int) -> None:
-        """A heartbeat was answered."""
+        """Add the extension for an acknowledged heartbeat."""
         if self._grants and self._grants[-1][0] == version:
             until_ms = max(until_ms, self._grants.pop()[1])
         self._grants.append((version, until_ms))
 
     def is_held(self, image_version: int, now_ms: int) -> bool:
-        """True while an extension that took effect lasts."""
+        """Return True if an extension has taken effect and has not expired."""
         while self._grants and self._grants[0][0] <= image_version:
             until_ms = self._grants.popleft()[1]
             self._until_ms = max(self._until_ms or until_ms, until_ms)

@@ -12,13 +12,13 @@ from millstream_server.cluster.history import History
 from millstream_server.cluster.metadata_plane import MetadataPlane
 
 _CHECK_INTERVAL_S = 0.5
-# A client that accepts old metadata keeps its stream for this many checks without contact to the
-# quorum. Then it has to try another node.
+# A client that accepts stale metadata keeps its stream for this many checks while the quorum is
+# unreachable. It then has to try another node.
 _CHECKS_MAX = 20
 
 
 class WatchStreams:
-    """Serves the streams, and ends them when this node is out of touch with the quorum."""
+    """Serves the streams, and closes them when this node cannot reach the quorum."""
 
     def __init__(
         self, plane: MetadataPlane, config: ClusterConfig, voters: tuple[tuple[int, str], ...]
@@ -26,8 +26,8 @@ class WatchStreams:
         self._plane = plane
         self._config = config
         self._voters = voters
-        # For each stream, by the future that ends it: how many more checks without contact it
-        # lasts.
+        # Maps the future that closes each stream to the number of failed checks that the stream
+        # still tolerates.
         self._checks_left: dict[asyncio.Future[ServiceError], int] = {}
         self._timer: asyncio.TimerHandle | None = None
 

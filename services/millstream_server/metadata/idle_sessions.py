@@ -6,9 +6,9 @@ from millstream_metadata.image import RequestSession
 
 
 class IdleSessions:
-    """Remembers when each session was last seen to be used. A new controller starts without this
-    knowledge, so after every change of controller a session lives for at least its whole time
-    (invariant 1a)."""
+    """Tracks when each session was last used. A new controller starts without this knowledge, so
+    every controller failover restarts the idle timeout of all sessions (invariant 1a, controller
+    epochs)."""
 
     def __init__(self, idle_ms: int) -> None:
         self._idle_ms = idle_ms

@@ -1,4 +1,4 @@
-"""Metrics of the nodes that the active controller expects: which of them are up."""
+"""Metrics that show which of the nodes known to the active controller are up."""
 
 from collections.abc import Callable, Iterable, Iterator
 

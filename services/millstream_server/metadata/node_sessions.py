@@ -1,8 +1,7 @@
-"""Which nodes are alive, as seen by the active controller: one session deadline per node.
+"""Tracks which nodes the active controller considers alive, with one session deadline per node.
 
-Pure: the monotonic time is an argument. Nothing here ends a session: ``expired`` and
-``may_fence_early`` name the nodes whose end may be *proposed*, and only the committed command ends
-the session.
+This code is pure: the monotonic time is an argument. ``expired`` and ``may_fence_early`` only name
+the nodes whose fencing may be *proposed*. A session ends when that command is committed.
 
 States of a session::
 
@@ -38,7 +37,8 @@ class NodeSessions:
         """Start over as a new controller: every live node, given as (node id, epoch, timeout in
         milliseconds), gets its whole timeout.
 
-        They are not suspected: a change of controller breaks every stream (invariant 38).
+        They are not suspected: a change of controller breaks every stream (invariant 38, early
+        fencing).
         """
         self._sessions = {
             node_id: NodeSession(node_id, epoch, timeout_ms, now_ms + timeout_ms, False)
@@ -56,20 +56,20 @@ class NodeSessions:
         )
 
     def ensure(self, node_id: int, node_epoch: int, timeout_ms: int, now_ms: int) -> None:
-        """Open a session for this registration, which is live, if it has none."""
+        """Open a session for this unfenced registration if it has none."""
         session = self._sessions.get(node_id)
         if session is None or session.node_epoch < node_epoch:
             self.open(node_id, node_epoch, timeout_ms, now_ms)
 
     def renew(self, node_id: int, node_epoch: int, received_ms: int) -> None:
-        """A heartbeat was received at this time."""
+        """Extend a session for a heartbeat that was received at this time."""
         session = self._sessions.get(node_id)
         if session is not None and session.node_epoch == node_epoch:
             session.deadline_ms = max(session.deadline_ms, received_ms + session.timeout_ms)
 
     def postpone(self, milliseconds: int) -> None:
-        """Move every deadline after this process was paused for this long. A session that lasts
-        longer here than on its node is safe: the node stops first."""
+        """Extend every deadline after this process was paused for this long. It is safe for a
+        session to last longer here than on its node, because the node stops serving first."""
         for session in self._sessions.values():
             session.deadline_ms += milliseconds
 
@@ -78,7 +78,7 @@ class NodeSessions:
         return [(one.node_id, one.node_epoch) for one in self._sessions.values()]
 
     def suspect(self, node_id: int, node_epoch: int) -> None:
-        """The stream of this registration broke."""
+        """Mark a registration as suspected because its stream broke."""
         session = self._sessions.get(node_id)
         if session is not None and session.node_epoch == node_epoch:
             session.suspected = True
@@ -89,7 +89,7 @@ class NodeSessions:
         return session is not None and session.node_epoch == node_epoch and session.suspected
 
     def end(self, node_id: int, node_epoch: int) -> None:
-        """The registration was fenced or replaced."""
+        """Remove the session of a registration that was fenced or replaced."""
         session = self._sessions.get(node_id)
         if session is not None and session.node_epoch <= node_epoch:
             del self._sessions[node_id]
@@ -108,6 +108,7 @@ class NodeSessions:
 
     def may_fence_early(self, node_id: int, node_epoch: int) -> bool:
         """True if a suspected node that refuses a direct connection may be fenced before its
-        timeout. Fewer than half of all nodes may be suspected at the same time (invariant 38)."""
+        timeout. Fewer than half of all nodes may be suspected at the same time (invariant 38, early
+        fencing)."""
         suspected = sum(session.suspected for session in self._sessions.values())
         return self.is_suspected(node_id, node_epoch) and suspected * 2 < len(self._sessions)

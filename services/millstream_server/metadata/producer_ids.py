@@ -1,6 +1,6 @@
 """Producer ids that stay unique when the metadata is restored from a backup or emptied.
 
-The replicated counter alone goes back in a restore, while producers that hold later ids keep
+The replicated counter alone would go back in a restore, while producers that hold later ids keep
 running. Brokers would then drop one producer's records as duplicates of another's. A controller
 therefore adds a random base to the counter, and draws a new base whenever it becomes active::
 

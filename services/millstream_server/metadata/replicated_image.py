@@ -26,7 +26,7 @@ class ReplicatedImage:
         self._subscribers.append(subscriber)
 
     def committed(self, index: int, entry: bytes, result: bytes) -> None:
-        """See ``CommitListener``."""
+        """Take the change of a committed entry, and notify the watchers and subscribers."""
         delta = self._machine.next_step()
         self.image = delta.image
         if delta.image is not delta.previous:
@@ -34,7 +34,7 @@ class ReplicatedImage:
             self._notify(delta)
 
     def restored(self, index: int, snapshot: bytes) -> None:
-        """See ``CommitListener``."""
+        """Take the image of a restored snapshot, drop the watchers and notify the subscribers."""
         delta = self._machine.next_step()
         self.image = delta.image
         self._watchers.drop_all("the metadata node replaced its image with a snapshot")

@@ -29,12 +29,13 @@ class LoadedConfig:
 
     config: NodeConfig
     origins: Mapping[str, str]
-    # Variables with our prefix that resemble no key: from another program, or a mistake.
+    # Variables with the prefix that resemble no setting. They belong to another program, or are a
+    # mistake.
     unread_variables: tuple[str, ...] = ()
 
 
 def known_keys() -> dict[str, str]:
-    """Every key with its description."""
+    """Return every setting with its description."""
     return {
         field.alias: field.description or ""
         for field in NodeConfig.model_fields.values()
@@ -100,11 +101,12 @@ def _flatten(table: Mapping[str, Any], prefix: str = "") -> dict[str, Any]:
 
 
 def _read_environment(environment: Mapping[str, str]) -> tuple[dict[str, str], tuple[str, ...]]:
-    """Values by key, and the names of ignored variables.
+    """Return the values by setting name, and the names of the ignored variables.
 
-    Other programs use our prefix too: Kubernetes, Docker and images set variables that begin with
-    the name of a Service, a container or a product. So an unknown variable is only an error if it
-    has two underscores, as only our keys do, or resembles one of our keys.
+    Other programs use the same prefix: Kubernetes, Docker and images set variables that begin with
+    the name of a Service, a container or a product. An unknown variable is therefore an error only
+    if it contains a double underscore, which only Millstream's settings use, or if it resembles a
+    setting.
     """
     keys = {key.replace(".", "_").upper(): key for key in known_keys()}
     values: dict[str, str] = {}

@@ -50,7 +50,7 @@ class DataFolder:
         return os.path.join(self.path, LOG_FOLDER)
 
     def lock(self) -> None:
-        """Create the folder if needed, and lock it until this process ends. Raises
+        """Create the folder if needed, and lock it until this process exits. Raises
         DataFolderError."""
         try:
             make_durable_folder(self._files, self.path)

@@ -1,9 +1,9 @@
 """``millstream format``: prepares the data folder of a new node.
 
-A metadata node never formats its folder by itself. An empty folder may mean that a disk was lost,
-and a voter that lost what it had acknowledged can elect a leader without committed entries
-(invariant 37). So formatting is a separate step. If a reachable voter already has a log, formatting
-works only for a voter that has never taken part; see ``joining``.
+A metadata node never formats its folder automatically. An empty folder may mean that a disk was
+lost, and a voter that lost acknowledged entries can help to elect a leader that lacks committed
+entries (invariant 37, empty folders). Formatting is therefore a separate step. If a reachable voter
+already has a log, formatting works only for a voter that has never taken part (see ``joining``).
 """
 
 import asyncio
@@ -71,7 +71,7 @@ async def _format_metadata(
     voters = config.voters
     others = {node_id: address for node_id, address in voters.items() if node_id != config.node_id}
     if is_formatted(folder.metadata_path, files):
-        return  # an earlier attempt ended after this step
+        return  # an earlier attempt was interrupted after this step
     path, cluster_id = folder.metadata_path, identity.cluster_id
     ids = frozenset(voters or (config.node_id,))
     try:
@@ -94,8 +94,8 @@ def _cluster_id(config: NodeConfig, new_cluster_id: Callable[[], str]) -> str:
 
 
 def inspector_of(config: NodeConfig) -> PeerInspector:
-    """``inspect_peers`` with the TLS settings of this configuration, for which it may also raise
-    DataFolderError."""
+    """Return ``inspect_peers`` bound to the TLS settings of this configuration. The function raises
+    DataFolderError if these settings are invalid."""
 
     async def inspect(voters: Mapping[int, str]) -> Sequence[PeerLog]:
         return await inspect_peers(voters, dial_of(config))
@@ -106,8 +106,8 @@ def inspector_of(config: NodeConfig) -> PeerInspector:
 async def inspect_peers(
     voters: Mapping[int, str], dial: Dial = dial_plaintext
 ) -> Sequence[PeerLog]:
-    """Ask the voters for the state of their logs. Leaves out those that do not answer in two
-    seconds."""
+    """Ask the voters for the state of their logs. Voters that do not respond within two seconds are
+    omitted."""
     asked = (_inspect(node_id, at, dial) for node_id, at in voters.items())
     return [answer for answer in await asyncio.gather(*asked) if answer is not None]
 

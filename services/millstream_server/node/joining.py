@@ -1,7 +1,7 @@
-"""Admits a metadata node whose first start is after the others already have a log.
+"""Admits a metadata node that first starts when the other voters already have a log.
 
-It may join if it has never taken part before; ``millstream_raft/late_voter.py`` explains why that
-is safe. A node that lost its disk is refused.
+The node may join if it has never taken part before; ``millstream_raft/late_voter.py`` explains why
+that is safe. A node that lost its disk is rejected.
 """
 
 import asyncio
@@ -26,7 +26,8 @@ _COMMIT_TIMEOUT_S = 5.0
 
 #: Returns the point in the log from which the configured node starts. Raises DataFolderError.
 Admission = Callable[[NodeConfig, FolderIdentity], Awaitable[RecoveryPoint]]
-#: Makes the leader among these voters (address by node id) commit an entry; False if none does.
+#: Makes the leader among these voters (addresses by node id) commit an entry. Returns False if no
+#: voter commits it.
 EntryCommitter = Callable[[Mapping[int, str], Dial], Awaitable[bool]]
 
 

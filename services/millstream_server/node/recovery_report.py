@@ -10,7 +10,7 @@ _INTERVAL_MS = 2_000
 
 
 class RecoveryReport:
-    """Logs how far the recovery is. Called on the threads that recover."""
+    """Logs the progress of recovery. It is called on the recovery threads."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock

@@ -31,9 +31,9 @@ async def replace_disk(
     *,
     retry_s: float = _RETRY_S,
 ) -> FolderIdentity:
-    """Format ``config.data_dir`` again for the configured metadata node; durable on return. Retries
-    for ``retry_s`` seconds if the other nodes do not allow it. Raises AlreadyFormattedError if the
-    folder has data, DataFolderError for everything else."""
+    """Format ``config.data_dir`` again for the configured metadata node. The result is durable on
+    return. Retries for ``retry_s`` seconds if the other nodes do not allow it. Raises
+    AlreadyFormattedError if the folder has data, and DataFolderError for any other failure."""
     folder = DataFolder(config.data_dir, files)
     folder.lock()
     try:
@@ -93,7 +93,8 @@ async def _recovery_point(
     deadline_s = loop.time() + retry_s
     while True:
         try:
-            # The second time this node was seen to be down before.
+            # From the second attempt on, this entry is committed after this node was seen to be
+            # down.
             committed = await commit_entry(others, dial)
             point = lost.take(await report_voters(others, dial))
             if not committed:

@@ -27,7 +27,7 @@ def run_node(
     on_ready: Callable[[], None] = lambda: None,
 ) -> int:
     """Run the node in the foreground and return the exit code. ``unread_variables`` are environment
-    variables that match no key. ``on_ready`` is called once, when the node is ready."""
+    variables that match no setting. ``on_ready`` is called once, when the node is ready."""
     configure_logging(config.log_format, config.log_level, node_id=config.node_id)
     if unread_variables:
         _log.warning(

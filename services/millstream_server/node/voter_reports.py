@@ -12,14 +12,15 @@ from millstream_server.runtime.network.channels import Dial
 
 _TIMEOUT_S = 2.0
 
-#: Asks voters (address by node id) for a report. Leaves out those that do not answer.
+#: Asks voters (addresses by node id) for a report. Voters that do not respond are omitted.
 VoterReporter = Callable[[Mapping[int, str], Dial], Awaitable[Mapping[int, VoterReport]]]
 
 
 async def describe_quorum_at(
     node_id: int, address: str, dial: Dial
 ) -> controller.DescribeQuorumResponse | None:
-    """A metadata node's description of its quorum; None if it does not answer in two seconds."""
+    """Return a metadata node's description of its quorum, or None if it does not respond within two
+    seconds."""
     async with dial(node_id, address, ()) as channel:
         stub = controller_grpc.ControllerServiceStub(channel)
         try:
