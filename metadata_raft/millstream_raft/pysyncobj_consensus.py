@@ -16,11 +16,9 @@ import asyncio
 import contextlib
 from collections.abc import Mapping
 
-import grpc
 import structlog
 
 from millstream_protocol.v1 import raft_pb2 as wire
-from millstream_protocol.v1 import raft_pb2_grpc
 from millstream_raft.consensus import (
     CommitListener,
     ConsensusStatus,
@@ -58,15 +56,11 @@ from millstream_raft.snapshot_file import SnapshotFile
 from millstream_raft.transport import (
     ChannelFactory,
     Link,
-    PeerCheck,
     RaftServicer,
-    accept_any_peer,
 )
 from millstream_raft.vote import VoteFile
 
 _log = structlog.get_logger()
-
-SERVICE_NAME = wire.DESCRIPTOR.services_by_name["RaftService"].full_name
 
 
 class PySyncObjConsensus:
@@ -87,7 +81,6 @@ class PySyncObjConsensus:
         channel_factory: ChannelFactory,
         fail_stop: FailStop = exit_process,
         config: RaftConfig | None = None,
-        peer_check: PeerCheck = accept_any_peer,
         version: str = "",
         rules: frozenset[Rule] = ALL_RULES,
     ) -> None:
@@ -128,9 +121,7 @@ class PySyncObjConsensus:
         self._thread = RaftThread(
             f"raft-{node_id}", self._open, self._on_opened, self._post, fail_stop
         )
-        self._servicer = RaftServicer(
-            cluster_id, node_id, frozenset(self._peer_ids), self, peer_check
-        )
+        self._servicer = RaftServicer(cluster_id, node_id, frozenset(self._peer_ids), self)
 
     # ``Consensus``, on the event loop.
 
@@ -162,11 +153,10 @@ class PySyncObjConsensus:
         """See ``Consensus``."""
         self._listener = listener
 
-    def register(self, server: grpc.aio.Server) -> str:
-        """Add the service that the other voters call to a server that is not started yet. Returns
-        the full name of the service."""
-        raft_pb2_grpc.add_RaftServiceServicer_to_server(self._servicer, server)
-        return str(SERVICE_NAME)
+    @property
+    def servicer(self) -> RaftServicer:
+        """The handler of the streams from the other voters, which the node's server must serve."""
+        return self._servicer
 
     @property
     def versions(self) -> Mapping[int, str]:

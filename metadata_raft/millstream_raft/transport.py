@@ -9,12 +9,13 @@ cannot handle late or duplicate messages.
 
 import asyncio
 from collections import deque
-from collections.abc import AsyncIterator, Callable
+from collections.abc import Callable
 from typing import Any, Protocol
 
 import grpc
 import structlog
 
+from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import raft_pb2 as wire
 from millstream_protocol.v1 import raft_pb2_grpc
 from millstream_raft.raft_codec import MalformedMessage, decode, encode
@@ -44,13 +45,23 @@ CHANNEL_OPTIONS: tuple[tuple[str, int], ...] = (
 )
 
 ChannelFactory = Callable[[int, str], grpc.aio.Channel]
-PeerCheck = Callable[[grpc.aio.ServicerContext[Any, Any], int], bool]
 
 
-def accept_any_peer(context: grpc.aio.ServicerContext[Any, Any], peer_id: int) -> bool:
-    """Trust the node id in the hello. Only safe if no other machine can reach the port. With mTLS,
-    a check of the certificate in ``context.auth_context()`` is used instead."""
-    return True
+class IncomingStream(Protocol):
+    """The server's side of a call from another voter."""
+
+    async def read(self) -> Any:
+        """Return the next request, or ``grpc.aio.EOF`` after the last one."""
+
+    async def send_initial_metadata(self, metadata: Any, /) -> None:
+        """Send the response headers."""
+
+
+class Peer(Protocol):
+    """The caller of an incoming stream."""
+
+    def check_is_node(self, node_id: int) -> None:
+        """Raise ServiceError unless the caller is the node with this id."""
 
 
 class Events(Protocol):
@@ -234,7 +245,7 @@ class Link:
                 self._events.peer_disconnected(self._peer_id)
 
 
-class RaftServicer(raft_pb2_grpc.RaftServiceServicer):
+class RaftServicer:
     """The incoming streams of the other voters."""
 
     def __init__(
@@ -243,13 +254,11 @@ class RaftServicer(raft_pb2_grpc.RaftServiceServicer):
         node_id: int,
         peer_ids: frozenset[int],
         events: Events,
-        peer_check: PeerCheck,
     ) -> None:
         self._cluster_id = cluster_id
         self._node_id = node_id
         self._peer_ids = peer_ids
         self._events = events
-        self._peer_check = peer_check
         self._stopped = False
         self._streams: set[asyncio.Task[Any]] = set()
         #: Version of Millstream on each voter, from the hello of its last connection.
@@ -264,46 +273,40 @@ class RaftServicer(raft_pb2_grpc.RaftServiceServicer):
         for stream in self._streams:
             stream.cancel()
 
-    async def SendMessages(
-        self,
-        request_iterator: AsyncIterator[wire.SendMessagesRequest],
-        context: grpc.aio.ServicerContext[Any, Any],
-    ) -> wire.SendMessagesResponse:
-        """Receive the messages of one voter, until the stream breaks or this node stops."""
-        stream = asyncio.current_task()
-        assert stream is not None
+    async def send_messages(self, stream: IncomingStream, peer: Peer) -> wire.SendMessagesResponse:
+        """Receive the messages of another voter. Raises ServiceError."""
+        task = asyncio.current_task()
+        assert task is not None
         try:
-            return await self._take_all(request_iterator, context, stream)
+            return await self._take_all(stream, peer, task)
         except asyncio.CancelledError:
-            if not self._stopped:
-                raise
-            await context.abort(grpc.StatusCode.UNAVAILABLE, "the node is stopping")
+            self._check_running()
+            raise
         finally:
-            self._streams.discard(stream)
+            self._streams.discard(task)
+
+    def _check_running(self) -> None:
+        if self._stopped:
+            raise ServiceError(Reason.NODE_SHUTTING_DOWN, "the node is stopping")
 
     async def _take_all(
-        self,
-        request_iterator: AsyncIterator[wire.SendMessagesRequest],
-        context: grpc.aio.ServicerContext[Any, Any],
-        stream: asyncio.Task[Any],
+        self, stream: IncomingStream, peer: Peer, task: asyncio.Task[Any]
     ) -> wire.SendMessagesResponse:
         sender = 0
         number = 0
-        async for request in request_iterator:
-            if self._stopped:
-                await context.abort(grpc.StatusCode.UNAVAILABLE, "the node is stopping")
+        while (request := await stream.read()) is not grpc.aio.EOF:
+            self._check_running()
             if sender == 0:
-                sender = await self._accept_hello(request, context)
+                sender = self._accept_hello(request, peer)
                 self._stream_numbers[sender] = number = self._stream_numbers[sender] + 1
-                await context.send_initial_metadata((_ACCEPTED,))
-                if self._stopped:
-                    await context.abort(grpc.StatusCode.UNAVAILABLE, "the node is stopping")
+                await stream.send_initial_metadata((_ACCEPTED,))
+                self._check_running()
                 # From here on the stream only waits for messages, so ``stop`` may cancel it.
-                self._streams.add(stream)
+                self._streams.add(task)
             elif self._stream_numbers[sender] != number:
-                await context.abort(grpc.StatusCode.ABORTED, "replaced by a newer stream")
+                raise ServiceError(Reason.VERSION_CONFLICT, "replaced by a newer stream")
             else:
-                await self._take(sender, request, context)
+                self._take(sender, request)
         # A voter never closes its stream itself, so the connection was lost or a message was too
         # large. gRPC does not reveal which.
         _log.info(
@@ -313,43 +316,30 @@ class RaftServicer(raft_pb2_grpc.RaftServiceServicer):
         )
         return wire.SendMessagesResponse()
 
-    async def _accept_hello(
-        self, request: wire.SendMessagesRequest, context: grpc.aio.ServicerContext[Any, Any]
-    ) -> int:
+    def _accept_hello(self, request: wire.SendMessagesRequest, peer: Peer) -> int:
         if request.WhichOneof("kind") != "hello":
-            await context.abort(
-                grpc.StatusCode.INVALID_ARGUMENT, "a stream must begin with a hello"
-            )
+            raise ServiceError(Reason.INVALID_REQUEST, "a stream must begin with a hello")
         hello = request.hello
         if hello.cluster_id != self._cluster_id or hello.to_node_id != self._node_id:
-            await context.abort(
-                grpc.StatusCode.PERMISSION_DENIED,
+            raise ServiceError(
+                Reason.PERMISSION_DENIED,
                 f"this is node {self._node_id} of cluster {self._cluster_id}",
             )
         if hello.from_node_id not in self._peer_ids:
-            await context.abort(
-                grpc.StatusCode.PERMISSION_DENIED, f"node {hello.from_node_id} is not a voter"
+            raise ServiceError(
+                Reason.PERMISSION_DENIED, f"node {hello.from_node_id} is not a voter"
             )
-        if not self._peer_check(context, hello.from_node_id):
-            await context.abort(
-                grpc.StatusCode.PERMISSION_DENIED,
-                f"the certificate does not belong to node {hello.from_node_id}",
-            )
+        peer.check_is_node(hello.from_node_id)
         self.versions[hello.from_node_id] = hello.version
         return hello.from_node_id
 
-    async def _take(
-        self,
-        sender: int,
-        request: wire.SendMessagesRequest,
-        context: grpc.aio.ServicerContext[Any, Any],
-    ) -> None:
+    def _take(self, sender: int, request: wire.SendMessagesRequest) -> None:
         try:
             if request.WhichOneof("kind") != "messages":
                 raise MalformedMessage("only messages may follow the hello")
             envelopes = [decode(message) for message in request.messages.messages]
         except MalformedMessage as error:
-            await context.abort(grpc.StatusCode.INVALID_ARGUMENT, f"malformed message: {error}")
+            raise ServiceError(Reason.INVALID_REQUEST, f"malformed message: {error}") from None
         for envelope in envelopes:
             self._events.message_arrived(sender, envelope)
 

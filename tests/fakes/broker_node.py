@@ -17,7 +17,7 @@ from millstream_server.broker.replicas.partition import Role
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.rpc.callers import Callers
-from millstream_server.runtime.rpc.grpc_metrics import GrpcServerMetrics, MetricsInterceptor
+from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.system.interfaces import Files
 from millstream_server.runtime.system.production import SystemClock, SystemFiles
 from tests.fakes.cluster import FakeMetadata
@@ -53,10 +53,9 @@ class BrokerNode:
             files=files or SystemFiles(),
             random=Random(node_id),
             metrics=self.registry,
-            callers=callers,
         )
-        interceptors = (MetricsInterceptor(GrpcServerMetrics(self.registry)),)
-        self.server = grpc.aio.server(interceptors=interceptors, options=_OPTIONS)
+        self.server = grpc.aio.server(options=_OPTIONS)
+        self._table = CallTable(self.server, self.registry, callers=callers)
         self.port = self.server.add_insecure_port("127.0.0.1:0")
         self._channel: grpc.aio.Channel | None = None
         self._stopped = False
@@ -68,7 +67,7 @@ class BrokerNode:
         assert registration.on_registered is not None
         await registration.on_registered(epoch)
         self.app.attach(self.view)
-        self.app.register(self.server)
+        self.app.register(self._table)
         await self.server.start()
         self.metadata.register(self.node_id, self.port, epoch)
         await self.app.start()

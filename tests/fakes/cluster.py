@@ -16,6 +16,7 @@ from millstream_metadata.image import (
 )
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
+from millstream_server.runtime.rpc.callers import Caller
 
 
 class FakeMetadata:
@@ -202,7 +203,11 @@ class FakeClusterView:
         return self.image
 
     async def execute(
-        self, request: pb.ExecuteRequest, *, timeout_ms: int | None = None
+        self,
+        request: pb.ExecuteRequest,
+        *,
+        timeout_ms: int | None = None,
+        caller: Caller | None = None,
     ) -> pb.ExecuteResponse:
         """See ``NodePlane``."""
         self.executed.append(request)

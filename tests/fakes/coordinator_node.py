@@ -13,13 +13,14 @@ from millstream.v1 import group_coordinator_service_pb2 as pb
 from millstream.v1 import group_coordinator_service_pb2_grpc as pb_grpc
 from millstream_metadata.image import OFFSETS_TOPIC, NodeState
 from millstream_server.cluster.config import ClusterConfig
-from millstream_server.cluster.group_front import DIRECT, GroupFront, LocalCoordinator
+from millstream_server.cluster.group_front import GroupFront, LocalCoordinator
 from millstream_server.coordinator.app import CoordinatorApp
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.shards.config import ShardConfig
 from millstream_server.runtime.identity import NodeIdentity
-from millstream_server.runtime.rpc.callers import Callers
+from millstream_server.runtime.rpc.callers import DIRECT, Callers
 from millstream_server.runtime.rpc.errors import error_of
+from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.system.production import SystemClock
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.partition_log import FakeShardLogs
@@ -118,9 +119,8 @@ class CoordinatorNode:
             self.node_id,
             ClusterConfig(coordinator_wait_ms=500),
             local=self._local or self.app.calls,
-            callers=self._callers,
         )
-        self.front.register(self.server)
+        self.front.register(CallTable(self.server, callers=self._callers))
         await self.server.start()
         await self.app.start()
         self._cluster.register(self.identity)

@@ -17,7 +17,9 @@ from millstream_server.cluster.view import ClusterView
 from millstream_server.metadata.app import MetadataApp
 from millstream_server.metadata.config import MetadataConfig
 from millstream_server.runtime.identity import NodeIdentity
+from millstream_server.runtime.rpc.callers import Callers
 from millstream_server.runtime.rpc.grpc_server import make_server
+from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.system.production import SystemClock
 from tests.fakes.instant_consensus import InstantConsensus
 
@@ -85,6 +87,7 @@ class MetadataCluster:
         cut_logs: Sequence[tuple[bytes, int]] = (),
         port: int = 0,
         on_registered: Callable[[int], Awaitable[None]] | None = None,
+        callers: Callers | None = None,
     ) -> FakeNode:
         """Start a node; does not wait until it is registered."""
         server = make_server()
@@ -120,7 +123,7 @@ class MetadataCluster:
                 stuck_ms=stuck_ms,
             ),
         )
-        MetadataServicer(view, config, self.bootstrap).register(server)
+        MetadataServicer(view, config, self.bootstrap).register(CallTable(server, callers=callers))
         fake = FakeNode(own, view, server, epochs)
         await server.start()
         await view.start()
@@ -144,13 +147,16 @@ def identity(node_id: int, port: int, roles: set[str], incarnation: bytes) -> No
 
 @contextlib.asynccontextmanager
 async def running_cluster(
-    *, defaults: ClusterDefaults | None = None, session_timeout_ms: int = 5_000
+    *,
+    defaults: ClusterDefaults | None = None,
+    session_timeout_ms: int = 5_000,
+    callers: Callers | None = None,
 ) -> AsyncIterator[MetadataCluster]:
     """A metadata node that is the active controller, and whatever nodes are started in it. A
     session that a test does not wait for the end of outlives a moment in which nothing runs."""
     cluster = MetadataCluster(defaults or ClusterDefaults(), session_timeout_ms)
     await cluster.app.open()
-    cluster.app.register(cluster.server)
+    cluster.app.register(CallTable(cluster.server, callers=callers))
     await cluster.server.start()
     await cluster.app.start()
     try:

@@ -14,6 +14,8 @@ from millstream_raft.interfaces import FailStop
 from millstream_raft.pysyncobj_consensus import PySyncObjConsensus
 from millstream_raft.raft_config import RaftConfig
 from millstream_raft.transport import CHANNEL_OPTIONS
+from millstream_server.metadata.servicer import RAFT_SERVICE
+from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.system.production import SystemClock, SystemFiles
 
 CLUSTER_ID = "test-cluster"
@@ -152,7 +154,7 @@ class Quorum:
 
         consensus.on_leadership(changed)
         consensus.on_commit(ledger)
-        consensus.register(server)
+        CallTable(server).add(RAFT_SERVICE, consensus.servicer)
         await server.start()
         await consensus.start()
         self.nodes[node], self.ledgers[node], self._servers[node] = consensus, ledger, server

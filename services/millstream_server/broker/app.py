@@ -6,7 +6,6 @@ from collections.abc import Callable
 from functools import partial
 from random import Random
 
-import grpc
 import structlog
 from prometheus_client import CollectorRegistry
 
@@ -41,7 +40,7 @@ from millstream_server.broker.servicer import BrokerServicer
 from millstream_server.cluster.metadata_plane import NodePlane, NodeRegistration, Unsubscribe
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.network.channels import Dial, NodeChannels, dial_plaintext
-from millstream_server.runtime.rpc.callers import Callers, UnknownCallers
+from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.system.interfaces import Clock, Executor, Files, run_in_turn
 from millstream_server.runtime.system.production import ThreadExecutor, ThreadTeam, let_threads_run
 from millstream_server.storage.directory import LogDirectory, RecoveryProgress
@@ -74,7 +73,6 @@ class BrokerApp:
         metrics: CollectorRegistry,
         executor: ExecutorFactory | None = None,
         dial: Dial = dial_plaintext,
-        callers: Callers | None = None,
     ) -> None:
         """Nothing is started yet. ``path`` is the log directory; ``executor`` makes a thread of
         that name, by default a real one."""
@@ -88,7 +86,6 @@ class BrokerApp:
         self._team = ThreadTeam("log-sync") if executor is None else None
         self.counters = BrokerCounters()
         self._metrics = BrokerMetrics(metrics, self.counters, identity)
-        self._callers = callers or UnknownCallers()
         self._peers = Peers(NodeChannels(dial))
         self.directory = LogDirectory(
             path,
@@ -217,7 +214,6 @@ class BrokerApp:
             Publishing(config, self.appender, routing, self._peers, self._clock, self._random),
             Subscribing(self.replicas, routing, self._peers),
             self.offsets,
-            self._callers,
             self.path,
         )
         self._metrics.attach(self.replicas, self.path)
@@ -225,12 +221,10 @@ class BrokerApp:
     def _leader_stub(self, node_id: int) -> "replication_pb_grpc.ReplicationServiceAsyncStub":
         return self._peers.replication_stub(self._cluster.image, node_id)
 
-    def register(self, server: grpc.aio.Server) -> list[str]:
-        """Add the services to a server; returns their full names."""
-        return [
-            *self._servicer.add_to(server),
-            ReplicationServicer(self._leader, self.counters, self._callers).add_to(server),
-        ]
+    def register(self, table: CallTable) -> None:
+        """Add the broker's services to a table of calls."""
+        self._servicer.register(table)
+        ReplicationServicer(self._leader, self.counters).register(table)
 
     async def start(self) -> None:
         """Follow the image and look after the logs."""

@@ -1,19 +1,15 @@
-"""`BrokerService` and OTLP's `LogsService`: every call of them, and the streams that are open.
+"""The handlers and rows of `BrokerService` and of OTLP's `LogsService`.
 
-The two hot streams have (de)serialisers of their own: `Produce` requests keep their batches as
-bytes (``RawProduceRequest``), `Fetch` responses are bytes already. The `.proto` stays the truth.
+The two hot streams avoid the generated messages: `Produce` requests keep their batches as bytes
+(``RawProduceRequest``), and `Fetch` responses are already encoded.
 """
 
-from __future__ import annotations  # grpc.RpcMethodHandler takes no parameters at run time
-
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Iterator
 from contextlib import contextmanager
 from typing import Any
 
-import grpc
-from google.protobuf.descriptor import MethodDescriptor
-from google.protobuf.message import DecodeError
+from google.protobuf.message import DecodeError, Message
 
 from millstream.record.wire import RawProduceRequest
 from millstream.v1 import broker_service_pb2 as pb
@@ -27,26 +23,30 @@ from millstream_server.broker.produce.appender import Appender
 from millstream_server.broker.produce.produce_stream import ProduceStream
 from millstream_server.broker.produce.publishing import Publishing
 from millstream_server.broker.replicas.registry import Replicas
-from millstream_server.runtime.rpc.callers import Callers
-from millstream_server.runtime.rpc.errors import abort
-from millstream_server.runtime.rpc.requests import parser_of
-
-_SERVICE = pb.DESCRIPTOR.services_by_name["BrokerService"]
-SERVICE_NAME = _SERVICE.full_name
-_METHODS = _SERVICE.methods_by_name
-_Context = grpc.aio.ServicerContext[Any, Any]
+from millstream_server.runtime.rpc.access import (
+    ANY_TOPIC,
+    CLUSTER,
+    Operation,
+    Resource,
+    always,
+    topics,
+)
+from millstream_server.runtime.rpc.audit import Audit, Names, listed
+from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.rpc.rows import Row, Service, Stream
+from millstream_server.runtime.rpc.table import CallTable
 
 
 def parse_produce_request(data: bytes) -> tuple[int, Any]:
-    """(size, request); the request is None if the bytes are none."""
+    """Return the size of a request and the ``RawProduceRequest``. Raises ServiceError."""
     try:
         return len(data), RawProduceRequest.FromString(data)
     except DecodeError:
-        return len(data), None
+        raise ServiceError(Reason.INVALID_REQUEST, "the message is not a ProduceRequest") from None
 
 
 class BrokerServicer:
-    """Binds the calls to the parts of the broker that serve them."""
+    """Passes each call to the part of the broker that serves it."""
 
     def __init__(
         self,
@@ -55,7 +55,6 @@ class BrokerServicer:
         publishing: Publishing,
         subscribing: Subscribing,
         offsets: Offsets,
-        callers: Callers,
         path: str,
     ) -> None:
         self._replicas = replicas
@@ -63,103 +62,72 @@ class BrokerServicer:
         self._publishing = publishing
         self._subscribing = subscribing
         self._offsets = offsets
-        self._callers = callers
         self._path = path
-        self._loop_time = replicas.context.loop_time
+        self._exports = LogExports(replicas.context.config, publishing, replicas.context.clock)
         self._counters = replicas.context.counters
-        # Calls that last: ended when the broker stops.
+        # The tasks of the open streams, which are cancelled when the broker stops.
         self._streams: dict[asyncio.Task[Any], None] = {}
         self._stopping = False
 
-    def add_to(self, server: grpc.aio.Server) -> list[str]:
-        """Add the services to a server; returns their full names."""
-        context = self._replicas.context
-        exports = LogExports(context.config, self._publishing, context.clock)
-        services = {
-            SERVICE_NAME: self._handlers(),
-            EXPORT.containing_service.full_name: {
-                EXPORT.name: self._unary(None, exports.export, "export_logs")
-            },
-        }
-        for name, handlers in services.items():
-            server.add_generic_rpc_handlers((grpc.method_handlers_generic_handler(name, handlers),))
-            server.add_registered_method_handlers(name, handlers)
-        return list(services)
+    def register(self, table: CallTable) -> None:
+        """Add the services to a table of calls."""
+        table.add(BROKER_SERVICE, self, self._counters)
+        table.add(OTLP_LOGS_SERVICE, self, self._counters)
 
     def end_streams(self) -> None:
-        """End the calls that last, with NODE_SHUTTING_DOWN."""
+        """End the open streams with NODE_SHUTTING_DOWN."""
         self._stopping = True
         for task in tuple(self._streams):
             task.cancel()
 
-    def _handlers(self) -> dict[str, grpc.RpcMethodHandler[Any, Any]]:
-        """The handler of every method of the service."""
-        return {
-            "Produce": grpc.stream_stream_rpc_method_handler(
-                self._stream("produce", self._produce),
-                request_deserializer=parse_produce_request,
-                response_serializer=pb.ProduceResponse.SerializeToString,
-            ),
-            "Fetch": grpc.stream_stream_rpc_method_handler(
-                self._stream("fetch", self._fetch),
-                request_deserializer=parser_of(_METHODS["Fetch"]),
-            ),
-            "Subscribe": grpc.unary_stream_rpc_method_handler(
-                self._subscribe,
-                request_deserializer=parser_of(_METHODS["Subscribe"]),
-                response_serializer=pb.SubscribeResponse.SerializeToString,
-            ),
-            "Publish": self._unary(_METHODS["Publish"], self._publishing.publish, "publish"),
-            "ListOffsets": self._unary(
-                _METHODS["ListOffsets"], self._offsets.list_offsets, "list_offsets"
-            ),
-            "DeleteRecords": self._unary(
-                _METHODS["DeleteRecords"], self._offsets.delete_records, "delete_records"
-            ),
-            "DescribeLogDirs": self._unary(
-                _METHODS["DescribeLogDirs"], self._describe_log_dirs, "describe_log_dirs"
-            ),
-        }
+    async def produce(self, stream: Stream, caller: Caller) -> None:
+        """Append the batches that a producer sends."""
+        with self._open_stream("produce"):
+            producer = ProduceStream(self._appender, caller.address, from_node=caller.from_node)
+            await producer.run(stream)
 
-    async def _produce(self, context: _Context) -> None:
-        from_node = self._callers.is_a_node(context)
-        await ProduceStream(self._appender, context.peer(), from_node=from_node).run(context)
+    async def fetch(self, stream: Stream, caller: Caller) -> None:
+        """Push batches to a consumer."""
+        with self._open_stream("fetch"):
+            await FetchStream(self._replicas, caller.address).run(stream)
 
-    async def _fetch(self, context: _Context) -> None:
-        await FetchStream(self._replicas, context.peer()).run(context)
-
-    async def _describe_log_dirs(
-        self, request: pb.DescribeLogDirsRequest
-    ) -> pb.DescribeLogDirsResponse:
-        return await describe_log_dirs(self._replicas, self._path, request)
-
-    def _stream(
-        self, api: str, serve: Callable[[_Context], Awaitable[None]]
-    ) -> Callable[[Any, _Context], Awaitable[None]]:
-        async def call(_: Any, context: _Context) -> None:
-            try:
-                with self._open_stream(api):
-                    await serve(context)
-            except ServiceError as error:
-                await abort(context, error)
-
-        return call
-
-    async def _subscribe(
-        self, request: pb.SubscribeRequest | ServiceError, context: _Context
+    async def subscribe(
+        self, request: pb.SubscribeRequest, caller: Caller
     ) -> AsyncIterator[pb.SubscribeResponse]:
-        try:
-            if isinstance(request, ServiceError):
-                raise request
-            with self._open_stream("subscribe"):
-                async for response in self._subscribing.subscribe(request):
-                    yield response
-        except ServiceError as error:
-            await abort(context, self._counted("subscribe", error))
+        """Yield the decoded records of a topic."""
+        with self._open_stream("subscribe"):
+            async for response in self._subscribing.subscribe(request, caller):
+                yield response
+
+    async def publish(self, request: pb.PublishRequest, caller: Caller) -> pb.PublishResponse:
+        """Append plain records."""
+        return await self._publishing.publish(request, caller)
+
+    async def export_logs(self, request: bytes, caller: Caller) -> Message:
+        """Append the log records of an encoded OTLP request."""
+        return await self._exports.export(request, caller)
+
+    async def list_offsets(
+        self, request: pb.ListOffsetsRequest, caller: Caller
+    ) -> pb.ListOffsetsResponse:
+        """Look up offsets."""
+        return await self._offsets.list_offsets(request, caller)
+
+    async def delete_records(
+        self, request: pb.DeleteRecordsRequest, caller: Caller
+    ) -> pb.DeleteRecordsResponse:
+        """Advance log start offsets."""
+        return await self._offsets.delete_records(request, caller)
+
+    async def describe_log_dirs(
+        self, request: pb.DescribeLogDirsRequest, caller: Caller
+    ) -> pb.DescribeLogDirsResponse:
+        """Return the disk usage of this broker's replicas."""
+        return await describe_log_dirs(self._replicas, self._path, request)
 
     @contextmanager
     def _open_stream(self, api: str) -> Iterator[None]:
-        """Count a call that lasts; one that ``end_streams`` cancels ends with a reason instead."""
+        """Count an open stream, and turn its cancellation by ``end_streams`` into an error."""
         if self._stopping:
             raise ServiceError(Reason.NODE_SHUTTING_DOWN, "the broker is stopping")
         task = asyncio.current_task()
@@ -177,36 +145,74 @@ class BrokerServicer:
             self._streams.pop(task, None)
             self._counters.stream_closed(api)
 
-    def _unary(
-        self, method: MethodDescriptor | None, serve: Callable[[Any], Awaitable[Any]], api: str
-    ) -> grpc.RpcMethodHandler[Any, Any]:
-        """The handler of a unary call. Without ``method``, ``serve`` gets the request's bytes."""
 
-        async def call(request: Any, context: _Context) -> Any:
-            try:
-                if isinstance(request, ServiceError):
-                    raise request
-                begin_s = self._loop_time()
-                try:
-                    return await serve(request)
-                finally:
-                    self._counters.durations[api].observe(self._loop_time() - begin_s)
-            except ServiceError as error:
-                await abort(context, self._counted(api, error))
+def _produced_topics(sized_request: tuple[int, Any]) -> list[Resource]:
+    return topics(one.topic_id for one in sized_request[1].partitions)
 
-        return grpc.unary_unary_rpc_method_handler(
-            call,
-            request_deserializer=parser_of(method) if method is not None else None,
-            response_serializer=lambda response: response.SerializeToString(),
-        )
 
-    def _counted(self, api: str, error: ServiceError) -> ServiceError:
-        if isinstance(error, ServiceError):
-            error = ServiceError(
-                error.reason,
-                error.message,
-                indeterminate=error.indeterminate,
-                retry_after_ms=error.retry_after_ms,
-            )
-        self._counters.errors[api, error.reason] += 1
-        return error
+def _one_topic(request: pb.PublishRequest | pb.SubscribeRequest) -> list[Resource]:
+    return topics([request.topic])
+
+
+def _deleted_records(request: pb.DeleteRecordsRequest, names: Names) -> dict[str, Any]:
+    deletions = (
+        f"{one.topic}-{one.partition} "
+        + (f"before {one.before_offset}" if one.HasField("before_offset") else "all")
+        for one in request.deletions
+    )
+    return {"partitions": listed(deletions)}
+
+
+# Produce and Fetch have no ``api`` label, because their streams count each request themselves.
+BROKER_SERVICE = Service(
+    pb.DESCRIPTOR.services_by_name["BrokerService"],
+    Row(
+        "Produce",
+        BrokerServicer.produce,
+        Operation.WRITE,
+        _produced_topics,
+        parse=parse_produce_request,
+    ),
+    Row(
+        "Fetch",
+        BrokerServicer.fetch,
+        Operation.READ,
+        lambda request: topics(one.topic_id for one in request.positions),
+    ),
+    Row("Publish", BrokerServicer.publish, Operation.WRITE, _one_topic, api="publish"),
+    Row("Subscribe", BrokerServicer.subscribe, Operation.READ, _one_topic, api="subscribe"),
+    Row(
+        "ListOffsets",
+        BrokerServicer.list_offsets,
+        Operation.DESCRIBE,
+        lambda request: topics(one.topic_id or one.topic for one in request.queries),
+        api="list_offsets",
+    ),
+    Row(
+        "DeleteRecords",
+        BrokerServicer.delete_records,
+        Operation.DELETE,
+        lambda request: topics(one.topic for one in request.deletions),
+        audit=Audit(details=_deleted_records),
+        api="delete_records",
+    ),
+    Row(
+        "DescribeLogDirs",
+        BrokerServicer.describe_log_dirs,
+        Operation.DESCRIBE,
+        always(CLUSTER),
+        api="describe_log_dirs",
+    ),
+)
+# The handler parses an export in small steps, and derives its topics from ``otlp.logs.topic``.
+OTLP_LOGS_SERVICE = Service(
+    EXPORT.containing_service,
+    Row(
+        EXPORT.name,
+        BrokerServicer.export_logs,
+        Operation.WRITE,
+        always(ANY_TOPIC),
+        parse=bytes,
+        api="export_logs",
+    ),
+)

@@ -9,10 +9,8 @@ says whether the outcome is known (invariant 39).
 import asyncio
 import contextlib
 import random
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar
-
-import grpc
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
@@ -20,7 +18,8 @@ from millstream_protocol.v1 import controller_service_pb2_grpc as pb_grpc
 from millstream_server.cluster.backoff import Backoff
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.metadata_channels import MetadataChannels
-from millstream_server.runtime.rpc.errors import error_of
+from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.rpc.forwarding import forward
 from millstream_server.runtime.system.interfaces import Clock
 
 T = TypeVar("T")
@@ -121,18 +120,25 @@ class ControllerClient:
                 await self._elected.wait()
 
     async def execute(
-        self, request: pb.ExecuteRequest, timeout_ms: int, outcome: WriteOutcome | None = None
+        self,
+        request: pb.ExecuteRequest,
+        timeout_ms: int,
+        outcome: WriteOutcome | None = None,
+        *,
+        caller: Caller | None = None,
     ) -> pb.ExecuteResponse:
         """Execute a write that is safe to repeat, with or without a request id. Raises
         ServiceError. After UNAVAILABLE, QUORUM_UNAVAILABLE and TIMED_OUT the outcome is unknown."""
         return await self._retrying(
-            lambda stub, seconds: stub.Execute(request, timeout=seconds), timeout_ms, outcome
+            lambda stub, seconds: forward(stub.Execute, request, caller, seconds),
+            timeout_ms,
+            outcome,
         )
 
     async def read_barrier(self, timeout_ms: int) -> int:
         """A version that includes everything acknowledged before the call. Raises ServiceError."""
         response = await self._retrying(
-            lambda stub, seconds: stub.ReadBarrier(pb.ReadBarrierRequest(), timeout=seconds),
+            lambda stub, seconds: forward(stub.ReadBarrier, pb.ReadBarrierRequest(), None, seconds),
             timeout_ms,
             None,
         )
@@ -147,11 +153,11 @@ class ControllerClient:
         best: pb.DescribeQuorumResponse | None = None
         for address in (first, *others):
             try:
-                answer = await self._channels.stub(address).DescribeQuorum(
-                    pb.DescribeQuorumRequest(), timeout=self._config.try_timeout_ms / 1000
-                )
-            except grpc.aio.AioRpcError as call_error:
-                error = error_of(call_error)
+                method = self._channels.stub(address).DescribeQuorum
+                timeout_s = self._config.try_timeout_ms / 1000
+                answer = await forward(method, pb.DescribeQuorumRequest(), None, timeout_s)
+            except ServiceError as failure:
+                error = failure
                 continue
             quorum = answer.quorum
             leader = next((one for one in quorum.nodes if one.node_id == quorum.leader_id), None)
@@ -165,7 +171,7 @@ class ControllerClient:
 
     async def _retrying(
         self,
-        call: Callable[["pb_grpc.ControllerServiceAsyncStub", float], Awaitable[T]],
+        call: Callable[["pb_grpc.ControllerServiceAsyncStub", float], Coroutine[Any, Any, T]],
         timeout_ms: int,
         outcome: WriteOutcome | None,
     ) -> T:
@@ -181,8 +187,7 @@ class ControllerClient:
             try:
                 reply = await self.while_active(
                     address,
-                    _answer(
-                        call,
+                    call(
                         self._channels.stub(address),
                         max(1, min(left_ms, self._config.try_timeout_ms)) / 1000,
                     ),
@@ -205,17 +210,6 @@ class ControllerClient:
             ):
                 raise _final(error, outcome)
             await self.pause(pause_ms)
-
-
-async def _answer(
-    call: Callable[["pb_grpc.ControllerServiceAsyncStub", float], Awaitable[T]],
-    stub: "pb_grpc.ControllerServiceAsyncStub",
-    seconds: float,
-) -> T:
-    try:
-        return await call(stub, seconds)
-    except grpc.aio.AioRpcError as call_error:
-        raise error_of(call_error) from None
 
 
 def _final(error: ServiceError, outcome: WriteOutcome) -> ServiceError:

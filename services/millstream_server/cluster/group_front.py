@@ -10,13 +10,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from functools import partial
 from typing import Any, Protocol
 
 import grpc
 from google.protobuf.message import Message
 
-from millstream.transport.forwarding import CLIENT, forwarding
 from millstream.v1 import group_coordinator_service_pb2 as pb
 from millstream_metadata.image import NodeState
 from millstream_protocol.errors import Reason, ServiceError
@@ -24,18 +24,23 @@ from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.coordinators import check_group_id, coordinator_of, ensure_shards
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.runtime.network.channels import Dial, NodeChannels, dial_plaintext
-from millstream_server.runtime.rpc.callers import Callers, UnknownCallers
-from millstream_server.runtime.rpc.errors import abort, error_of, raise_status
-from millstream_server.runtime.rpc.requests import parser_of
-
-_SERVICE = pb.DESCRIPTOR.services_by_name["GroupCoordinatorService"]
-SERVICE_NAME = _SERVICE.full_name
-_Context = grpc.aio.ServicerContext[Any, Any]
-
-# Metadata key of calls that must not be forwarded.
-DIRECT = "millstream-direct"
-# User agent of the released Python SDK, which finds coordinators itself.
-_SDK = "millstream-python"
+from millstream_server.runtime.rpc.access import (
+    ANY_GROUP,
+    ANY_TOPIC,
+    Operation,
+    Resource,
+    Resources,
+    ResourceType,
+    always,
+    one_group,
+    topics,
+)
+from millstream_server.runtime.rpc.audit import Audit, Names, listed
+from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.rpc.errors import error_of, raise_status
+from millstream_server.runtime.rpc.forwarding import call_options, forward
+from millstream_server.runtime.rpc.rows import Row, Service, Stream
+from millstream_server.runtime.rpc.table import CallTable
 
 # Errors of a coordinator that does not have the group yet, or no longer has it. Nothing was
 # changed.
@@ -44,7 +49,7 @@ _POLL_S = 0.02
 # Most member streams that are forwarded. One connection carries 1000 calls; a further call would
 # wait without an error.
 _RELAYS_MAX = 900
-# Answers for a cluster in which no group has been used yet.
+# The responses of a cluster in which no group has been used yet.
 _NO_OFFSETS: Mapping[str, Callable[[], Message]] = {
     "FetchOffsets": pb.FetchOffsetsResponse,
     "DeleteOffsets": pb.DeleteOffsetsResponse,
@@ -58,15 +63,14 @@ class LocalCoordinator(Protocol):
         """True if the group's shard is loaded here."""
 
     async def answer(self, method: str, request: Any) -> Message:
-        """Answer a unary call. Raises ServiceError."""
+        """Serve a unary call. Raises ServiceError."""
 
-    async def session(self, first: Any, client: str, context: _Context) -> None:
-        """Serve a member after its first message was read; ``client`` is its address. Raises
-        ServiceError."""
+    async def session(self, first: Any, caller: Caller, stream: Stream) -> None:
+        """Serve a member whose first message has been read. Raises ServiceError."""
 
 
 class GroupFront:
-    """Answers calls for groups of this node and forwards the others. Runs on the event loop."""
+    """Serves calls for the groups of this node, and forwards the others. Runs on the event loop."""
 
     def __init__(
         self,
@@ -76,7 +80,6 @@ class GroupFront:
         *,
         local: LocalCoordinator | None,
         dial: Dial = dial_plaintext,
-        callers: Callers | None = None,
         relays_max: int = _RELAYS_MAX,
     ) -> None:
         """``local`` is None on a broker that is not a coordinator."""
@@ -85,7 +88,6 @@ class GroupFront:
         self._config = config
         self._local = local
         self._channels = NodeChannels(dial)
-        self._callers = callers or UnknownCallers()
         self._relays_max = relays_max
         # Calls to coordinators for the forwarded member streams, and the tasks that forward their
         # messages.
@@ -93,21 +95,9 @@ class GroupFront:
         self._relays: set[asyncio.Task[None]] = set()
         self._stopping = False
 
-    def register(self, server: grpc.aio.Server) -> list[str]:
-        """Add the service to a server; returns its full name."""
-        handlers: dict[str, grpc.RpcMethodHandler[Any, Any]] = {
-            name: self._unary(name) for name in _SERVICE.methods_by_name if name != "Session"
-        }
-        handlers["Session"] = grpc.stream_stream_rpc_method_handler(
-            self._session,
-            request_deserializer=parser_of(_SERVICE.methods_by_name["Session"]),
-            response_serializer=_serialized,
-        )
-        server.add_generic_rpc_handlers(
-            (grpc.method_handlers_generic_handler(SERVICE_NAME, handlers),)
-        )
-        server.add_registered_method_handlers(SERVICE_NAME, handlers)
-        return [SERVICE_NAME]
+    def register(self, table: CallTable) -> None:
+        """Add the service to a table of calls."""
+        table.add(GROUP_SERVICE, self)
 
     async def stop(self) -> None:
         """End the forwarded streams; members get NODE_SHUTTING_DOWN."""
@@ -120,31 +110,17 @@ class GroupFront:
 
     # Unary calls
 
-    def _unary(self, method: str) -> grpc.RpcMethodHandler[Any, Any]:
-        async def call(request: Any, context: _Context) -> Any:
-            try:
-                if isinstance(request, ServiceError):
-                    raise request
-                return await self._answer(method, request, context)
-            except ServiceError as error:
-                await abort(context, error)
-
-        return grpc.unary_unary_rpc_method_handler(
-            call,
-            request_deserializer=parser_of(_SERVICE.methods_by_name[method]),
-            response_serializer=_serialized,
-        )
-
-    async def _answer(self, method: str, request: Any, context: _Context) -> Any:
+    async def answer(self, request: Any, caller: Caller, method: str) -> Message | bytes:
+        """Serve a unary call. A response from another node is returned in its serialised form."""
         # Without shards, no group was ever used. But a node that has just started may not know the
         # cluster yet: then a reader would be told that its group has no offsets, and start over.
         image = self._plane.image
         if not image.shards:
             image = await self._plane.read_barrier()
-        if _is_direct(context):
+        if caller.direct:
             return await self._own_coordinator().answer(method, request)
         if method == "ListGroups":
-            return await self._list_groups(request)
+            return await self._list_groups(request, caller)
         check_group_id(request.group_id)
         if not image.shards:
             if method in _NO_OFFSETS:
@@ -155,7 +131,7 @@ class GroupFront:
         async def ask(owner: NodeState | None) -> Any:
             if owner is None:
                 return await self._own_coordinator().answer(method, request)
-            answer = await self._forward(owner, method, request)
+            answer = await self._forward(owner, method, request, caller)
             if not answer and method == "ResetOffsets" and request.HasField("to"):
                 # A coordinator whose version does not know `to` finds nothing to reset.
                 raise ServiceError(
@@ -163,7 +139,8 @@ class GroupFront:
                 )
             return answer
 
-        return await self._ask_coordinator(request.group_id, ask)
+        response: Message | bytes = await self._ask_coordinator(request.group_id, ask)
+        return response
 
     async def _ask_coordinator(
         self, group_id: str, ask: Callable[[NodeState | None], Awaitable[Any]]
@@ -182,16 +159,13 @@ class GroupFront:
                     raise
             await asyncio.sleep(_POLL_S)
 
-    async def _forward(self, owner: NodeState, method: str, request: Any) -> bytes:
-        call: Any = self._channels.to(owner.node_id, owner.address).unary_unary(_path(method))
-        options = forwarding(self._config.request_timeout_ms / 1000, (DIRECT, "1"))
-        try:
-            answer: bytes = await call(request.SerializeToString(), **options)
-        except grpc.RpcError as error:
-            raise error_of(error) from None
-        return answer
+    async def _forward(self, owner: NodeState, method: str, request: Any, caller: Caller) -> bytes:
+        channel = self._channels.to(owner.node_id, owner.address)
+        call: Callable[..., Awaitable[bytes]] = channel.unary_unary(GROUP_SERVICE.path(method))
+        timeout_s = self._config.request_timeout_ms / 1000
+        return await forward(call, request.SerializeToString(), caller, timeout_s)
 
-    async def _list_groups(self, request: pb.ListGroupsRequest) -> Message:
+    async def _list_groups(self, request: pb.ListGroupsRequest, caller: Caller) -> Message:
         """List the groups of all coordinators; waits for a limited time for those that load."""
         now_s = asyncio.get_running_loop().time
         end_s = now_s() + self._config.coordinator_wait_ms / 1000
@@ -209,7 +183,7 @@ class GroupFront:
             if node.node_id == self._node_id:
                 own: Any = await self._own_coordinator().answer("ListGroups", request)
                 return own  # type: ignore[no-any-return]
-            answer = await self._forward(node, "ListGroups", request)
+            answer = await self._forward(node, "ListGroups", request, caller)
             return pb.ListGroupsResponse.FromString(answer)
 
         coordinators = [
@@ -225,23 +199,18 @@ class GroupFront:
 
     # Members
 
-    async def _session(self, _: Any, context: _Context) -> None:
-        try:
-            first = await context.read()
-            if first is grpc.aio.EOF:
-                return
-            if isinstance(first, ServiceError):
-                raise first
-            if not _is_direct(context):
-                relay = await self._open_relay(first)
-                if relay is not None:
-                    await self._relay(*relay, context)
-                    return
-            await self._own_coordinator().session(first, self._client(context), context)
-        except ServiceError as error:
-            await abort(context, error)
+    async def session(self, stream: Stream, caller: Caller) -> None:
+        """Serve the stream of a member, or relay it to the group's coordinator."""
+        first = await stream.read()
+        if first is grpc.aio.EOF:
+            return
+        relay = None if caller.direct else await self._open_relay(first, caller)
+        if relay is None:
+            await self._own_coordinator().session(first, caller, stream)
+        else:
+            await self._relay(*relay, stream)
 
-    async def _open_relay(self, first: Any) -> tuple[Any, bytes] | None:
+    async def _open_relay(self, first: Any, caller: Caller) -> tuple[Any, bytes] | None:
         """Connect to the coordinator and send the join. Returns the stream and the answer, or None
         if this node is the coordinator."""
         if first.WhichOneof("kind") != "join":
@@ -261,7 +230,8 @@ class GroupFront:
                     f"the coordinator, {owner.address}",
                 )
             channel = self._channels.to(owner.node_id, owner.address)
-            call: Any = channel.stream_stream(_path("Session"))(**forwarding(None, (DIRECT, "1")))
+            method: Any = channel.stream_stream(GROUP_SERVICE.path("Session"))
+            call: Any = method(**call_options(caller, None))
             self._forwarded.add(call)
             call.add_done_callback(self._forwarded.discard)
             try:
@@ -280,9 +250,9 @@ class GroupFront:
         found: tuple[Any, bytes] | None = await self._ask_coordinator(group_id, join)
         return found
 
-    async def _relay(self, call: Any, answer: bytes, context: _Context) -> None:
+    async def _relay(self, call: Any, answer: bytes, stream: Stream) -> None:
         """Forward messages in both directions until either side ends the stream."""
-        relay = asyncio.ensure_future(_forward_messages(call, answer, context))
+        relay = asyncio.ensure_future(_forward_messages(call, answer, stream))
         self._relays.add(relay)
         try:
             if self._stopping:
@@ -297,35 +267,23 @@ class GroupFront:
             self._relays.discard(relay)
             call.cancel()
 
-    # The caller
-
     def _own_coordinator(self) -> LocalCoordinator:
         if self._local is None:
             raise ServiceError(Reason.NOT_COORDINATOR, "this node is not a group coordinator")
         return self._local
 
-    def _client(self, context: _Context) -> str:
-        """The client's address. The address in a forwarded call is only believed if the caller is a
-        node."""
-        forwarded_for = _metadata(context).get(CLIENT)
-        if forwarded_for and self._callers.is_a_node(context):
-            return forwarded_for
-        return context.peer()
 
-
-async def _forward_messages(call: Any, answer: bytes, context: _Context) -> None:
+async def _forward_messages(call: Any, answer: bytes, stream: Stream) -> None:
     """Forward messages. Raises ServiceError if either side ends the stream with an error."""
 
     async def up() -> None:
-        while (message := await context.read()) is not grpc.aio.EOF:
-            if isinstance(message, ServiceError):
-                raise message
+        while (message := await stream.read()) is not grpc.aio.EOF:
             await call.write(message.SerializeToString())
         await call.done_writing()
 
     async def down(message: Any) -> None:
         while message is not grpc.aio.EOF:
-            await context.write(message)
+            await stream.write(message)
             message = await call.read()
         await raise_status(call)
 
@@ -359,21 +317,76 @@ def group_page(
     )
 
 
-def _metadata(context: _Context) -> dict[str, str]:
-    return {
-        key: value for key, value in context.invocation_metadata() or () if isinstance(value, str)
-    }
+def _unary(
+    method: str, operation: Operation, resources: Resources, audit: Audit | None = None
+) -> Row:
+    return Row(method, partial(GroupFront.answer, method=method), operation, resources, audit)
 
 
-def _is_direct(context: _Context) -> bool:
-    metadata = _metadata(context)
-    return DIRECT in metadata or _SDK in metadata.get("user-agent", "")
+def _topics_of(entries: Iterable[Any]) -> list[Resource]:
+    return topics(one.topic_id or one.topic for one in entries)
 
 
-def _path(method: str) -> str:
-    return f"/{SERVICE_NAME}/{method}"
+def _session_resources(request: pb.SessionRequest) -> list[Resource]:
+    """Only the join names the group. The later messages of a stream apply to the same group."""
+    if request.HasField("commit"):
+        return _topics_of(request.commit.offsets)
+    joined = one_group(request.join) if request.HasField("join") else []
+    subscription = request.join if joined else request.heartbeat
+    by_pattern = [ANY_TOPIC] if subscription.topic_pattern else []
+    return [*joined, *topics(subscription.topics), *by_pattern]
 
 
-def _serialized(response: Message | bytes) -> bytes:
-    """Forwarded answers are already serialised."""
-    return response if isinstance(response, bytes) else response.SerializeToString()
+def _fetched_resources(request: pb.FetchOffsetsRequest) -> list[Resource]:
+    return [*one_group(request), *(_topics_of(request.partitions) or [ANY_TOPIC])]
+
+
+def _reset_resources(request: pb.ResetOffsetsRequest) -> list[Resource]:
+    named = [*topics(request.topics), *_topics_of(request.offsets)]
+    return [*one_group(request), *(named or [ANY_TOPIC])]
+
+
+def _reset_offsets(request: pb.ResetOffsetsRequest, names: Names) -> dict[str, Any]:
+    def resets() -> Iterator[str]:
+        if request.HasField("to"):
+            kind = request.to.WhichOneof("kind") or "no position"
+            value = getattr(request.to, kind, True)
+            for topic in request.topics or ("all committed offsets",):
+                yield f"{topic} to {kind if value is True else f'{kind} {value}'}"
+        for one in request.offsets:
+            yield f"{one.topic or names(one.topic_id)}-{one.partition} to {one.offset}"
+
+    return {"partitions": listed(resets())}
+
+
+def _deleted_offsets(request: pb.DeleteOffsetsRequest, names: Names) -> dict[str, Any]:
+    partitions = (
+        f"{one.topic or names(one.topic_id)}-{number}"
+        for one in request.partitions
+        for number in one.partitions
+    )
+    return {"partitions": listed(partitions)}
+
+
+GROUP_SERVICE = Service(
+    pb.DESCRIPTOR.services_by_name["GroupCoordinatorService"],
+    Row("Session", GroupFront.session, Operation.READ, _session_resources),
+    _unary("FetchOffsets", Operation.DESCRIBE, _fetched_resources),
+    _unary(
+        "CommitOffsets",
+        Operation.READ,
+        lambda request: one_group(request) + _topics_of(request.offsets),
+    ),
+    _unary(
+        "ResetOffsets", Operation.READ, _reset_resources, Audit(ResourceType.GROUP, _reset_offsets)
+    ),
+    _unary(
+        "DeleteOffsets",
+        Operation.DELETE,
+        lambda request: one_group(request) + _topics_of(request.partitions),
+        Audit(ResourceType.GROUP, _deleted_offsets),
+    ),
+    _unary("ListGroups", Operation.DESCRIBE, always(ANY_GROUP)),
+    _unary("DescribeGroup", Operation.DESCRIBE, one_group),
+    _unary("DeleteGroup", Operation.DELETE, one_group, Audit(ResourceType.GROUP)),
+)

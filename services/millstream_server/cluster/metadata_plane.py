@@ -7,6 +7,7 @@ from typing import Protocol
 from millstream_metadata.delta import Delta
 from millstream_metadata.image import Image
 from millstream_protocol.v1 import controller_service_pb2 as pb
+from millstream_server.runtime.rpc.callers import Caller
 
 Subscriber = Callable[[Delta], None]
 Unsubscribe = Callable[[], None]
@@ -35,7 +36,11 @@ class MetadataPlane(Protocol):
         """
 
     async def execute(
-        self, request: pb.ExecuteRequest, *, timeout_ms: int | None = None
+        self,
+        request: pb.ExecuteRequest,
+        *,
+        timeout_ms: int | None = None,
+        caller: Caller | None = None,
     ) -> pb.ExecuteResponse:
         """Execute a write on the active controller and retry while that is safe.
 
@@ -44,6 +49,8 @@ class MetadataPlane(Protocol):
         ``response.version`` is the version of the image that includes the write (use
         ``wait_for_version`` to see it here). Raises ServiceError with the request's own reasons,
         and QUORUM_UNAVAILABLE or TIMED_OUT when the outcome is unknown.
+
+        ``caller`` is the client that requested the write, or None if the node writes for itself.
         """
 
     async def read_barrier(self, *, timeout_ms: int | None = None) -> Image:

@@ -1,13 +1,10 @@
-"""The public ``MetadataService``. Every node answers reads from its own image and forwards
+"""The public ``MetadataService``. Every node serves reads from its own image and forwards
 writes."""
 
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Iterable, Iterator
 from typing import Any
 
-import grpc
-
 from millstream.v1 import metadata_service_pb2 as public
-from millstream.v1 import metadata_service_pb2_grpc as public_grpc
 from millstream_metadata import topic_config
 from millstream_metadata.image import Image
 from millstream_metadata.stored_configs import as_set
@@ -25,16 +22,28 @@ from millstream_server.cluster.public_messages import (
 )
 from millstream_server.cluster.topic_lookup import auto_create, topic_by_id, topic_by_name
 from millstream_server.cluster.watch_streams import WatchStreams, out_of_touch
-from millstream_server.runtime.rpc.errors import abort, add_advice
+from millstream_server.runtime.rpc.access import (
+    ANY_TOPIC,
+    CLUSTER,
+    Operation,
+    Resource,
+    ResourceType,
+    always,
+    one_group,
+    topics,
+)
+from millstream_server.runtime.rpc.audit import Audit, Names, listed
+from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.rpc.errors import add_advice
+from millstream_server.runtime.rpc.rows import Row, Service
+from millstream_server.runtime.rpc.table import CallTable
 
-SERVICE_NAME = public.DESCRIPTOR.services_by_name["MetadataService"].full_name
-Context = grpc.aio.ServicerContext[Any, Any]
 _DESCRIBED_TOPICS_MAX = 10_000
 # Calls end this long before the caller's deadline, so that the caller gets the reason.
 _DEADLINE_MARGIN_MS = 50
 
 
-class MetadataServicer(public_grpc.MetadataServiceServicer):
+class MetadataServicer:
     """The gRPC service. ``voters`` names the metadata nodes, which do not register."""
 
     def __init__(
@@ -45,31 +54,27 @@ class MetadataServicer(public_grpc.MetadataServiceServicer):
         self._voters = voters
         self._watches = WatchStreams(plane, config, voters)
 
-    def register(self, server: grpc.aio.Server) -> list[str]:
-        """Add the service to a server; returns its full name."""
-        public_grpc.add_MetadataServiceServicer_to_server(self, server)
-        return [str(SERVICE_NAME)]
+    def register(self, table: CallTable) -> None:
+        """Add the service to a table of calls."""
+        table.add(METADATA_SERVICE, self)
 
     def stop(self) -> None:
         """End all watches with NODE_SHUTTING_DOWN, so that clients switch to another node
         immediately."""
         self._watches.end_all(ServiceError(Reason.NODE_SHUTTING_DOWN, "the node stops"))
 
-    async def WatchCluster(
-        self, request: public.WatchClusterRequest, context: Context
+    async def watch_cluster(
+        self, request: public.WatchClusterRequest, caller: Caller
     ) -> AsyncIterator[public.WatchClusterResponse]:
-        """See the proto."""
-        try:
-            async for response in self._watches.watch(request):
-                yield response
-        except ServiceError as error:
-            await abort(context, error)
+        """Yield the state of the cluster, and then each change of it."""
+        async for response in self._watches.watch(request):
+            yield response
 
-    async def DescribeCluster(
-        self, request: public.DescribeClusterRequest, context: Context
+    async def describe_cluster(
+        self, request: public.DescribeClusterRequest, caller: Caller
     ) -> public.DescribeClusterResponse:
-        """See the proto."""
-        image = await self._read(request.consistency, context)
+        """Return the nodes and the controller."""
+        image = await self._read(request.consistency, caller)
         return public.DescribeClusterResponse(
             cluster_id=image.cluster_id,
             version=image.version,
@@ -79,78 +84,70 @@ class MetadataServicer(public_grpc.MetadataServiceServicer):
             loads=replica_listing.broker_loads(image) if request.include_loads else (),
         )
 
-    async def ListTopics(
-        self, request: public.ListTopicsRequest, context: Context
+    async def list_topics(
+        self, request: public.ListTopicsRequest, caller: Caller
     ) -> public.ListTopicsResponse:
-        """See the proto."""
-        image = await self._read(request.consistency, context)
+        """Return one page of the topics."""
+        image = await self._read(request.consistency, caller)
         return topic_page(image, request)
 
-    async def DescribeTopics(
-        self, request: public.DescribeTopicsRequest, context: Context
+    async def describe_topics(
+        self, request: public.DescribeTopicsRequest, caller: Caller
     ) -> public.DescribeTopicsResponse:
-        """See the proto."""
-        try:
-            if len(request.names) + len(request.topic_ids) > _DESCRIBED_TOPICS_MAX:
-                raise ServiceError(
-                    Reason.INVALID_REQUEST, f"more than {_DESCRIBED_TOPICS_MAX} topics"
-                )
-            image = await self._read(request.consistency, context)
-            if request.create_missing:
-                image = await self._create_missing(image, request.names)
-            topics = [topic_by_name(image, name) for name in request.names]
-            topics += [topic_by_id(image, topic_id) for topic_id in request.topic_ids]
-        except ServiceError as error:
-            await abort(context, error)
+        """Return the requested topics, after creating missing topics if requested."""
+        if len(request.names) + len(request.topic_ids) > _DESCRIBED_TOPICS_MAX:
+            raise ServiceError(Reason.INVALID_REQUEST, f"more than {_DESCRIBED_TOPICS_MAX} topics")
+        image = await self._read(request.consistency, caller)
+        if request.create_missing:
+            image = await self._create_missing(image, request.names, caller)
+        found = [topic_by_name(image, name) for name in request.names]
+        found += [topic_by_id(image, topic_id) for topic_id in request.topic_ids]
         return public.DescribeTopicsResponse(
-            topics=[topic_message(topic) for topic in topics], version=image.version
+            topics=[topic_message(topic) for topic in found], version=image.version
         )
 
-    async def _create_missing(self, image: Image, names: Iterable[str]) -> Image:
+    async def _create_missing(self, image: Image, names: Iterable[str], caller: Caller) -> Image:
         """Create the topics that are missing, if the cluster allows that. Returns the image with
         them."""
         for name in names:
             if image.topic(name) is None:
-                image = await auto_create(self._plane, name)
+                image = await auto_create(self._plane, name, caller)
         return image
 
-    async def OpenRequestSession(
-        self, request: public.OpenRequestSessionRequest, context: Context
+    async def open_request_session(
+        self, request: public.OpenRequestSessionRequest, caller: Caller
     ) -> public.OpenRequestSessionResponse:
-        """See the proto."""
+        """Open a session that makes retried writes idempotent."""
         write = pb.ExecuteRequest(open_request_session=request)
-        return (await self._write(write, context)).open_request_session
+        return (await self._write(write, caller)).open_request_session
 
-    async def CreateTopic(
-        self, request: public.CreateTopicRequest, context: Context
+    async def create_topic(
+        self, request: public.CreateTopicRequest, caller: Caller
     ) -> public.CreateTopicResponse:
-        """See the proto."""
+        """Create a topic."""
         write = pb.ExecuteRequest(create_topic=request)
-        return (await self._write(write, context)).create_topic
+        return (await self._write(write, caller)).create_topic
 
-    async def DeleteTopic(
-        self, request: public.DeleteTopicRequest, context: Context
+    async def delete_topic(
+        self, request: public.DeleteTopicRequest, caller: Caller
     ) -> public.DeleteTopicResponse:
-        """See the proto."""
+        """Delete a topic."""
         write = pb.ExecuteRequest(delete_topic=request)
-        return (await self._write(write, context)).delete_topic
+        return (await self._write(write, caller)).delete_topic
 
-    async def CreatePartitions(
-        self, request: public.CreatePartitionsRequest, context: Context
+    async def create_partitions(
+        self, request: public.CreatePartitionsRequest, caller: Caller
     ) -> public.CreatePartitionsResponse:
-        """See the proto."""
+        """Add partitions to a topic."""
         write = pb.ExecuteRequest(create_partitions=request)
-        return (await self._write(write, context)).create_partitions
+        return (await self._write(write, caller)).create_partitions
 
-    async def DescribeConfigs(
-        self, request: public.DescribeConfigsRequest, context: Context
+    async def describe_configs(
+        self, request: public.DescribeConfigsRequest, caller: Caller
     ) -> public.DescribeConfigsResponse:
-        """See the proto."""
-        image = await self._read(request.consistency, context)
-        try:
-            topic = topic_by_name(image, request.topic)
-        except ServiceError as error:
-            await abort(context, error)
+        """Return a topic's settings and the source of each value."""
+        image = await self._read(request.consistency, caller)
+        topic = topic_by_name(image, request.topic)
         response = public.DescribeConfigsResponse(version=image.version)
         defaults = self._config.topic_configs
         factor = len(topic.partitions[0].counted)
@@ -170,95 +167,86 @@ class MetadataServicer(public_grpc.MetadataServiceServicer):
             )
         return response
 
-    async def AlterConfigs(
-        self, request: public.AlterConfigsRequest, context: Context
+    async def alter_configs(
+        self, request: public.AlterConfigsRequest, caller: Caller
     ) -> public.AlterConfigsResponse:
-        """See the proto."""
+        """Change a topic's settings."""
         write = pb.ExecuteRequest(alter_configs=request)
-        return (await self._write(write, context)).alter_configs
+        return (await self._write(write, caller)).alter_configs
 
-    async def AllocateProducerId(
-        self, request: public.AllocateProducerIdRequest, context: Context
+    async def allocate_producer_id(
+        self, request: public.AllocateProducerIdRequest, caller: Caller
     ) -> public.AllocateProducerIdResponse:
-        """See the proto."""
+        """Return a new producer id."""
         write = pb.ExecuteRequest(allocate_producer_id=request)
-        return (await self._write(write, context)).allocate_producer_id
+        return (await self._write(write, caller)).allocate_producer_id
 
-    async def FindCoordinator(
-        self, request: public.FindCoordinatorRequest, context: Context
+    async def find_coordinator(
+        self, request: public.FindCoordinatorRequest, caller: Caller
     ) -> public.FindCoordinatorResponse:
-        """See the proto."""
-        try:
-            check_group_id(request.group_id)
-            image = await ensure_shards(self._plane, self._left_ms(context))
-            lease, owner = coordinator_of(image, request.group_id)
-        except ServiceError as error:
-            await abort(context, error)
+        """Return the coordinator of a group."""
+        check_group_id(request.group_id)
+        image = await ensure_shards(self._plane, self._left_ms(caller))
+        lease, owner = coordinator_of(image, request.group_id)
         return public.FindCoordinatorResponse(
             node=node_message(owner), shard=lease.shard, shard_epoch=lease.shard_epoch
         )
 
-    async def ElectLeaders(
-        self, request: public.ElectLeadersRequest, context: Context
+    async def elect_leaders(
+        self, request: public.ElectLeadersRequest, caller: Caller
     ) -> public.ElectLeadersResponse:
-        """See the proto."""
+        """Elect partition leaders."""
         write = pb.ExecuteRequest(elect_leaders=request)
-        answer = (await self._write(write, context)).elect_leaders
-        add_advice(answer.results)
-        return answer
+        response = (await self._write(write, caller)).elect_leaders
+        add_advice(response.results)
+        return response
 
-    async def AlterPartitionReassignments(
-        self, request: public.AlterPartitionReassignmentsRequest, context: Context
+    async def alter_partition_reassignments(
+        self, request: public.AlterPartitionReassignmentsRequest, caller: Caller
     ) -> public.AlterPartitionReassignmentsResponse:
-        """See the proto."""
+        """Start or cancel partition reassignments."""
         write = pb.ExecuteRequest(alter_partition_reassignments=request)
-        answer = (await self._write(write, context)).alter_partition_reassignments
-        add_advice(answer.results)
-        return answer
+        response = (await self._write(write, caller)).alter_partition_reassignments
+        add_advice(response.results)
+        return response
 
-    async def ListPartitionReassignments(
-        self, request: public.ListPartitionReassignmentsRequest, context: Context
+    async def list_partition_reassignments(
+        self, request: public.ListPartitionReassignmentsRequest, caller: Caller
     ) -> public.ListPartitionReassignmentsResponse:
-        """See the proto."""
-        image = await self._read(request.consistency, context)
+        """Return the reassignments in progress."""
+        image = await self._read(request.consistency, caller)
         return replica_listing.reassignments(image, request)
 
-    async def DecommissionBroker(
-        self, request: public.DecommissionBrokerRequest, context: Context
+    async def decommission_broker(
+        self, request: public.DecommissionBrokerRequest, caller: Caller
     ) -> public.DecommissionBrokerResponse:
-        """See the proto."""
+        """Start or cancel moving all replicas off a broker."""
         write = pb.ExecuteRequest(decommission_broker=request)
-        return (await self._write(write, context)).decommission_broker
+        return (await self._write(write, caller)).decommission_broker
 
-    async def DrainBroker(
-        self, request: public.DrainBrokerRequest, context: Context
+    async def drain_broker(
+        self, request: public.DrainBrokerRequest, caller: Caller
     ) -> public.DrainBrokerResponse:
-        """See the proto."""
+        """Move leadership away from a broker."""
         write = pb.ExecuteRequest(drain_broker=request)
-        return (await self._write(write, context)).drain_broker
+        return (await self._write(write, caller)).drain_broker
 
-    async def DescribeQuorum(
-        self, request: public.DescribeQuorumRequest, context: Context
+    async def describe_quorum(
+        self, request: public.DescribeQuorumRequest, caller: Caller
     ) -> public.DescribeQuorumResponse:
-        """See the proto."""
-        try:
-            return (await self._plane.describe_quorum()).quorum
-        except ServiceError as error:
-            await abort(context, error)
+        """Return the state of the metadata quorum."""
+        return (await self._plane.describe_quorum()).quorum
 
-    async def UnregisterNode(
-        self, request: public.UnregisterNodeRequest, context: Context
+    async def unregister_node(
+        self, request: public.UnregisterNodeRequest, caller: Caller
     ) -> public.UnregisterNodeResponse:
-        """See the proto."""
+        """Remove the registration of a node."""
         write = pb.ExecuteRequest(unregister_node=request)
-        return (await self._write(write, context)).unregister_node
+        return (await self._write(write, caller)).unregister_node
 
-    async def _write(self, request: pb.ExecuteRequest, context: Context) -> pb.ExecuteResponse:
-        try:
-            self._check_in_touch()
-            return await self._plane.execute(request, timeout_ms=self._left_ms(context))
-        except ServiceError as error:
-            await abort(context, error)
+    async def _write(self, request: pb.ExecuteRequest, caller: Caller) -> pb.ExecuteResponse:
+        self._check_in_touch()
+        return await self._plane.execute(request, timeout_ms=self._left_ms(caller), caller=caller)
 
     def _check_in_touch(self) -> None:
         """Fail immediately instead of after a timeout: another node may have contact with the
@@ -266,21 +254,180 @@ class MetadataServicer(public_grpc.MetadataServiceServicer):
         if not self._plane.in_touch():
             raise out_of_touch()
 
-    async def _read(self, consistency: public.ReadConsistency, context: Context) -> Image:
+    async def _read(self, consistency: public.ReadConsistency, caller: Caller) -> Image:
         demand = consistency.WhichOneof("demand")
-        left_ms = self._left_ms(context)
-        try:
-            if demand == "linearizable" and consistency.linearizable:
-                self._check_in_touch()
-                return await self._plane.read_barrier(timeout_ms=left_ms)
-            version = consistency.min_version if demand == "min_version" else 1
-            return await self._plane.wait_for_version(version, timeout_ms=left_ms)
-        except ServiceError as error:
-            await abort(context, error)
+        left_ms = self._left_ms(caller)
+        if demand == "linearizable" and consistency.linearizable:
+            self._check_in_touch()
+            return await self._plane.read_barrier(timeout_ms=left_ms)
+        version = consistency.min_version if demand == "min_version" else 1
+        return await self._plane.wait_for_version(version, timeout_ms=left_ms)
 
-    def _left_ms(self, context: Context) -> int:
-        remaining_s = context.time_remaining()
+    def _left_ms(self, caller: Caller) -> int:
+        remaining_s = caller.remaining_s()
         most_ms = self._config.request_timeout_ms
         if remaining_s is None:
             return most_ms
         return max(1, min(most_ms, int(remaining_s * 1000) - _DEADLINE_MARGIN_MS))
+
+
+def _watched_topics(request: public.WatchClusterRequest) -> list[Resource]:
+    return [ANY_TOPIC] if request.all_topics else topics(request.topics)
+
+
+def _topic_by_id(request: Any) -> list[Resource]:
+    return topics([request.topic_id])
+
+
+def _topic_by_name(request: Any) -> list[Resource]:
+    return topics([request.topic])
+
+
+def _created(request: public.CreateTopicRequest, names: Names) -> dict[str, Any]:
+    return {
+        "partition_count": request.partition_count,
+        "replication_factor": request.replication_factor,
+        "configs": listed(f"{key}={value}" for key, value in request.configs.items()),
+    }
+
+
+def _altered(request: public.AlterConfigsRequest, names: Names) -> dict[str, Any]:
+    return {
+        "configs": listed(f"{key}={value}" for key, value in request.set.items()),
+        "configs_unset": listed(request.unset),
+    }
+
+
+def _elected(request: public.ElectLeadersRequest, names: Names) -> dict[str, Any]:
+    kind = public.ElectionKind.Name(request.kind) if request.kind < 3 else "unknown"
+    partitions = [
+        f"{names(one.topic_id)}-{one.partition}"
+        + (f" by replica {one.replica_id}" if one.HasField("replica_id") else "")
+        for one in request.partitions
+    ]
+    return {
+        "kind": kind.removeprefix("ELECTION_KIND_").lower(),
+        "partitions": listed(partitions or ["all"]),
+    }
+
+
+def _reassigned(request: public.AlterPartitionReassignmentsRequest, names: Names) -> dict[str, Any]:
+    def changes() -> Iterator[str]:
+        for one in request.partitions:
+            partition = f"{names(one.topic_id)}-{one.partition}"
+            if one.replica_ids:
+                yield f"{partition} to {','.join(map(str, one.replica_ids))}"
+            elif one.replication_factor:
+                yield f"{partition} to {one.replication_factor} replicas"
+            else:
+                yield f"{partition} cancelled"
+
+    return {"partitions": listed(changes())}
+
+
+def _target_node(request: Any, names: Names) -> dict[str, Any]:
+    return {"target_node_id": request.node_id}
+
+
+def _decommissioned(request: public.DecommissionBrokerRequest, names: Names) -> dict[str, Any]:
+    return {"target_node_id": request.node_id, "cancel": request.cancel}
+
+
+METADATA_SERVICE = Service(
+    public.DESCRIPTOR.services_by_name["MetadataService"],
+    Row("WatchCluster", MetadataServicer.watch_cluster, Operation.DESCRIBE, _watched_topics),
+    Row("DescribeCluster", MetadataServicer.describe_cluster, Operation.DESCRIBE, always(CLUSTER)),
+    Row("ListTopics", MetadataServicer.list_topics, Operation.DESCRIBE, always(ANY_TOPIC)),
+    Row(
+        "DescribeTopics",
+        MetadataServicer.describe_topics,
+        Operation.DESCRIBE,
+        lambda request: topics([*request.names, *request.topic_ids]),
+    ),
+    Row("OpenRequestSession", MetadataServicer.open_request_session, Operation.NONE, always()),
+    Row(
+        "CreateTopic",
+        MetadataServicer.create_topic,
+        Operation.CREATE,
+        lambda request: topics([request.name]),
+        audit=Audit(ResourceType.TOPIC, _created),
+    ),
+    Row(
+        "DeleteTopic",
+        MetadataServicer.delete_topic,
+        Operation.DELETE,
+        _topic_by_id,
+        audit=Audit(ResourceType.TOPIC),
+    ),
+    Row(
+        "CreatePartitions",
+        MetadataServicer.create_partitions,
+        Operation.ALTER,
+        _topic_by_id,
+        audit=Audit(
+            ResourceType.TOPIC, lambda request, _: {"partition_count": request.partition_count}
+        ),
+    ),
+    Row(
+        "DescribeConfigs",
+        MetadataServicer.describe_configs,
+        Operation.DESCRIBE_CONFIGS,
+        _topic_by_name,
+    ),
+    Row(
+        "AlterConfigs",
+        MetadataServicer.alter_configs,
+        Operation.ALTER_CONFIGS,
+        _topic_by_name,
+        audit=Audit(ResourceType.TOPIC, _altered),
+    ),
+    Row(
+        "AllocateProducerId",
+        MetadataServicer.allocate_producer_id,
+        Operation.IDEMPOTENT_WRITE,
+        always(CLUSTER),
+    ),
+    Row("FindCoordinator", MetadataServicer.find_coordinator, Operation.DESCRIBE, one_group),
+    Row("DescribeQuorum", MetadataServicer.describe_quorum, Operation.DESCRIBE, always(CLUSTER)),
+    Row(
+        "UnregisterNode",
+        MetadataServicer.unregister_node,
+        Operation.ALTER,
+        always(CLUSTER),
+        audit=Audit(details=_target_node),
+    ),
+    Row(
+        "ElectLeaders",
+        MetadataServicer.elect_leaders,
+        Operation.ALTER,
+        always(CLUSTER),
+        audit=Audit(details=_elected),
+    ),
+    Row(
+        "AlterPartitionReassignments",
+        MetadataServicer.alter_partition_reassignments,
+        Operation.ALTER,
+        always(CLUSTER),
+        audit=Audit(details=_reassigned),
+    ),
+    Row(
+        "ListPartitionReassignments",
+        MetadataServicer.list_partition_reassignments,
+        Operation.DESCRIBE,
+        always(CLUSTER),
+    ),
+    Row(
+        "DecommissionBroker",
+        MetadataServicer.decommission_broker,
+        Operation.ALTER,
+        always(CLUSTER),
+        audit=Audit(details=_decommissioned),
+    ),
+    Row(
+        "DrainBroker",
+        MetadataServicer.drain_broker,
+        Operation.ALTER,
+        always(CLUSTER),
+        audit=Audit(details=_target_node),
+    ),
+)

@@ -10,6 +10,7 @@ from millstream_metadata.decide import request_id_of
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.cluster.controller_client import ControllerClient, WriteOutcome
+from millstream_server.runtime.rpc.callers import Caller
 
 
 class _Session:
@@ -26,22 +27,24 @@ class RequestSessions:
         self._idle = [_Session() for _ in range(sessions_max)]
         self._free = asyncio.Semaphore(sessions_max)
 
-    async def execute(self, request: pb.ExecuteRequest, timeout_ms: int) -> pb.ExecuteResponse:
+    async def execute(
+        self, request: pb.ExecuteRequest, timeout_ms: int, caller: Caller | None = None
+    ) -> pb.ExecuteResponse:
         """Execute a write. A write that has a request id, or cannot have one, is sent unchanged."""
         kind = request.WhichOneof("kind")
         body = getattr(request, kind) if kind is not None else None
         takes_id = body is not None and "request_id" in body.DESCRIPTOR.fields_by_name
         if not takes_id or request_id_of(request) is not None:
-            return await self._client.execute(request, timeout_ms)
+            return await self._client.execute(request, timeout_ms, caller=caller)
         async with self._free:
             session = self._idle.pop()
             try:
-                return await self._execute_in(session, request, timeout_ms)
+                return await self._execute_in(session, request, timeout_ms, caller)
             finally:
                 self._idle.append(session)
 
     async def _execute_in(
-        self, session: _Session, request: pb.ExecuteRequest, timeout_ms: int
+        self, session: _Session, request: pb.ExecuteRequest, timeout_ms: int, caller: Caller | None
     ) -> pb.ExecuteResponse:
         for _ in range(2):
             if not session.session_id:
@@ -55,7 +58,7 @@ class RequestSessions:
             request_id.session_id, request_id.sequence = session.session_id, session.sequence
             outcome = WriteOutcome()
             try:
-                return await self._client.execute(own, timeout_ms, outcome)
+                return await self._client.execute(own, timeout_ms, outcome, caller=caller)
             except ServiceError as error:
                 if error.reason != Reason.UNKNOWN_SESSION:
                     raise

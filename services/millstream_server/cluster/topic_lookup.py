@@ -6,6 +6,7 @@ from millstream_metadata.image import Image, TopicState
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.cluster.metadata_plane import MetadataPlane
+from millstream_server.runtime.rpc.callers import Caller
 
 # Topics, each by its name or its id, with the numbers of some of their partitions.
 NamedPartitions = Iterable[tuple[str | bytes, Iterable[int]]]
@@ -42,9 +43,9 @@ def topic_by_id(image: Image, topic_id: bytes) -> TopicState:
     return topic
 
 
-async def auto_create(plane: MetadataPlane, name: str) -> Image:
+async def auto_create(plane: MetadataPlane, name: str, caller: Caller) -> Image:
     """Create a topic with the cluster's defaults unless it exists, and return an image with it.
     Raises ServiceError: UNKNOWN_TOPIC if auto.create.topics.enable is off."""
     create = pb.ExecuteRequest(auto_create_topic=pb.AutoCreateTopic(name=name))
-    response = await plane.execute(create)
+    response = await plane.execute(create, caller=caller)
     return await plane.wait_for_version(response.version)

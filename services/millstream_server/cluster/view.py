@@ -21,6 +21,7 @@ from millstream_server.cluster.node_session import NodeSessionClient
 from millstream_server.cluster.request_sessions import RequestSessions
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.network.channels import Dial, dial_plaintext
+from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.system.interfaces import Clock
 
 _log = structlog.get_logger()
@@ -109,10 +110,14 @@ class ClusterView:
         return await self._followed.wait_for_version(version, self._timeout_ms(timeout_ms))
 
     async def execute(
-        self, request: pb.ExecuteRequest, *, timeout_ms: int | None = None
+        self,
+        request: pb.ExecuteRequest,
+        *,
+        timeout_ms: int | None = None,
+        caller: Caller | None = None,
     ) -> pb.ExecuteResponse:
         """See ``MetadataPlane``."""
-        return await self._requests.execute(request, self._timeout_ms(timeout_ms))
+        return await self._requests.execute(request, self._timeout_ms(timeout_ms), caller)
 
     async def read_barrier(self, *, timeout_ms: int | None = None) -> Image:
         """See ``MetadataPlane``."""

@@ -6,19 +6,16 @@ import random
 from collections.abc import Callable, Mapping
 from typing import Protocol, runtime_checkable
 
-import grpc
 from prometheus_client import CollectorRegistry
 
 from millstream_metadata.delta import Delta
 from millstream_metadata.state_machine import MetadataStateMachine
-from millstream_protocol.v1 import controller_service_pb2 as pb
-from millstream_protocol.v1 import controller_service_pb2_grpc as pb_grpc
 from millstream_raft.consensus import Consensus, StateMachine
 from millstream_raft.fail_stop import exit_process
 from millstream_raft.interfaces import FailStop
 from millstream_raft.pysyncobj_consensus import PySyncObjConsensus
 from millstream_raft.raft_config import RaftConfig
-from millstream_raft.transport import CHANNEL_OPTIONS
+from millstream_raft.transport import CHANNEL_OPTIONS, RaftServicer
 from millstream_server.metadata.config import MetadataConfig
 from millstream_server.metadata.controller import Controller
 from millstream_server.metadata.image_watchers import ImageWatchers
@@ -26,14 +23,13 @@ from millstream_server.metadata.metrics import MetadataMetrics
 from millstream_server.metadata.node_liveness import NodeLiveness
 from millstream_server.metadata.partition_upkeep import PartitionUpkeep
 from millstream_server.metadata.replicated_image import ReplicatedImage
-from millstream_server.metadata.servicer import ControllerServicer
+from millstream_server.metadata.servicer import CONTROLLER_SERVICE, RAFT_SERVICE, ControllerServicer
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.network.channels import Dial, dial_plaintext
 from millstream_server.runtime.network.reconnect_probe import ReconnectProbe, TcpReconnectProbe
-from millstream_server.runtime.rpc.callers import Callers, UnknownCallers
+from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.system.interfaces import Clock, Files
 
-SERVICE_NAME = pb.DESCRIPTOR.services_by_name["ControllerService"].full_name
 # Interval at which ``wait_until_voting`` checks.
 _POLL_S = 0.05
 # Longest wait for the next controller; one is normally active right after its election.
@@ -45,8 +41,9 @@ ConsensusFactory = Callable[[StateMachine], Consensus]
 class ServedConsensus(Protocol):
     """A consensus whose voters talk to each other over this node's port."""
 
-    def register(self, server: grpc.aio.Server) -> str:
-        """Add the consensus service to the server; returns its full name."""
+    @property
+    def servicer(self) -> RaftServicer:
+        """The handler of the streams from the other voters."""
 
     @property
     def versions(self) -> Mapping[int, str]:
@@ -63,11 +60,10 @@ def quorum_on_disk(
     files: Files,
     random: random.Random,
     dial: Dial = dial_plaintext,
-    callers: Callers | None = None,
     fail_stop: FailStop = exit_process,
 ) -> ConsensusFactory:
     """Consensus as used in production, with its files in ``directory``. ``dial`` connects to the
-    other voters, ``callers`` checks who calls, ``fail_stop`` ends a node that cannot go on."""
+    other voters, and ``fail_stop`` ends a node that cannot go on."""
 
     def make(state_machine: StateMachine) -> Consensus:
         return PySyncObjConsensus(
@@ -81,7 +77,6 @@ def quorum_on_disk(
             random=random,
             config=raft_config,
             channel_factory=lambda peer, address: dial(peer, address, CHANNEL_OPTIONS),
-            peer_check=(callers or UnknownCallers()).is_node,
             version=identity.version,
             fail_stop=fail_stop,
         )
@@ -102,10 +97,8 @@ class MetadataApp:
         random: random.Random,
         metrics: CollectorRegistry,
         probe: ReconnectProbe | None = None,
-        callers: Callers | None = None,
     ) -> None:
-        """Starts nothing. ``callers`` tells which node is calling; by default every caller is
-        believed. Raises ValueError for a bad configuration."""
+        """Starts nothing. Raises ValueError for a bad configuration."""
         config.validate()
         identity.validate()
         self._machine = MetadataStateMachine()
@@ -135,7 +128,6 @@ class MetadataApp:
             self.consensus,
             config,
             identity.cluster_id,
-            callers or UnknownCallers(),
             self._versions,
         )
         self._metrics.read_from(
@@ -153,13 +145,11 @@ class MetadataApp:
     async def open(self) -> None:
         """Nothing to do before the port is served: the consensus loads its files in ``start``."""
 
-    def register(self, server: grpc.aio.Server) -> list[str]:
-        """Add the services of a metadata node; returns their full names."""
-        pb_grpc.add_ControllerServiceServicer_to_server(self._servicer, server)
-        names = [str(SERVICE_NAME)]
+    def register(self, table: CallTable) -> None:
+        """Add the services of a metadata node to a table of calls."""
+        table.add(CONTROLLER_SERVICE, self._servicer)
         if isinstance(self.consensus, ServedConsensus):
-            names.append(self.consensus.register(server))
-        return names
+            table.add(RAFT_SERVICE, self.consensus.servicer)
 
     async def start(self) -> None:
         """Join the quorum. Raises what the consensus raises about its folder."""

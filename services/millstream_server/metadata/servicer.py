@@ -1,4 +1,4 @@
-"""``ControllerService``: translates between protos and the controller."""
+"""The internal services of a metadata node: ``ControllerService`` and ``RaftService``."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Mapping
@@ -8,21 +8,21 @@ import grpc
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
-from millstream_protocol.v1 import controller_service_pb2_grpc as pb_grpc
+from millstream_protocol.v1 import raft_pb2
 from millstream_raft.consensus import Consensus
+from millstream_raft.transport import RaftServicer
 from millstream_server.cluster.public_messages import hydrate_reply
 from millstream_server.metadata.config import MetadataConfig
 from millstream_server.metadata.controller import Controller
 from millstream_server.metadata.image_watchers import ImageWatchers
 from millstream_server.metadata.node_liveness import NodeLiveness, NodeSessionStream
-from millstream_server.runtime.rpc.callers import Callers
-from millstream_server.runtime.rpc.errors import abort
+from millstream_server.runtime.rpc.access import CLUSTER, Operation, always
+from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.requests import PUBLIC_PACKAGE, unknown_field
+from millstream_server.runtime.rpc.rows import Row, Service, Stream
 
-Context = grpc.aio.ServicerContext[Any, Any]
 
-
-class ControllerServicer(pb_grpc.ControllerServiceServicer):
+class ControllerServicer:
     """The gRPC service that every metadata node serves."""
 
     def __init__(
@@ -33,7 +33,6 @@ class ControllerServicer(pb_grpc.ControllerServiceServicer):
         consensus: Consensus,
         config: MetadataConfig,
         cluster_id: str,
-        callers: Callers,
         versions: Callable[[], Mapping[int, str]],
     ) -> None:
         """``versions`` returns the known software versions of the metadata nodes."""
@@ -43,89 +42,61 @@ class ControllerServicer(pb_grpc.ControllerServiceServicer):
         self._consensus = consensus
         self._config = config
         self._cluster_id = cluster_id
-        self._callers = callers
         self._versions = versions
 
-    async def NodeSession(
-        self, request_iterator: AsyncIterator[pb.NodeSessionRequest], context: Context
-    ) -> AsyncIterator[pb.NodeSessionResponse]:
-        """See the proto."""
-        requests = aiter(request_iterator)
-        stream: NodeSessionStream | None = None
+    async def node_session(self, stream: Stream, caller: Caller) -> None:
+        """Register a node, and acknowledge its heartbeats until its session ends."""
+        session: NodeSessionStream | None = None
         ended_here = False
         try:
-            first = await anext(requests, None)
-            if first is None or first.WhichOneof("kind") != "registration":
+            first = await stream.read()
+            if first is grpc.aio.EOF or first.WhichOneof("kind") != "registration":
                 raise ServiceError(
                     Reason.INVALID_REQUEST, "the first message is not a registration"
                 )
-            if not self._callers.is_node(context, first.registration.node_id):
-                raise ServiceError(
-                    Reason.PERMISSION_DENIED,
-                    f"the certificate does not belong to node {first.registration.node_id}",
-                )
-            stream, registered = await self._liveness.register(first.registration)
-            yield pb.NodeSessionResponse(registered=registered)
-            while (request := await _next_request(requests, stream)) is not None:
+            caller.check_is_node(first.registration.node_id)
+            session, registered = await self._liveness.register(first.registration)
+            await stream.write(pb.NodeSessionResponse(registered=registered))
+            while (request := await _next_request(stream, session)) is not grpc.aio.EOF:
                 if request.WhichOneof("kind") != "heartbeat":
                     raise ServiceError(Reason.INVALID_REQUEST, "a later message is not a heartbeat")
-                ack = await self._liveness.heartbeat(stream, request.heartbeat)
-                yield pb.NodeSessionResponse(heartbeat_ack=ack)
-        except ServiceError as error:
+                ack = await self._liveness.heartbeat(session, request.heartbeat)
+                await stream.write(pb.NodeSessionResponse(heartbeat_ack=ack))
+        except (ServiceError, GeneratorExit):  # the latter if the event loop is closed
             ended_here = True
-            await abort(context, error)
+            raise
         finally:
-            if stream is not None:
-                self._liveness.closed(stream, by_node=not ended_here)
+            if session is not None:
+                self._liveness.closed(session, by_node=not ended_here)
 
-    async def WatchImage(
-        self, request: pb.WatchImageRequest, context: Context
+    async def watch_image(
+        self, request: pb.WatchImageRequest, caller: Caller
     ) -> AsyncIterator[pb.WatchImageResponse]:
-        """See the proto."""
-        try:
-            cluster_id = self._controller.image.cluster_id
-            if request.cluster_id and cluster_id and request.cluster_id != cluster_id:
-                raise ServiceError(Reason.CLUSTER_MISMATCH, f"this is the metadata of {cluster_id}")
-            async for response in self._watchers.watch(lambda: self._controller.image):
-                yield response
-        except ServiceError as error:
-            await abort(context, error)
+        """Yield a snapshot of the metadata, and then each change of it."""
+        cluster_id = self._controller.image.cluster_id
+        if request.cluster_id and cluster_id and request.cluster_id != cluster_id:
+            raise ServiceError(Reason.CLUSTER_MISMATCH, f"this is the metadata of {cluster_id}")
+        async for response in self._watchers.watch(lambda: self._controller.image):
+            yield response
 
-    async def ReadBarrier(
-        self, request: pb.ReadBarrierRequest, context: Context
+    async def read_barrier(
+        self, request: pb.ReadBarrierRequest, caller: Caller
     ) -> pb.ReadBarrierResponse:
-        """See the proto."""
-        try:
-            return pb.ReadBarrierResponse(version=await self._controller.read_barrier())
-        except ServiceError as error:
-            await abort(context, error)
+        """Return a metadata version that includes every acknowledged write."""
+        return pb.ReadBarrierResponse(version=await self._controller.read_barrier())
 
-    async def Execute(self, request: pb.ExecuteRequest, context: Context) -> pb.ExecuteResponse:
-        """See the proto."""
-        try:
-            self._check_speaker(request, context)
-            _check_known(request)
-            response = await self._controller.execute(request)
-        except ServiceError as error:
-            await abort(context, error)
+    async def execute(self, request: pb.ExecuteRequest, caller: Caller) -> pb.ExecuteResponse:
+        """Execute a metadata write."""
+        _check_sender(request, caller)
+        _check_known(request)
+        response = await self._controller.execute(request)
         hydrate_reply(response, self._controller.image)
         return response
 
-    def _check_speaker(self, request: pb.ExecuteRequest, context: Context) -> None:
-        # These requests speak for one node, and a field of the message does not prove which one
-        # sent it (CVE-2018-1288).
-        kind = request.WhichOneof("kind")
-        if kind in ("alter_partitions", "report_recovered_logs", "report_damaged_logs"):
-            node_id = getattr(request, kind).node_id
-            if not self._callers.is_node(context, node_id):
-                raise ServiceError(
-                    Reason.PERMISSION_DENIED, f"the certificate does not belong to node {node_id}"
-                )
-
-    async def DescribeQuorum(
-        self, request: pb.DescribeQuorumRequest, context: Context
+    async def describe_quorum(
+        self, request: pb.DescribeQuorumRequest, caller: Caller
     ) -> pb.DescribeQuorumResponse:
-        """See the proto."""
+        """Return this node's view of the quorum."""
         status = self._consensus.status()
         response = pb.DescribeQuorumResponse(
             cluster_id=self._cluster_id,
@@ -152,6 +123,14 @@ class ControllerServicer(pb_grpc.ControllerServiceServicer):
         return response
 
 
+def _check_sender(request: pb.ExecuteRequest, caller: Caller) -> None:
+    """Raises ServiceError if a request acts for a node other than its sender. A field of the
+    message does not prove which node sent it (CVE-2018-1288)."""
+    kind = request.WhichOneof("kind")
+    if kind in ("alter_partitions", "report_recovered_logs", "report_damaged_logs"):
+        caller.check_is_node(getattr(request, kind).node_id)
+
+
 def _check_known(request: pb.ExecuteRequest) -> None:
     """Raises ServiceError if a newer node accepted a client's request with a field unknown here."""
     kind = request.WhichOneof("kind")
@@ -162,21 +141,32 @@ def _check_known(request: pb.ExecuteRequest) -> None:
             raise ServiceError(Reason.UNSUPPORTED, sentence)
 
 
-async def _next_request(
-    requests: AsyncIterator[pb.NodeSessionRequest], stream: NodeSessionStream
-) -> pb.NodeSessionRequest | None:
-    """The next message; None when the node closed the stream. Raises the reason when the stream
-    must end."""
-
-    async def read() -> pb.NodeSessionRequest | None:
-        return await anext(requests, None)
-
-    reading = asyncio.get_running_loop().create_task(read())
+async def _next_request(stream: Stream, session: NodeSessionStream) -> Any:
+    """Read the next message. Raises ServiceError if the controller ends the session first."""
+    reading = asyncio.get_running_loop().create_task(stream.read())
     try:
-        waited: set[asyncio.Future[Any]] = {reading, stream.ended}
+        waited: set[asyncio.Future[Any]] = {reading, session.ended}
         await asyncio.wait(waited, return_when=asyncio.FIRST_COMPLETED)
-        if stream.ended.done():
-            raise stream.ended.result()
+        if session.ended.done():
+            raise session.ended.result()
         return reading.result()
     finally:
         reading.cancel()
+
+
+def _internal(method: str, handler: Callable[[Any, Any, Caller], Any]) -> Row:
+    return Row(method, handler, Operation.CLUSTER_ACTION, always(CLUSTER))
+
+
+CONTROLLER_SERVICE = Service(
+    pb.DESCRIPTOR.services_by_name["ControllerService"],
+    _internal("NodeSession", ControllerServicer.node_session),
+    _internal("WatchImage", ControllerServicer.watch_image),
+    _internal("ReadBarrier", ControllerServicer.read_barrier),
+    _internal("Execute", ControllerServicer.execute),
+    _internal("DescribeQuorum", ControllerServicer.describe_quorum),
+)
+RAFT_SERVICE = Service(
+    raft_pb2.DESCRIPTOR.services_by_name["RaftService"],
+    _internal("SendMessages", RaftServicer.send_messages),
+)

@@ -41,7 +41,7 @@ from millstream_server.runtime.network.addresses import (
 from millstream_server.runtime.network.channels import dial_plaintext, dialling_itself_at
 from millstream_server.runtime.network.tls import TlsError
 from millstream_server.runtime.network.tls_renewal import RenewedTls
-from millstream_server.runtime.rpc.callers import Callers, CertifiedCallers, UnknownCallers
+from millstream_server.runtime.rpc.callers import Callers
 from millstream_server.runtime.rpc.grpc_server import READY, STARTUP, GrpcServer
 from millstream_server.runtime.rpc.overload import OverloadMetrics
 from millstream_server.runtime.system.descriptors import DescriptorWatch, raise_descriptor_limit
@@ -93,7 +93,6 @@ class Node:
         self._metrics.register(OverloadMetrics(self._budget))
         self._descriptors = DescriptorWatch()
         self._tls: RenewedTls | None = None
-        self._callers: Callers = UnknownCallers()
         self._server: GrpcServer | None = None
         self._kafka: KafkaServer | None = None
         self._metadata: MetadataApp | None = None
@@ -224,13 +223,12 @@ class Node:
 
     def _bind(self, cluster_id: str) -> GrpcServer:
         tls = self._tls
-        self._callers = CertifiedCallers(cluster_id) if tls is not None else UnknownCallers()
         try:
             return GrpcServer(
                 self._config.listeners,
                 self._metrics,
                 reflection=self._config.reflection_enable,
-                callers=self._callers,
+                callers=Callers(cluster_id if tls is not None else None),
                 topic_names=self._topic_name,
                 tls=tls.server_context if tls is not None else None,
                 web=partial(WebFront, self._config.cors_allowed_origins),
@@ -321,12 +319,9 @@ class Node:
                 files=self._files,
                 random=self._random,
                 dial=dial,
-                callers=self._callers,
                 fail_stop=self._fail_stop,
             )
-            self._metadata = MetadataApp(
-                metadata_config, identity, quorum, callers=self._callers, **ports
-            )
+            self._metadata = MetadataApp(metadata_config, identity, quorum, **ports)
         registration = NodeRegistration() if "coordinator" in identity.roles else None
         if "broker" in identity.roles:
             self._broker = BrokerApp(
@@ -335,7 +330,6 @@ class Node:
                 self._folder.log_path,
                 files=self._files,
                 dial=dial,
-                callers=self._callers,
                 **ports,
             )
             await self._broker.open(RecoveryReport(self._clock))
@@ -369,7 +363,6 @@ class Node:
                 cluster_config,
                 local=self._coordinator.calls if self._coordinator is not None else None,
                 dial=dial,
-                callers=self._callers,
             )
 
     def _kafka_routes(self, view: ClusterView) -> list[DirectRoute]:
@@ -384,10 +377,10 @@ class Node:
         assert self._public_metadata is not None
         # Before anything starts: loading their code would hold up what already runs.
         kafka_routes = self._kafka_routes(self._view) if self._kafka is not None else []
-        self._services = self._public_metadata.register(server.server)
-        for app in (self._metadata, self._broker, self._groups):
-            if app is not None:
-                self._services += app.register(server.server)
+        for role in (self._public_metadata, self._metadata, self._broker, self._groups):
+            if role is not None:
+                role.register(server.table)
+        self._services = list(server.table.services)
         if self._config.admin_listener:
             host, port = split_address(self._config.admin_listener)
             try:
@@ -401,7 +394,7 @@ class Node:
         if self._tls is not None:
             self._tls.start()
         self._descriptors.start()
-        await server.start(self._services)
+        await server.start()
         if self._metadata is not None:
             await self._metadata.start()
         await self._view.start()

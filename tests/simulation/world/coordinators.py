@@ -9,6 +9,7 @@ from millstream_server.cluster.metadata_plane import NodeRegistration
 from millstream_server.cluster.metadata_servicer import MetadataServicer
 from millstream_server.cluster.view import ClusterView
 from millstream_server.coordinator.app import CoordinatorApp
+from millstream_server.runtime.rpc.table import CallTable
 from tests.simulation.world.nodes import Machine
 from tests.simulation.world.process import Process
 from tests.simulation.world.server import SimServer
@@ -51,8 +52,9 @@ class CoordinatorMachine(Machine):
             dial=dial,
         )
         front = GroupFront(view, self.node_id, world.settings.cluster, local=app.calls, dial=dial)
-        public.register(server)  # type: ignore[arg-type]
-        front.register(server)  # type: ignore[arg-type]
+        table = CallTable(server)  # type: ignore[arg-type]
+        public.register(table)
+        front.register(table)
         self.app, self._view, self._public = app, view, public
         self._front, self._server = front, server
         await server.start()

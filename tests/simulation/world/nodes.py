@@ -27,6 +27,7 @@ from millstream_server.kafka.routes import node_routes
 from millstream_server.metadata.app import MetadataApp
 from millstream_server.metadata.config import MetadataConfig
 from millstream_server.runtime.identity import NodeIdentity
+from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.system.folders import make_durable_folder
 from millstream_server.storage.model.errors import StorageError
 from tests.fakes.memory_files import MemoryFiles
@@ -291,8 +292,9 @@ class BrokerMachine(Machine):
         )
         public = MetadataServicer(view, world.settings.cluster, world.voters)
         app.attach(view)
-        public.register(server)  # type: ignore[arg-type]
-        app.register(server)  # type: ignore[arg-type]
+        table = CallTable(server)  # type: ignore[arg-type]
+        public.register(table)
+        app.register(table)
         self.app, self.view, self._public, self._server = app, view, public, server
         world.observe_broker(self)
         await server.start()
@@ -366,7 +368,7 @@ class MetadataMachine(Machine):
         )
         self._server = server
         await self.app.open()
-        self.app.register(server)  # type: ignore[arg-type]
+        self.app.register(CallTable(server))  # type: ignore[arg-type]
         await server.start()
         await self.app.start()
 

@@ -23,9 +23,11 @@ from millstream_raft.transport import (
     Link,
     PeerQueue,
     RaftServicer,
-    accept_any_peer,
 )
 from millstream_server.local_cluster.ports import ReservedPorts
+from millstream_server.metadata.servicer import RAFT_SERVICE
+from millstream_server.runtime.rpc.callers import Callers
+from millstream_server.runtime.rpc.table import CallTable
 from tests.fakes.waiting import until
 
 CLUSTER = "cluster"
@@ -54,14 +56,21 @@ class Heard:
         return await asyncio.wait_for(self.connections.get(), 10)
 
 
+class OnlyNodeThree(Callers):
+    """Every caller has the certificate of node 3."""
+
+    def node_id(self, context) -> int:
+        return 3
+
+
 class Receiver:
     """Node 1; the other voters are 2 and 3."""
 
-    def __init__(self, peer_check=accept_any_peer, port: int = 0) -> None:
+    def __init__(self, callers: Callers | None = None, port: int = 0) -> None:
         self.heard = Heard()
         self.server = grpc.aio.server()
-        self.servicer = RaftServicer(CLUSTER, 1, frozenset((2, 3)), self.heard, peer_check)
-        raft_pb2_grpc.add_RaftServiceServicer_to_server(self.servicer, self.server)
+        self.servicer = RaftServicer(CLUSTER, 1, frozenset((2, 3)), self.heard)
+        CallTable(self.server, callers=callers).add(RAFT_SERVICE, self.servicer)
         self.port = self.server.add_insecure_port(f"127.0.0.1:{port}")
         self.address = f"127.0.0.1:{self.port}"
 
@@ -121,7 +130,7 @@ async def test_bytes_that_are_not_a_message_are_refused(receiver):
 
 
 async def test_peer_with_another_id_in_its_certificate_is_refused():
-    receiver = Receiver(peer_check=lambda context, peer_id: peer_id == 3)
+    receiver = Receiver(OnlyNodeThree())
     await receiver.server.start()
     try:
         code = await status_of(receiver.address, hello(from_node_id=2))

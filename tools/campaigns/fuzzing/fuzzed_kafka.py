@@ -8,13 +8,16 @@ from millstream_server.kafka.port.exchange import DirectRoute
 from millstream_server.kafka.port.frames import Frames
 from millstream_server.kafka.port.routes import Routes
 from millstream_server.kafka.protocol.encoding.wire import MalformedRequestError
+from millstream_server.runtime.rpc.access import Operation, always
 from millstream_server.storage.batches.converted_batches import to_columnar
 from tests.fakes.kafka_batches import Sent, changed, kafka_batch, read_by_sdk, taken_in
 from tests.fakes.kafka_client import encoded_request
 from tests.fakes.kafka_messages import MODULES, RandomMessages
 from tools.generators.kafka_messages.schemas import versions
 
-_ROUTES = Routes(DirectRoute(module.API, lambda: None) for module in MODULES.values())
+_ROUTES = Routes(
+    DirectRoute(module.API, lambda: None, Operation.NONE, always()) for module in MODULES.values()
+)
 _BATCH_HEADER_BYTES = 61
 _SEPARATOR = b"|next|"
 

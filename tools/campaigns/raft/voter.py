@@ -27,6 +27,7 @@ from millstream_server.metadata.config import MetadataConfig
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.monitoring.logging_setup import configure_logging
 from millstream_server.runtime.rpc.grpc_server import make_server
+from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.system.production import SystemClock, SystemFiles
 
 CLUSTER_ID = "raft-bench"
@@ -152,7 +153,7 @@ class Voter:
         if not server.add_insecure_port(self._address):
             raise OSError(f"{self._address} is taken")
         await self.app.open()
-        self.app.register(server)
+        self.app.register(CallTable(server))
         await server.start()
         began_s = time.monotonic()
         await self.app.start()

@@ -1,4 +1,5 @@
-"""What a server needs to answer HTTP requests that are not gRPC, such as those of browsers."""
+"""The interfaces through which a server handles HTTP requests that are not gRPC, such as requests
+from browsers."""
 
 import asyncio
 from collections.abc import Callable, Coroutine, Iterable, Mapping
@@ -14,7 +15,7 @@ from millstream.transport.windows import HeldBytes
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """The head of a request, and who sent it."""
+    """The method, path and headers of a request, and the identity of its sender."""
 
     method: bytes
     path: bytes
@@ -25,14 +26,14 @@ class Request:
 
 
 class Exchange(Protocol):
-    """The body of one request, and its response, in either version of HTTP. What is sent to a
-    client that is gone is dropped."""
+    """The body of one request, and its response, over HTTP/1.1 or HTTP/2. Data for a client that
+    has disconnected is dropped."""
 
     async def body(self) -> bytes:
         """The whole body of the request. Raises MessageFault."""
 
     def respond(self, status: int, fields: Fields) -> None:
-        """Send the head of the response."""
+        """Send the status and the headers of the response."""
 
     async def write(self, data: bytes) -> None:
         """Send a part of the response; waits while the client does not read."""
@@ -41,31 +42,31 @@ class Exchange(Protocol):
         """Send the last part of the response."""
 
 
-#: Answers one request, in a task that is cancelled when the client goes.
+#: Handles one request, in a task that is cancelled when the client disconnects.
 Answer = Callable[[Request, Exchange], Coroutine[Any, Any, None]]
 
 
 class Accepted(asyncio.BufferedProtocol):
-    """A connection as its server sees it."""
+    """The interface that a server needs from an accepted connection."""
 
     def tasks(self) -> Iterable[asyncio.Task[None]]:
-        """The handlers that run."""
+        """Return the tasks of the running handlers."""
         raise NotImplementedError
 
     def shut_down(self) -> None:
-        """Finish the requests that are here, then close."""
+        """Finish the requests in progress, then close the connection."""
         raise NotImplementedError
 
     def close(self) -> None:
-        """End the connection and its handlers now."""
+        """Close the connection and cancel its handlers immediately."""
         raise NotImplementedError
 
 
 class Web(Protocol):
-    """Gets every request that is not gRPC."""
+    """Handles every request that is not gRPC."""
 
     async def answer(self, find_handler: FindHandler, request: Request, exchange: Exchange) -> None:
-        """See ``Answer``. ``find_handler`` leads through the server's interceptors."""
+        """See ``Answer``. ``find_handler`` looks up the server's gRPC handlers."""
 
     def http1_connection(
         self,
@@ -75,7 +76,7 @@ class Web(Protocol):
         answer: Answer,
         on_lost: Callable[[Accepted], None],
     ) -> Accepted:
-        """The server's end of a connection that speaks HTTP/1.1."""
+        """Create the server side of an HTTP/1.1 connection."""
 
     def close(self) -> None:
-        """The server has stopped."""
+        """Release all resources, because the server has stopped."""

@@ -1,8 +1,8 @@
-"""A gRPC server on asyncio: takes the place of ``grpc.aio.server()``."""
+"""A gRPC server on asyncio, which replaces ``grpc.aio.server()``."""
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import Any
 
@@ -19,7 +19,7 @@ from millstream.transport.windows import HeldBytes
 
 
 class _Details(grpc.HandlerCallDetails):
-    """What interceptors and generic handlers are asked about."""
+    """The description of a call that generic handlers receive."""
 
     def __init__(self, method: str, invocation_metadata: Any) -> None:
         self.method = method
@@ -31,7 +31,6 @@ class Server(grpc.aio.Server):
 
     def __init__(
         self,
-        interceptors: Sequence[grpc.aio.ServerInterceptor] = (),
         limits: Limits | None = None,
         *,
         streams_max: int = 1_000,
@@ -41,14 +40,14 @@ class Server(grpc.aio.Server):
         budget: TimeBudget | None = None,
         priority_of: PriorityOf = lambda call: Priority.ORDINARY,
     ) -> None:
-        """``streams_max`` is for each connection, ``held_bytes_max`` for all of them together: what
-        may wait in memory to be read. ``on_refused`` is called with the address of a client whose
-        connection was refused or ended for what it sent, and the reason. Without ``web``, only
-        gRPC is served. Pass a ``budget`` to share it with the other ports of the process."""
+        """``streams_max`` limits the streams of each connection. ``held_bytes_max`` limits the
+        unread data that all connections together may buffer. ``on_refused`` is called with the
+        client's address and the reason when a connection is rejected or closed because of invalid
+        input. Without ``web``, only gRPC is served. Pass a ``budget`` to share it with the other
+        ports of the process."""
         self._budget = budget or TimeBudget()
         self._priority_of = priority_of
         self._web = web
-        self._interceptors = tuple(interceptors)
         self._limits = limits or Limits()
         self._streams_max = streams_max
         self._held = HeldBytes(held_bytes_max)
@@ -79,7 +78,7 @@ class Server(grpc.aio.Server):
         return self._add_port(address, None)
 
     def add_tls_port(self, address: str, tls: TlsContext) -> int:
-        """Open a port with TLS. ``tls`` gives the context of each new connection."""
+        """Open a port with TLS. ``tls`` returns the context for each new connection."""
         return self._add_port(address, tls)
 
     def add_secure_port(self, address: str, server_credentials: grpc.ServerCredentials) -> int:
@@ -130,21 +129,15 @@ class Server(grpc.aio.Server):
         self._connections.pop(connection, None)
         self._fewer.set()
 
-    async def _find_handler(self, method: str, metadata: Any) -> Handler | None:
-        """The handler of a method, as the interceptors return it; None if there is none."""
-        continuation = self._registered
-        for interceptor in reversed(self._interceptors):
-            continuation = _intercepted(interceptor, continuation)
-        return await continuation(_Details(method, metadata))
+    def _find_handler(self, method: str, metadata: Any) -> Handler | None:
+        """Return the handler of a method, or None if the method is unknown."""
+        return self._handlers.get(method) or self._generic_handler(_Details(method, metadata))
 
-    async def _registered(self, details: grpc.HandlerCallDetails) -> Handler | None:
-        found = self._handlers.get(details.method)
-        if found is None:
-            for generic in self._generic:
-                found = generic.service(details)
-                if found is not None:
-                    break
-        return found
+    def _generic_handler(self, details: grpc.HandlerCallDetails) -> Handler | None:
+        for generic in self._generic:
+            if (found := generic.service(details)) is not None:
+                return found
+        return None
 
     async def stop(self, grace: float | None) -> None:
         """See ``grpc.aio.Server``."""
@@ -153,7 +146,7 @@ class Server(grpc.aio.Server):
         tasks = self._tasks()
         for connection in tuple(self._connections):
             connection.shut_down()
-        if grace:  # each connection ends once its last call has, and its client knows
+        if grace:  # each connection closes after GOAWAY, when its last call has finished
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(grace):
                     while self._connections:
@@ -169,21 +162,14 @@ class Server(grpc.aio.Server):
         self._stopped.set()
 
     def _tasks(self) -> set[asyncio.Task[None]]:
-        """The handlers that run."""
+        """Return the tasks of the running handlers."""
         return {task for connection in self._connections for task in connection.tasks()}
 
     async def wait_for_termination(self, timeout: float | None = None) -> bool:
-        """See ``grpc.aio.Server``: True if the time passed first."""
+        """Wait until the server has stopped. Returns True if the timeout expired first."""
         try:
             async with asyncio.timeout(timeout):
                 await self._stopped.wait()
         except TimeoutError:
             return True
         return False
-
-
-def _intercepted(interceptor: grpc.aio.ServerInterceptor, continuation: Any) -> Any:
-    async def ask(details: grpc.HandlerCallDetails) -> Handler | None:
-        return await interceptor.intercept_service(continuation, details)
-
-    return ask

@@ -1,17 +1,16 @@
-"""One call as its server sees it: the context of its handler, and the handler's life."""
+"""The server side of one call: runs the handler and serves as its context."""
 
 import asyncio
 import contextlib
 import enum
 import inspect
 import logging
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from typing import Any, Generic, NoReturn, Protocol, TypeVar, cast
 
 import grpc
 
 from millstream.transport.client_tasks import give_way, start_client_task, time_is_up
-from millstream.transport.forwarding import origin
 from millstream.transport.header_fields import Fields, metadata_fields, metadata_of
 from millstream.transport.messages import MessageFault
 from millstream.transport.time_budget import Share
@@ -19,13 +18,13 @@ from millstream.transport.time_budget import Share
 _log = logging.getLogger(__name__)
 _S = grpc.StatusCode
 _CODES = {code.value[0]: code for code in grpc.StatusCode}
-# A status waits so long for the first message of the client.
+# How long the status is delayed while the client's first message has not arrived.
 _FIRST_MESSAGE_S = 1.0
 _WAIT_PART_MAX = 0.75
 _OVERLOADED = "the server is overloaded and did not begin the call: try again later"
 
 Handler = Any
-FindHandler = Callable[[str, Any], Awaitable[Handler | None]]
+FindHandler = Callable[[str, Any], Handler | None]
 
 
 class Priority(enum.Enum):
@@ -46,45 +45,45 @@ class CallStream(Protocol):
     """The messages of a call."""
 
     async def wait(self) -> None:
-        """Return once there is a message, or there will be none."""
+        """Wait until a message is available or the stream has ended."""
 
     async def receive(self) -> bytes | None:
-        """The next message; None if there will be none. Raises MessageFault."""
+        """Return the next message, or None at the end of the stream. Raises MessageFault."""
 
     async def send(self, message: bytes) -> None:
-        """Send a message; waits while too much is waiting already."""
+        """Send a message, and wait while too much data is queued."""
 
 
 _Stream = TypeVar("_Stream", bound=CallStream)
 
 
 class CallConnection(Protocol[_Stream]):
-    """What a call needs of its connection."""
+    """The interface that a call needs from its connection."""
 
     loop: asyncio.AbstractEventLoop
 
     @property
     def peer(self) -> str:
-        """The peer's address as gRPC writes it."""
+        """The peer's address, as a gRPC peer string."""
 
     @property
     def auth_context(self) -> Mapping[str, Iterable[bytes]]:
-        """What the peer's certificate says."""
+        """The names in the peer's certificate."""
 
     def send_headers(self, stream: _Stream, metadata: Fields) -> None:
-        """Send what comes before the first message."""
+        """Send the response headers, which precede the first message."""
 
     def send_status(
         self, stream: _Stream, code: grpc.StatusCode, details: str, metadata: Fields, alone: bool
     ) -> None:
-        """End the stream with a status; ``alone`` if no headers were sent."""
+        """End the stream with a status. ``alone`` is True if no headers were sent before."""
 
     def call_ended(self, call: "ServerCall[_Stream]") -> None:
         """The handler has returned, and the status is sent."""
 
 
 class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
-    """Made for each call; see ``grpc.aio.ServicerContext``."""
+    """One call on the server. Implements ``grpc.aio.ServicerContext``."""
 
     def __init__(
         self,
@@ -107,7 +106,7 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
         self._details = ""
         self._trailing: Any = ()
         self._aborted: grpc.aio.AbortError | None = None
-        # True once no status can be sent any more: it was, or the client is gone.
+        # True once the status has been sent or the client is gone.
         self._over = False
         self._cancelled = False
         self._callbacks: list[Callable[[Any], None]] = []
@@ -125,7 +124,8 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
             self.task = self._connection.loop.create_task(self._serve(find_handler))
         else:
             self.task = start_client_task(share, self._serve_in_time(find_handler, share, sent_s))
-        # Not within the task: one that is cancelled before its first step never runs.
+        # A callback is used because a task that is cancelled before its first step never runs its
+        # code.
         self.task.add_done_callback(self._handler_ended)
 
     def _handler_ended(self, _: object) -> None:
@@ -145,13 +145,13 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
         self._refuse(fault.code, str(fault))
 
     def data_ended(self) -> None:
-        """See ``StreamOwner``: requests end like this."""
+        """Do nothing, because this is the normal end of the requests."""
 
     def _deadline_passed(self) -> None:
         self._refuse(_S.DEADLINE_EXCEEDED, "Deadline Exceeded")
 
     def _refuse(self, code: grpc.StatusCode, details: str) -> None:
-        """End the call whatever its handler does."""
+        """Fail the call with this status, and cancel its handler."""
         if not self._over:
             self._cancelled = True
             self._send_status(code, details)
@@ -161,8 +161,9 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
     # The handler
 
     async def _serve_in_time(self, find_handler: FindHandler, share: Share, sent_s: float) -> None:
-        """Reject a call that has spent most of its time waiting for the server. It might take
-        effect after its client has given up, and the retry would then take effect a second time."""
+        """Run the handler, unless the call has spent most of its timeout waiting for the server.
+        Such a call might take effect after its client has timed out, and the retry would then take
+        effect a second time."""
         waited_s = self._connection.loop.time() - sent_s if share.budget.behind else 0.0
         if self._timeout_s is not None and waited_s > _WAIT_PART_MAX * self._timeout_s:
             self._send_status(_S.UNAVAILABLE, _OVERLOADED)
@@ -170,9 +171,8 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
             await self._serve(find_handler)
 
     async def _serve(self, find_handler: FindHandler) -> None:
-        origin.set((self._connection.peer, self._deadline_s))
         try:
-            self._handler = await find_handler(self.method, self._metadata)
+            self._handler = find_handler(self.method, self._metadata)
             if self._handler is None:
                 self._code, self._details = _S.UNIMPLEMENTED, "Method not found!"
             else:
@@ -181,11 +181,12 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
             self._send_status(self._code, self._details)
         except asyncio.CancelledError:
             self._send_status(_S.CANCELLED, "the call was cancelled")
-        except Exception as error:  # noqa: BLE001 - the client is told, as gRPC does
+        except Exception as error:  # noqa: BLE001 - reported to the client, as in grpcio
             await self._handler_failed(error)
 
     async def _let_client_begin(self) -> None:
-        """grpcio's clients report an internal error if a status overtakes their first message."""
+        """Wait for the client's first message. grpcio's clients report an internal error if the
+        status arrives before they have sent it."""
         if not self._received and not self._over:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(_FIRST_MESSAGE_S):
@@ -342,7 +343,7 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
         return self._details
 
     def set_compression(self, compression: grpc.Compression) -> None:
-        """See ``grpc.aio.ServicerContext``. Answers are not compressed: records are already."""
+        """Do nothing. Responses are not compressed, because their records already are."""
 
     def disable_next_message_compression(self) -> None:
         """See ``grpc.aio.ServicerContext``."""

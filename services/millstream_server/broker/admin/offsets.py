@@ -4,9 +4,6 @@ import asyncio
 from functools import partial
 from typing import Any
 
-import grpc
-
-from millstream.transport.forwarding import forwarding
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_metadata.image import TopicState
 from millstream_protocol.errors import Reason, ServiceError
@@ -16,7 +13,9 @@ from millstream_server.broker.forwarding.routing import Routing
 from millstream_server.broker.replicas.reader import Reader
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
-from millstream_server.runtime.rpc.errors import add_advice, error_of
+from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.rpc.errors import add_advice
+from millstream_server.runtime.rpc.forwarding import forward
 from millstream_server.runtime.text.time_formats import parse_moment_ms
 from millstream_server.storage.model.errors import StorageError
 
@@ -36,7 +35,9 @@ class Offsets:
 
     # ListOffsets
 
-    async def list_offsets(self, request: pb.ListOffsetsRequest) -> pb.ListOffsetsResponse:
+    async def list_offsets(
+        self, request: pb.ListOffsetsRequest, caller: Caller
+    ) -> pb.ListOffsetsResponse:
         """Look up offsets. Each query succeeds or fails on its own."""
         _check_count(len(request.queries), "queries")
         await self._routing.catch_up(
@@ -61,15 +62,16 @@ class Offsets:
             queries = [request.queries[index] for index in indexes]
             try:
                 stub = self._peers.stub(self._routing.image, leader)
-                call = stub.ListOffsets(
+                call = forward(
+                    stub.ListOffsets,
                     pb.ListOffsetsRequest(queries=queries, forwarded=True),
-                    **forwarding(self._context.config.forward_timeout_ms / 1000),
+                    caller,
+                    self._context.config.forward_timeout_ms / 1000,
                 )
                 response = await unless_fenced(call, leader, lambda: self._routing.image)
                 found = list(response.answers)
-            except (grpc.RpcError, ServiceError) as error:
-                failure = error if isinstance(error, ServiceError) else error_of(error)
-                found = [self._failed_answer(query, failure) for query in queries]
+            except ServiceError as error:
+                found = [self._failed_answer(query, error) for query in queries]
             for index, answer in zip(indexes, found, strict=True):
                 answers[index] = answer
 
@@ -113,14 +115,16 @@ class Offsets:
 
     # DeleteRecords
 
-    async def delete_records(self, request: pb.DeleteRecordsRequest) -> pb.DeleteRecordsResponse:
+    async def delete_records(
+        self, request: pb.DeleteRecordsRequest, caller: Caller
+    ) -> pb.DeleteRecordsResponse:
         """Advance log start offsets. Each deletion succeeds or fails on its own."""
         _check_count(len(request.deletions), "deletions")
         await self._routing.catch_up((one.topic, [one.partition]) for one in request.deletions)
 
         async def answer(deletion: pb.RecordDeletion) -> pb.RecordDeletionResult:
             try:
-                return await self._delete(deletion, request.forwarded)
+                return await self._delete(deletion, request.forwarded, caller)
             except ServiceError as error:
                 self._context.counters.errors["delete_records", error.reason] += 1
                 return pb.RecordDeletionResult(
@@ -135,7 +139,7 @@ class Offsets:
         return pb.DeleteRecordsResponse(results=results)
 
     async def _delete(
-        self, deletion: pb.RecordDeletion, forwarded: bool
+        self, deletion: pb.RecordDeletion, forwarded: bool, caller: Caller
     ) -> pb.RecordDeletionResult:
         topic = self._routing.topic(deletion.topic)
         if topic.internal:
@@ -143,14 +147,13 @@ class Offsets:
         leader = self._routing.remote_leader(topic, deletion.partition, forwarded)
         if leader is not None:
             stub = self._peers.stub(self._routing.image, leader)
-            try:
-                call = stub.DeleteRecords(
-                    pb.DeleteRecordsRequest(deletions=[deletion], forwarded=True),
-                    **forwarding(self._context.config.forward_timeout_ms / 1000),
-                )
-                response = await unless_fenced(call, leader, lambda: self._routing.image)
-            except grpc.RpcError as error:
-                raise error_of(error) from None
+            call = forward(
+                stub.DeleteRecords,
+                pb.DeleteRecordsRequest(deletions=[deletion], forwarded=True),
+                caller,
+                self._context.config.forward_timeout_ms / 1000,
+            )
+            response = await unless_fenced(call, leader, lambda: self._routing.image)
             return response.results[0]
         replica = self._replicas.find(topic.topic_id, deletion.partition)
         latest = self._reader.latest_offset(replica)

@@ -6,7 +6,6 @@ way to gRPC at any time.
 
 import asyncio
 import contextlib
-from typing import Any
 
 import grpc
 
@@ -21,6 +20,7 @@ from millstream_server.broker.replicas.pending_progress import PendingProgress
 from millstream_server.broker.replicas.push_queue import PushQueue
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
+from millstream_server.runtime.rpc.rows import Stream
 
 
 class FetchStream:
@@ -49,9 +49,9 @@ class FetchStream:
 
     # The client's side
 
-    async def run(self, context: grpc.aio.ServicerContext[Any, Any]) -> None:
+    async def run(self, stream: Stream) -> None:
         """Serve until the client ends the stream. Raises ServiceError."""
-        reading = start_subtask(self._read_requests(context))
+        reading = start_subtask(self._read_requests(stream))
         reading.add_done_callback(lambda _: self._wake.set())
         try:
             while True:
@@ -59,7 +59,7 @@ class FetchStream:
                     reading.result()  # raises what ended the reading
                 message = self._next_message()
                 if message is not None:
-                    await context.write(message)
+                    await stream.write(message)
                     self._taken.set()
                     continue
                 if self._half_closed and self._finished():
@@ -71,14 +71,12 @@ class FetchStream:
             with contextlib.suppress(BaseException):
                 await reading
 
-    async def _read_requests(self, context: grpc.aio.ServicerContext[Any, Any]) -> None:
+    async def _read_requests(self, stream: Stream) -> None:
         while True:
-            request = await context.read()
+            request = await stream.read()
             if request is grpc.aio.EOF:
                 self._half_closed = True
                 return
-            if isinstance(request, ServiceError):
-                raise request
             self.handle(request)
             while len(self._notices) >= self._config.fetch_positions_max:
                 self._taken.clear()

@@ -12,7 +12,6 @@ from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Iterator, S
 import grpc
 
 from millstream.transport.client_tasks import start_subtask
-from millstream.transport.forwarding import forwarding
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_metadata.image import TopicState
 from millstream_protocol.errors import Reason, ServiceError
@@ -22,7 +21,9 @@ from millstream_server.broker.fetch.newest import newest
 from millstream_server.broker.forwarding.peers import Peers
 from millstream_server.broker.forwarding.routing import READY_POLL_S, Routing, not_ready
 from millstream_server.broker.replicas.registry import Replicas
+from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.errors import error_of
+from millstream_server.runtime.rpc.forwarding import call_options
 
 _QUEUED_MESSAGES_MAX = 4
 # Limits on a request for a topic's newest records: their number, and the bytes that are examined.
@@ -42,7 +43,9 @@ class Subscribing:
         self._routing = routing
         self._peers = peers
 
-    async def subscribe(self, request: pb.SubscribeRequest) -> AsyncIterator[pb.SubscribeResponse]:
+    async def subscribe(
+        self, request: pb.SubscribeRequest, caller: Caller
+    ) -> AsyncIterator[pb.SubscribeResponse]:
         """Yield the records in response messages. Raises ServiceError."""
         for name in ("start", "stop"):
             if request.HasField(name):  # Modifying an absent field would create it.
@@ -65,11 +68,11 @@ class Subscribing:
         for number in numbers:
             self._routing.partition(topic, number)
         if request.newest:
-            for piece in self._pieces(await self._newest(topic, numbers, request)):
+            for piece in self._pieces(await self._newest(topic, numbers, request, caller)):
                 yield pb.SubscribeResponse(records=piece)
             return
         left = request.max_records
-        async with contextlib.aclosing(self._read(topic, numbers, request)) as merged:
+        async with contextlib.aclosing(self._read(topic, numbers, request, caller)) as merged:
             async for records in merged:
                 if isinstance(records, pb.SubscribedGap):
                     yield pb.SubscribeResponse(gap=records)
@@ -86,7 +89,11 @@ class Subscribing:
                         return
 
     async def _newest(
-        self, topic: TopicState, numbers: Sequence[int], request: pb.SubscribeRequest
+        self,
+        topic: TopicState,
+        numbers: Sequence[int],
+        request: pb.SubscribeRequest,
+        caller: Caller,
     ) -> list[pb.SubscribedRecord]:
         """Return the newest records of all partitions. Raises ServiceError if the request has
         conflicting fields or exceeds a limit."""
@@ -107,7 +114,7 @@ class Subscribing:
         )
         found: dict[int, list[pb.SubscribedRecord]] = {}
         size = 0
-        async with contextlib.aclosing(self._read(topic, numbers, ends)) as merged:
+        async with contextlib.aclosing(self._read(topic, numbers, ends, caller)) as merged:
             async for records in merged:
                 assert isinstance(records, list), "no gaps were requested"
                 for record in records:
@@ -122,7 +129,11 @@ class Subscribing:
         return newest(found.values(), request.newest, lambda record: record.timestamp_ms)
 
     async def _read(
-        self, topic: TopicState, numbers: Iterable[int], request: pb.SubscribeRequest
+        self,
+        topic: TopicState,
+        numbers: Iterable[int],
+        request: pb.SubscribeRequest,
+        caller: Caller,
     ) -> AsyncGenerator[Read, None]:
         """Yield the records of these partitions as they arrive from this broker or other leaders.
         An empty list means that a source has started. Return when all sources have finished, and
@@ -143,7 +154,7 @@ class Subscribing:
         async def pump(topic: TopicState, led: list[int]) -> None:
             begun = False
             try:
-                async for records in self._source(topic, led, request):
+                async for records in self._source(topic, led, request, caller):
                     begun = True
                     await queue.put(records)
             except ServiceError as error:
@@ -178,7 +189,7 @@ class Subscribing:
             await asyncio.gather(*tasks, return_exceptions=True)
 
     def _source(
-        self, topic: TopicState, numbers: list[int], request: pb.SubscribeRequest
+        self, topic: TopicState, numbers: list[int], request: pb.SubscribeRequest, caller: Caller
     ) -> _Source:
         """Return a source of records for partitions that have the same leader."""
         leaders = {
@@ -186,14 +197,14 @@ class Subscribing:
         }
         [leader] = leaders
         if leader is not None:
-            return self._forward(leader, numbers, request)
+            return self._forward(leader, numbers, request, caller)
         replicas = [self._replicas.find(topic.topic_id, number) for number in numbers]
         return LocalReading(
             self._context.config, self._replicas.reader, replicas, request
         ).batches()
 
     async def _forward(
-        self, leader: int, numbers: list[int], request: pb.SubscribeRequest
+        self, leader: int, numbers: list[int], request: pb.SubscribeRequest, caller: Caller
     ) -> _Source:
         forwarded = pb.SubscribeRequest()
         forwarded.CopyFrom(request)
@@ -201,7 +212,7 @@ class Subscribing:
         forwarded.partitions.extend(numbers)
         forwarded.forwarded = True
         call = self._peers.stub(self._routing.image, leader).Subscribe(
-            forwarded, **forwarding(None)
+            forwarded, **call_options(caller, None)
         )
         try:
             async for response in call:

@@ -1,4 +1,4 @@
-"""Calls to the other brokers: one-hop proxying, and copying from leaders."""
+"""Calls to the other brokers, for forwarding and for replication."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -28,7 +28,7 @@ class Peers:
     def replication_stub(
         self, image: Image, node_id: int
     ) -> "replication_pb_grpc.ReplicationServiceAsyncStub":
-        """Stub of a leader to copy from. Raises as ``stub`` does."""
+        """Stub of a leader to replicate from. Raises as ``stub`` does."""
         channel = self._channels.to(node_id, _address(image, node_id))
         return replication_pb_grpc.ReplicationServiceStub(channel)
 

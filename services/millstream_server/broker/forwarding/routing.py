@@ -1,4 +1,4 @@
-"""From topic names to the brokers that lead: what every call of any broker needs first."""
+"""Resolves topic names, and finds the leader of a partition."""
 
 import contextlib
 
@@ -8,8 +8,9 @@ from millstream_protocol.v1 import controller_service_pb2 as controller_pb
 from millstream_server.broker.replicas.config import BrokerConfig
 from millstream_server.cluster.metadata_plane import NodePlane
 from millstream_server.cluster.topic_lookup import NamedPartitions, lacks_any
+from millstream_server.runtime.rpc.callers import Caller
 
-# Answers of a leader that is being elected, or does not know of its new partition yet.
+# The errors of a leader that is being elected, or does not know of its new partition yet.
 _NOT_READY = frozenset(
     {
         Reason.LEADER_NOT_AVAILABLE,
@@ -19,7 +20,7 @@ _NOT_READY = frozenset(
         Reason.UNKNOWN_PARTITION,
     }
 )
-# How often a call looks again whether the leader that it waits for is ready.
+# How often a waiting call checks whether the leader is ready.
 READY_POLL_S = 0.02
 
 
@@ -29,7 +30,7 @@ def not_ready(error: ServiceError) -> bool:
 
 
 class Routing:
-    """Resolves names once, at the edge; creates topics where that is switched on."""
+    """Looks up topics and leaders in the node's image, and creates topics if that is enabled."""
 
     def __init__(self, config: BrokerConfig, node_id: int, cluster: NodePlane) -> None:
         self._config = config
@@ -42,10 +43,10 @@ class Routing:
         return self._cluster.image
 
     async def catch_up(self, wanted: NamedPartitions) -> None:
-        """Take in what the cluster knows if a topic, or one of its partitions, is not known here:
-        it may have just been created through another node."""
+        """Refresh the image if it lacks one of these topics or partitions, because the topic
+        may have just been created through another node."""
         if lacks_any(self.image, wanted):
-            with contextlib.suppress(ServiceError):  # then what is known here counts
+            with contextlib.suppress(ServiceError):  # continue with the current image
                 await self.refresh()
 
     async def refresh(self) -> None:
@@ -94,10 +95,10 @@ class Routing:
             )
         return leader_id
 
-    async def create(self, name: str) -> TopicState:
-        """Create a topic with the cluster's defaults, if that is switched on.
+    async def create(self, name: str, caller: Caller) -> TopicState:
+        """Create a topic with the cluster's defaults, if automatic creation is enabled.
 
-        Raises ServiceError UNKNOWN_TOPIC, INVALID_TOPIC_NAME, or what the controller answers.
+        Raises ServiceError UNKNOWN_TOPIC, INVALID_TOPIC_NAME, or the controller's error.
         """
         if not self._config.auto_create_topics:
             return self.topic(name)
@@ -107,6 +108,7 @@ class Routing:
                 auto_create_topic=controller_pb.AutoCreateTopic(name=name)
             ),
             timeout_ms=wait_ms,
+            caller=caller,
         )
         await self._cluster.wait_for_version(response.version, timeout_ms=wait_ms)
         return self.topic(name)

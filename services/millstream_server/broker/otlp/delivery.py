@@ -1,7 +1,8 @@
 """Publishes the records of one OTLP export, and separates permanent errors from temporary ones.
 
-Exporters drop a batch unless its status is one of a few, of which UNAVAILABLE is the only one that
-all of them retry. So an error is permanent only if it is known to be, and any other is UNAVAILABLE.
+Exporters drop a batch unless its error has one of a few statuses, and UNAVAILABLE is the only
+status that all exporters retry. An error is therefore reported as permanent only if it is known to
+be permanent. Every other error becomes UNAVAILABLE.
 """
 
 from millstream.v1 import broker_service_pb2 as pb
@@ -9,6 +10,7 @@ from millstream_metadata.image import TopicState
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.produce.publishing import Publishing, results_of
 from millstream_server.broker.replicas.config import BrokerConfig
+from millstream_server.runtime.rpc.callers import Caller
 
 _PERMANENT_FOR_A_TOPIC = frozenset(
     {Reason.INTERNAL_TOPIC, Reason.INVALID_TOPIC_NAME, Reason.UNKNOWN_TOPIC}
@@ -27,7 +29,7 @@ _PORTION_BYTES = 1024 * 1024
 
 
 def unavailable(error: ServiceError) -> ServiceError:
-    """A temporary error, with the status that makes an exporter retry."""
+    """Convert a temporary error to UNAVAILABLE, the status that makes an exporter retry."""
     return ServiceError(
         Reason.UNAVAILABLE, f"{error.reason}: {error.message}", retry_after_ms=error.retry_after_ms
     )
@@ -36,11 +38,12 @@ def unavailable(error: ServiceError) -> ServiceError:
 class Delivery:
     """Publishes one portion after another, which keeps the order within each partition."""
 
-    def __init__(self, config: BrokerConfig, publishing: Publishing) -> None:
+    def __init__(self, config: BrokerConfig, publishing: Publishing, caller: Caller) -> None:
         self.rejected = 0
         self.first_error: ServiceError | None = None
         self._publishing = publishing
-        # The other half is for the fields of a request around its records.
+        self._caller = caller
+        # Half of the request size limit is reserved for the request's other fields.
         self._portion_bytes_max = min(_PORTION_BYTES, config.request_bytes_max // 2)
         self._topics: dict[str, TopicState | ServiceError] = {}
         # One request per partition, so that a rejected request has stored nothing.
@@ -49,10 +52,11 @@ class Delivery:
         self._portion_bytes = 0
 
     async def topic(self, name: str) -> TopicState | ServiceError:
-        """The topic, or the reason why it takes no records. Raises ServiceError UNAVAILABLE."""
+        """Return the topic, or the permanent error that prevents writing to it. Raises ServiceError
+        UNAVAILABLE."""
         if name not in self._topics:
             try:
-                self._topics[name] = await self._publishing.writable_topic(name)
+                self._topics[name] = await self._publishing.writable_topic(name, self._caller)
             except ServiceError as error:
                 if error.reason not in _PERMANENT_FOR_A_TOPIC:
                     raise unavailable(error) from None
@@ -60,7 +64,8 @@ class Delivery:
         return self._topics[name]
 
     async def add(self, topic: str, partition: int, record: pb.PublishRecord) -> None:
-        """Add a record, after publishing the portion if it is full. Raises as ``flush`` does."""
+        """Add a record, first publishing the current portion if it is full. Raises ServiceError
+        UNAVAILABLE."""
         size = record.ByteSize()
         if (
             self._portion_records == _PORTION_RECORDS
@@ -84,11 +89,11 @@ class Delivery:
         self.first_error = self.first_error or error.with_traceback(None)
 
     async def _publish(self, topic: str, partition: int, records: list[pb.PublishRecord]) -> None:
-        """Publish records. If the leader rejects them for a bad one, each half is published alone,
-        until only the bad records remain."""
+        """Publish records. If the leader rejects them because of an invalid record, publish each
+        half separately, until only the invalid records remain."""
         try:
             await self._publishing.publish(
-                pb.PublishRequest(topic=topic, partition=partition, records=records)
+                pb.PublishRequest(topic=topic, partition=partition, records=records), self._caller
             )
             return
         except ServiceError as error:

@@ -34,6 +34,7 @@ from millstream_server.broker.produce.publishing import Publishing
 from millstream_server.broker.produce.validation import check_record_size
 from millstream_server.broker.replicas.config import BrokerConfig
 from millstream_server.runtime.network.channels import MESSAGE_BYTES_MAX
+from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.system.interfaces import Clock
 
 EXPORT = otlp.DESCRIPTOR.services_by_name["LogsService"].methods_by_name["Export"]
@@ -59,7 +60,7 @@ class LogExports:
         self._clock = clock
         self._budget = ByteBudget(config.inflight_bytes_max, "broker")
 
-    async def export(self, request: bytes) -> otlp.ExportLogsServiceResponse:
+    async def export(self, request: bytes, caller: Caller) -> otlp.ExportLogsServiceResponse:
         """Store the records of an encoded request. Raises ServiceError."""
         if not self._config.otlp_logs_topic:
             raise ServiceError(
@@ -71,7 +72,7 @@ class LogExports:
         except ServiceError as error:
             raise unavailable(error) from None
         try:
-            export = _Export(self._config, self._publishing, self._clock)
+            export = _Export(self._config, self._publishing, self._clock, caller)
             return await export.run(memoryview(request))
         finally:
             self._budget.give_back(len(request))
@@ -107,11 +108,13 @@ class _Target:
 class _Export:
     """One export in progress."""
 
-    def __init__(self, config: BrokerConfig, publishing: Publishing, clock: Clock) -> None:
+    def __init__(
+        self, config: BrokerConfig, publishing: Publishing, clock: Clock, caller: Caller
+    ) -> None:
         self._config = config
         self._publishing = publishing
         self._clock = clock
-        self._delivery = Delivery(config, publishing)
+        self._delivery = Delivery(config, publishing, caller)
         self._pruned = False
 
     async def run(self, request: memoryview) -> otlp.ExportLogsServiceResponse:

@@ -20,6 +20,7 @@ from millstream_server.broker.produce.limits import ByteBudget
 from millstream_server.broker.produce.validation import check_conditions
 from millstream_server.broker.replicas.appends import Append
 from millstream_server.runtime.rpc.requests import unknown_field_at_top
+from millstream_server.runtime.rpc.rows import Stream
 
 _ACKS = frozenset(pb.Acks.values())
 # How often a stream with acks=0 checks whether the in-flight budget has capacity again.
@@ -63,13 +64,13 @@ class ProduceStream:
         self._closed = False
         self._loop = asyncio.get_running_loop()
 
-    async def run(self, context: grpc.aio.ServicerContext[Any, Any]) -> None:
+    async def run(self, stream: Stream) -> None:
         """Serve until the client ends the stream. Raises ServiceError INVALID_REQUEST."""
-        writing = start_subtask(self._write_results(context))
+        writing = start_subtask(self._write_results(stream))
         broken: ServiceError | None = None
         try:
             try:
-                await self._read_requests(context)
+                await self._read_requests(stream)
             except ServiceError as error:
                 broken = error
             # gRPC never ends a stream whose handler returns in the middle of a write.
@@ -84,14 +85,12 @@ class ProduceStream:
             with contextlib.suppress(BaseException):
                 await writing
 
-    async def _read_requests(self, context: grpc.aio.ServicerContext[Any, Any]) -> None:
+    async def _read_requests(self, stream: Stream) -> None:
         while True:
-            received = await context.read()
+            received = await stream.read()
             if received is grpc.aio.EOF:
                 return
             size, request = received
-            if request is None:
-                raise ServiceError(Reason.INVALID_REQUEST, "the message is not a ProduceRequest")
             if request.acks == pb.ACKS_NONE:
                 await self._wait_for_budget(size)
             self.handle(size, request)
@@ -248,7 +247,7 @@ class ProduceStream:
             leader_epoch=append.acknowledged_epoch,
         )
 
-    async def _write_results(self, context: grpc.aio.ServicerContext[Any, Any]) -> None:
+    async def _write_results(self, stream: Stream) -> None:
         respond = self._counters.stages["respond"]
         while True:
             await self._wake.wait()
@@ -258,7 +257,7 @@ class ProduceStream:
             results, self._results = self._results, []
             since_s = self._first_result_s
             self._writing = True
-            await context.write(pb.ProduceResponse(results=results))
+            await stream.write(pb.ProduceResponse(results=results))
             self._writing = False
             respond.observe(self._loop.time() - since_s)
             self._taken.set()

@@ -9,13 +9,10 @@ from random import Random
 from typing import Any, TypeVar
 from zlib import crc32
 
-import grpc
-
 from millstream.record import build_batch, encode_records
 from millstream.record.batch import SEQUENCE_MODULUS
 from millstream.record.columns import TIMESTAMP_DELTA_MS_MAX
 from millstream.transport.client_tasks import start_subtask
-from millstream.transport.forwarding import forwarding
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_metadata.image import TopicState
 from millstream_protocol.errors import Reason, ServiceError
@@ -25,7 +22,8 @@ from millstream_server.broker.produce.appender import Appender
 from millstream_server.broker.produce.validation import TIMESTAMP_MS_MAX, check_conditions
 from millstream_server.broker.replicas.appends import Append
 from millstream_server.broker.replicas.config import BrokerConfig
-from millstream_server.runtime.rpc.errors import error_of
+from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.rpc.forwarding import forward
 from millstream_server.runtime.system.interfaces import Clock
 
 _DELTA_MS_MIN = -(1 << 31)
@@ -77,7 +75,7 @@ class Publishing:
         self._clock = clock
         self._random = random
 
-    async def publish(self, request: pb.PublishRequest) -> pb.PublishResponse:
+    async def publish(self, request: pb.PublishRequest, caller: Caller) -> pb.PublishResponse:
         """Append the records. Raises ServiceError with the reason of the first record
         that failed."""
         size = request.ByteSize()
@@ -86,13 +84,13 @@ class Publishing:
         if not request.forwarded:
             numbers = [request.partition] if request.HasField("partition") else ()
             await self._routing.catch_up([(request.topic, numbers)])
-        topic = await self._find_or_create(request.topic)
+        topic = await self._find_or_create(request.topic, caller)
         groups = self._partition(request, topic)
         self._appender.budget.take(size, self._config.throttle_retry_ms)
         try:
             responses = await results_of(
                 [
-                    self._publish_in_time(topic, number, indexes, request)
+                    self._publish_in_time(topic, number, indexes, request, caller)
                     for number, indexes in groups.items()
                 ]
             )
@@ -100,22 +98,22 @@ class Publishing:
             self._appender.budget.give_back(size)
         return _merge(len(request.records), groups.values(), responses)
 
-    async def writable_topic(self, name: str) -> TopicState:
+    async def writable_topic(self, name: str, caller: Caller) -> TopicState:
         """Return the topic that a `Publish` would write to. Raises ServiceError, with UNKNOWN_TOPIC
         only if the controller has confirmed that the topic does not exist."""
         if self._routing.image.topic(name) is None:
             await self._routing.refresh()
-        return await self._find_or_create(name)
+        return await self._find_or_create(name, caller)
 
     def partition_for(self, topic: TopicState, key: bytes | None) -> int:
         """Return the partition for a key, or a random partition if the key is null or empty."""
         count = len(topic.partitions)
         return crc32(key) % count if key else self._random.randrange(count)
 
-    async def _find_or_create(self, name: str) -> TopicState:
+    async def _find_or_create(self, name: str, caller: Caller) -> TopicState:
         topic = self._routing.image.topic(name)
         if topic is None:
-            topic = await self._routing.create(name)
+            topic = await self._routing.create(name, caller)
         if topic.internal:
             raise ServiceError(
                 Reason.INTERNAL_TOPIC, f"clients may not write to the internal topic {topic.name}"
@@ -176,6 +174,7 @@ class Publishing:
         number: int,
         indexes: Sequence[int],
         request: pb.PublishRequest,
+        caller: Caller,
     ) -> pb.PublishResponse:
         """Publish to one partition. Wait a limited time if its leader is still being elected or is
         opening its log."""
@@ -183,7 +182,7 @@ class Publishing:
         while True:
             try:
                 newest = self._routing.image.topics.get(topic.topic_id, topic)
-                return await self._publish_to(newest, number, indexes, request)
+                return await self._publish_to(newest, number, indexes, request, caller)
             except ServiceError as error:
                 late = self._clock.monotonic_ms() > end_ms
                 if request.forwarded or late or not not_ready(error):
@@ -196,6 +195,7 @@ class Publishing:
         number: int,
         indexes: Sequence[int],
         request: pb.PublishRequest,
+        caller: Caller,
     ) -> pb.PublishResponse:
         records = [request.records[index] for index in indexes]
         leader = self._routing.remote_leader(topic, number, request.forwarded)
@@ -213,11 +213,8 @@ class Publishing:
             forwarded=True,
         )
         stub = self._peers.stub(self._routing.image, leader)
-        try:
-            call = stub.Publish(forwarded, **forwarding(self._config.forward_timeout_ms / 1000))
-            return await unless_fenced(call, leader, lambda: self._routing.image)
-        except grpc.RpcError as error:
-            raise error_of(error) from None
+        call = forward(stub.Publish, forwarded, caller, self._config.forward_timeout_ms / 1000)
+        return await unless_fenced(call, leader, lambda: self._routing.image)
 
     async def _append(
         self,

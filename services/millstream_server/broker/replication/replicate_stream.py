@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-from typing import Any
 
 import grpc
 
@@ -12,9 +11,9 @@ from millstream_server.broker.replication.follower_session import FollowerSessio
 from millstream_server.broker.replication.leader import Hello, Leader
 from millstream_server.broker.replication.leader_wire import welcome_message
 from millstream_server.broker.replication.transfers import Lane
-from millstream_server.runtime.rpc.callers import Callers
+from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.rpc.rows import Stream
 
-_Context = grpc.aio.ServicerContext[Any, Any]
 _HELLO_TIMEOUT_S = 5.0
 # The leader stops reading from a follower while this many errors and divergences are waiting to be
 # sent to it. Credit does not limit these entries.
@@ -25,16 +24,16 @@ class ReplicateStream:
     """Passes the follower's requests to its session, and writes the session's messages. At most one
     write to gRPC is in progress at any time."""
 
-    def __init__(self, leader: Leader, callers: Callers) -> None:
+    def __init__(self, leader: Leader, caller: Caller) -> None:
         self._leader = leader
-        self._callers = callers
+        self._caller = caller
         self._written = asyncio.Event()
 
-    async def run(self, context: _Context) -> None:
+    async def run(self, stream: Stream) -> None:
         """Serve until the session ends. Raises ServiceError."""
         try:
             async with asyncio.timeout(_HELLO_TIMEOUT_S):
-                first = await _read(context)
+                first = await _read(stream)
         except TimeoutError:
             raise ServiceError(
                 Reason.INVALID_REQUEST, "hello: timed out waiting for the first message"
@@ -42,25 +41,21 @@ class ReplicateStream:
         if first is None:
             return
         hello = _hello(first)
-        if not self._callers.is_node(context, hello.follower_id):
-            raise ServiceError(
-                Reason.PERMISSION_DENIED,
-                f"the certificate does not belong to node {hello.follower_id}",
-            )
+        self._caller.check_is_node(hello.follower_id)
         session = self._leader.open(hello)
         reason = ServiceError(Reason.UNAVAILABLE, "one of the session's two streams was closed")
         try:
-            await context.write(welcome_message(self._leader.node_epoch))
+            await stream.write(welcome_message(self._leader.node_epoch))
             session.handle(hello.lane, first)
-            await self._serve(context, session, hello.lane)
+            await self._serve(stream, session, hello.lane)
         except ServiceError as error:
             reason = error
             raise
         finally:
             self._leader.close(session, reason)
 
-    async def _serve(self, context: _Context, session: FollowerSession, lane: Lane) -> None:
-        reading = asyncio.get_running_loop().create_task(self._read_all(context, session, lane))
+    async def _serve(self, stream: Stream, session: FollowerSession, lane: Lane) -> None:
+        reading = asyncio.get_running_loop().create_task(self._read_all(stream, session, lane))
         reading.add_done_callback(lambda _: session.wake[lane].set())
         wake = session.wake[lane]
         try:
@@ -72,7 +67,7 @@ class ReplicateStream:
                     return
                 message = session.next_message(lane)
                 if message is not None:
-                    await context.write(message)
+                    await stream.write(message)
                     self._written.set()
                     continue
                 await wake.wait()
@@ -82,20 +77,18 @@ class ReplicateStream:
             with contextlib.suppress(BaseException):
                 await reading
 
-    async def _read_all(self, context: _Context, session: FollowerSession, lane: Lane) -> None:
-        while (request := await _read(context)) is not None:
+    async def _read_all(self, stream: Stream, session: FollowerSession, lane: Lane) -> None:
+        while (request := await _read(stream)) is not None:
             session.handle(lane, request)
             while session.backlog >= _BACKLOG_MAX:
                 self._written.clear()
                 await self._written.wait()
 
 
-async def _read(context: _Context) -> pb.ReplicateRequest | None:
-    request = await context.read()
+async def _read(stream: Stream) -> pb.ReplicateRequest | None:
+    request = await stream.read()
     if request is grpc.aio.EOF:
         return None
-    if request is None:
-        raise ServiceError(Reason.INVALID_REQUEST, "the message is not a ReplicateRequest")
     assert isinstance(request, pb.ReplicateRequest)
     return request
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any
 
-import grpc
 from google.protobuf.message import Message
 
 from millstream.v1 import group_coordinator_service_pb2 as pb
@@ -17,11 +16,11 @@ from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.records import Partition
 from millstream_server.coordinator.serving import messages
 from millstream_server.coordinator.serving.end_offsets import EndOffsets
+from millstream_server.coordinator.serving.group_shards import GroupShards
 from millstream_server.coordinator.serving.member_session_stream import MemberSessionStream
 from millstream_server.coordinator.serving.sdk_offsets import fetch_offsets, prepare_commits
-from millstream_server.coordinator.shards.owned_shards import Shards
-
-_Context = grpc.aio.ServicerContext[Any, Any]
+from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.rpc.rows import Stream
 
 
 class CoordinatorCalls:
@@ -29,7 +28,7 @@ class CoordinatorCalls:
 
     def __init__(
         self,
-        shards: Shards,
+        shards: GroupShards,
         admission: Admission,
         end_offsets: EndOffsets,
         config: CoordinatorConfig,
@@ -58,22 +57,22 @@ class CoordinatorCalls:
         """See ``LocalCoordinator``."""
         return await self._unary[method](request)
 
-    async def session(self, first: pb.SessionRequest, client: str, context: _Context) -> None:
+    async def session(self, first: pb.SessionRequest, caller: Caller, stream: Stream) -> None:
         """See ``LocalCoordinator``."""
         if self._streams >= self._config.streams_max:
             raise ServiceError(Reason.THROTTLED, "too many members are connected")
         self._stream_number += 1
         self._streams += 1
-        stream = MemberSessionStream(
+        member = MemberSessionStream(
             self._stream_number,
-            client,
+            caller.address,
             self._shards,
             self._admission,
             self._end_offsets,
             self._config,
         )
         try:
-            await stream.run(first, context)
+            await member.run(first, stream)
         finally:
             self._streams -= 1
 

@@ -33,8 +33,7 @@ from millstream_server.coordinator.serving.group_shards import GroupRuntime, Gro
 from millstream_server.coordinator.serving.sdk_offsets import prepare_commits
 from millstream_server.coordinator.shards.state_machine import Moment
 from millstream_server.runtime.network.addresses import peer_host
-
-_Context = grpc.aio.ServicerContext[Any, Any]
+from millstream_server.runtime.rpc.rows import Stream
 
 
 class MemberSessionStream:
@@ -67,12 +66,12 @@ class MemberSessionStream:
         self._wake = asyncio.Event()
         self._room = asyncio.Event()
 
-    async def run(self, first: pb.SessionRequest, context: _Context) -> None:
+    async def run(self, first: pb.SessionRequest, stream: Stream) -> None:
         """Serve until either side ends the stream. ``first`` is its first message, which was
         already read. Raises ServiceError if the stream must end with an error."""
-        reading = start_subtask(self._read(first, context))
+        reading = start_subtask(self._read(first, stream))
         try:
-            await self._write(context)
+            await self._write(stream)
         finally:
             reading.cancel()
             await asyncio.gather(reading, return_exceptions=True)
@@ -100,12 +99,12 @@ class MemberSessionStream:
         self._out.append(response)
         self._wake.set()
 
-    async def _write(self, context: _Context) -> None:
+    async def _write(self, stream: Stream) -> None:
         while True:
             await self._wake.wait()
             self._wake.clear()
             while self._out:
-                await context.write(self._out.popleft())
+                await stream.write(self._out.popleft())
             if self._error is not None:
                 raise self._error
             if self._ending and not self._unanswered and not self._out:
@@ -131,19 +130,15 @@ class MemberSessionStream:
 
     # Receiving
 
-    async def _read(self, request: Any, context: _Context) -> None:
+    async def _read(self, request: Any, stream: Stream) -> None:
         try:
-            while True:
-                if request is grpc.aio.EOF:
-                    break
-                if isinstance(request, ServiceError):
-                    raise request
+            while request is not grpc.aio.EOF:
                 if await self._handle(request):
                     break
                 while self._unanswered >= self._config.stream_unanswered_max:
                     self._room.clear()
                     await self._room.wait()
-                request = await context.read()
+                request = await stream.read()
         except ServiceError as error:
             self.end(error)
         except Exception as bug:  # noqa: BLE001 - the member must get the error, not wait

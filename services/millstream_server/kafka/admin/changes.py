@@ -1,5 +1,5 @@
-"""What all requests that change something share: a deadline, the way to the controller, the audit
-log, and an error for each part of the request."""
+"""The steps that all administrative writes share: a deadline, forwarding to the controller, the
+audit log, and an error for each part of the request."""
 
 import asyncio
 from collections import Counter
@@ -17,7 +17,6 @@ from millstream_server.cluster.fresh_images import FreshImages
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.cluster.watch_streams import out_of_touch
 from millstream_server.kafka.protocol.route import Call
-from millstream_server.runtime.rpc.audit import audited
 
 T = TypeVar("T")
 
@@ -28,32 +27,26 @@ class Change:
     def __init__(self, plane: MetadataPlane, call: Call, timeout_ms: int) -> None:
         self._plane = plane
         self._call = call
+        self.caller = call.caller
         self._deadline_s = asyncio.get_running_loop().time() + timeout_ms / 1000
 
     @property
     def image(self) -> Image:
-        """The node's image. Raises ServiceError if it is not good enough to refuse anything by."""
+        """The node's image. Raises ServiceError if it may be too stale to validate a request."""
         self._check_in_touch()
         return self._plane.image
 
-    async def audited(self, method: str, twin: Message, work: Callable[[], Awaitable[T]]) -> T:
-        """Do the work, and log it as the gRPC call ``method``."""
-        await asyncio.sleep(0)  # thousands of parts may be refused without waiting for anything
-        return await audited(
-            method,
-            twin,
-            work(),
-            who=self._call.caller,
-            address=self._call.host,
-            names=self.topic_name,
-        )
+    async def audited(self, twin: Message, work: Callable[[], Awaitable[T]]) -> T:
+        """Do the work for one part, and write the audit line of its twin."""
+        await asyncio.sleep(0)  # thousands of parts may be rejected without waiting for anything
+        return await self._call.audited(twin, work(), self.topic_name)
 
     async def execute(self, write: pb.ExecuteRequest) -> pb.ExecuteResponse:
-        """Have the controller do it, and wait until this node's image shows it. Raises
+        """Forward a write to the controller, and wait until this node's image has it. Raises
         ServiceError."""
         self._check_in_touch()
-        response = await self._plane.execute(write, timeout_ms=self.left_ms())
-        with suppress(ServiceError):  # it is done all the same
+        response = await self._plane.execute(write, timeout_ms=self.left_ms(), caller=self.caller)
+        with suppress(ServiceError):  # the write has succeeded in any case
             await self._plane.wait_for_version(response.version, timeout_ms=self.left_ms())
         return response
 

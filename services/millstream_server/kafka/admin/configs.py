@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Mapping, Sequence
 from operator import attrgetter
+from typing import Any
 
 from millstream.v1 import metadata_service_pb2 as public
 from millstream_metadata import topic_config
@@ -18,12 +19,20 @@ from millstream_server.kafka.admin.config_entries import node_entries, topic_ent
 from millstream_server.kafka.protocol.messages import alter_configs as whole
 from millstream_server.kafka.protocol.messages import describe_configs as describe
 from millstream_server.kafka.protocol.messages import incremental_alter_configs as incremental
-from millstream_server.kafka.protocol.route import Call, Route
+from millstream_server.kafka.protocol.route import Call
+from millstream_server.runtime.rpc.access import CLUSTER, Resource, topics
 
 # Kafka's numbers for kinds of resources, and for operations on a key.
 _TOPIC, _BROKER = 2, 4
 _SET, _DELETE, _APPEND, _SUBTRACT = range(4)
 _resource = attrgetter("resource_type", "resource_name")
+
+
+def configured_resources(request: Any) -> list[Resource]:
+    """Return the resources of any of the three requests. A broker's settings are the cluster's."""
+    named = topics(one.resource_name for one in request.resources if one.resource_type == _TOPIC)
+    others = any(one.resource_type != _TOPIC for one in request.resources)
+    return [*named, CLUSTER] if others else named
 
 
 class Configs:
@@ -37,17 +46,10 @@ class Configs:
         self._config = config
         self._node_id = node_id
 
-    def routes(self) -> list[Route]:
-        """The requests that are answered here."""
-        return [
-            Route(describe.API, self._describe),
-            Route(incremental.API, self._alter_keys),
-            Route(whole.API, self._replace),
-        ]
-
-    async def _describe(
+    async def describe_configs(
         self, request: describe.DescribeConfigsRequest, call: Call
     ) -> describe.DescribeConfigsResponse:
+        """Serve DescribeConfigs."""
         image = await self._images.image()
         results = []
         for resource, _ in counted(request.resources, _resource):
@@ -83,9 +85,10 @@ class Configs:
             )
         return node_entries(self._config, image)
 
-    async def _alter_keys(
+    async def alter_keys(
         self, request: incremental.IncrementalAlterConfigsRequest, call: Call
     ) -> incremental.IncrementalAlterConfigsResponse:
+        """Serve IncrementalAlterConfigs."""
         change = await self._changes.begin(call)
         results = []
         for resource, count in counted(request.resources, _resource):
@@ -125,9 +128,10 @@ class Configs:
         removed = set(given)
         return ",".join(word for word in now if word not in removed)
 
-    async def _replace(
+    async def replace_configs(
         self, request: whole.AlterConfigsRequest, call: Call
     ) -> whole.AlterConfigsResponse:
+        """Serve AlterConfigs."""
         change = await self._changes.begin(call)
         results = []
         for resource, count in counted(request.resources, _resource):
@@ -186,4 +190,4 @@ async def _alter(
     async def work() -> None:
         await change.execute(pb.ExecuteRequest(alter_configs=twin))
 
-    await change.audited("AlterConfigs", twin, work)
+    await change.audited(twin, work)

@@ -23,7 +23,7 @@ from millstream_server.kafka.admin.departures import Departures
 from millstream_server.kafka.protocol.encoding.api import Api
 from millstream_server.kafka.protocol.encoding.wire import NO_UUID, Pieces
 from millstream_server.kafka.protocol.messages import describe_cluster, metadata
-from millstream_server.kafka.protocol.route import Call, Route
+from millstream_server.kafka.protocol.route import Call
 
 _log = structlog.get_logger()
 # Longest time that one request spends creating topics. The client asks again for the rest.
@@ -50,6 +50,11 @@ class _Question(NamedTuple):
     cluster_operations: bool
 
 
+# The handler of Metadata encodes its response itself, so that it can cache the result.
+_METADATA: Api[metadata.MetadataRequest, Any] = metadata.API
+ENCODED_METADATA = replace(_METADATA, writers=dict.fromkeys(_METADATA.writers, list.append))
+
+
 class Discovery:
     """Answers from the node's image. Responses are kept encoded until that changes: after a
     failure, all clients of a topic ask the same at once."""
@@ -66,13 +71,8 @@ class Discovery:
         self._departures = Departures(plane, dead_nodes, self._forget)
         plane.subscribe(self._image_changed)
 
-    def routes(self) -> list[Route]:
-        """The requests that are answered here."""
-        api: Api[metadata.MetadataRequest, Any] = metadata.API
-        encoded = replace(api, writers=dict.fromkeys(api.writers, list.append))
-        return [Route(encoded, self._metadata), Route(describe_cluster.API, self._describe_cluster)]
-
-    async def _metadata(self, request: metadata.MetadataRequest, call: Call) -> bytes:
+    async def describe_topics(self, request: metadata.MetadataRequest, call: Call) -> bytes:
+        """Serve Metadata, and return the encoded response."""
         self._check_in_touch(call)
         question = _question(request, call.version)
         named = (find_topic(self._plane.image, one) for one in question.topics or ())
@@ -81,7 +81,9 @@ class Discovery:
         if question.topics is None:
             await self._images.catch_up()
         elif question not in self._kept:
-            errors = await self._find(question.topics, create=request.allow_auto_topic_creation)
+            errors = await self._find(
+                question.topics, call, create=request.allow_auto_topic_creation
+            )
         if question in self._kept:
             return self._kept[question]
         self._report_missing_listeners()
@@ -93,9 +95,10 @@ class Discovery:
             self._keep(question, encoded)
         return encoded
 
-    async def _describe_cluster(
+    async def describe_brokers(
         self, request: describe_cluster.DescribeClusterRequest, call: Call
     ) -> describe_cluster.DescribeClusterResponse:
+        """Serve DescribeCluster."""
         self._check_in_touch(call)
         image = self._plane.image
         response = describe_cluster.DescribeClusterResponse(cluster_id=image.cluster_id)
@@ -138,7 +141,9 @@ class Discovery:
             del self._stale_answers[client]
             raise ConnectionAbortedError("this node is out of touch, and another may know more")
 
-    async def _find(self, wanted: Sequence[_Wanted], *, create: bool) -> dict[_Wanted, ErrorCode]:
+    async def _find(
+        self, wanted: Sequence[_Wanted], call: Call, *, create: bool
+    ) -> dict[_Wanted, ErrorCode]:
         """Get missing topics into the image. Returns errors for those that are certain to stay
         missing."""
         if not self._missing(wanted) or not await self._images.catch_up():
@@ -150,21 +155,21 @@ class Discovery:
             if create and code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION and one != OFFSETS_TOPIC
         ]
         if names:
-            errors.update(dict.fromkeys(names, await self._create(names)))
+            errors.update(dict.fromkeys(names, await self._create(names, call)))
         return errors
 
     def _missing(self, wanted: Sequence[_Wanted]) -> list[_Wanted]:
         image = self._plane.image
         return [one for one in wanted if find_topic(image, one) is None]
 
-    async def _create(self, names: Sequence[str]) -> ErrorCode:
+    async def _create(self, names: Sequence[str], call: Call) -> ErrorCode:
         """Returns the error for those that were not created. All get the same settings, so the
         first refusal holds for the rest."""
         try:
             with suppress(TimeoutError):
                 async with asyncio.timeout(_CREATING_S):
                     for name in names:
-                        await auto_create(self._plane, name)
+                        await auto_create(self._plane, name, call.caller)
         except ServiceError as error:
             if error.reason == Reason.UNKNOWN_TOPIC or error.reason.startswith("INVALID_"):
                 return error.reason.kafka_code

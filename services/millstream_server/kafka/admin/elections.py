@@ -84,4 +84,4 @@ async def _elect(
     async def work() -> public.ElectLeadersResponse:
         return (await change.execute(pb.ExecuteRequest(elect_leaders=twin))).elect_leaders
 
-    return await change.audited("ElectLeaders", twin, work)
+    return await change.audited(twin, work)

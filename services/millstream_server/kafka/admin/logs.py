@@ -21,7 +21,7 @@ from millstream_server.kafka.admin.partition_results import (
 )
 from millstream_server.kafka.protocol.messages import delete_records as delete
 from millstream_server.kafka.protocol.messages import describe_log_dirs as describe
-from millstream_server.kafka.protocol.route import Call, Route
+from millstream_server.kafka.protocol.route import Call
 
 # In place of an offset: all records.
 _HIGH_WATERMARK = -1
@@ -44,13 +44,10 @@ class Logs:
         self._data_dir = config.data_dir
         self._broker = broker
 
-    def routes(self) -> list[Route]:
-        """The requests that are answered here."""
-        return [Route(delete.API, self._delete_records), Route(describe.API, self._describe)]
-
-    async def _delete_records(
+    async def delete_records(
         self, request: delete.DeleteRecordsRequest, call: Call
     ) -> delete.DeleteRecordsResponse:
+        """Serve DeleteRecords."""
         change = await self._changes.begin(call, request.timeout_ms)
         offsets = {
             (topic.name, one.partition_index): one.offset
@@ -110,17 +107,18 @@ class Logs:
                 raise ServiceError(Reason.NOT_LEADER, "this node only coordinates groups")
             try:
                 async with asyncio.timeout(change.left_ms() / 1000):
-                    return await self._broker.offsets.delete_records(twin)
+                    return await self._broker.offsets.delete_records(twin, change.caller)
             except TimeoutError:
                 raise ServiceError(
                     Reason.TIMED_OUT, "not all replicas have deleted in time"
                 ) from None
 
-        return await change.audited("DeleteRecords", twin, work)
+        return await change.audited(twin, work)
 
-    async def _describe(
+    async def describe_log_dirs(
         self, request: describe.DescribeLogDirsRequest, call: Call
     ) -> describe.DescribeLogDirsResponse:
+        """Serve DescribeLogDirs."""
         if self._broker is None:
             # Java's admin client reports a response without a directory as an authorization error.
             empty = describe.DescribeLogDirsResult(log_dir=self._data_dir)

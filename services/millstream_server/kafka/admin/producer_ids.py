@@ -41,7 +41,8 @@ async def init_producer_id(
         return later
     write = pb.ExecuteRequest(allocate_producer_id=public.AllocateProducerIdRequest())
     try:
-        given = (await plane.execute(write, timeout_ms=_TIMEOUT_MS)).allocate_producer_id
+        response = await plane.execute(write, timeout_ms=_TIMEOUT_MS, caller=call.caller)
+        given = response.allocate_producer_id
     except ServiceError:
         return later
     return InitProducerIdResponse(

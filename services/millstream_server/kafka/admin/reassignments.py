@@ -79,7 +79,7 @@ async def _reassign(
         write = pb.ExecuteRequest(alter_partition_reassignments=twin)
         return (await change.execute(write)).alter_partition_reassignments
 
-    return await change.audited("AlterPartitionReassignments", twin, work)
+    return await change.audited(twin, work)
 
 
 async def list_reassignments(

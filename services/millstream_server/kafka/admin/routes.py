@@ -1,27 +1,51 @@
-"""The requests of this package, with their handlers."""
+"""The rows of the administrative requests, and of the requests for cluster metadata."""
 
 from functools import partial
+from typing import Any
 
 from millstream_server.broker.app import BrokerApp
+from millstream_server.broker.servicer import BROKER_SERVICE
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.dead_nodes import DeadNodes
 from millstream_server.cluster.fresh_images import FreshImages
 from millstream_server.cluster.metadata_plane import MetadataPlane
+from millstream_server.cluster.metadata_servicer import METADATA_SERVICE
 from millstream_server.kafka.admin import acls, elections, producer_ids, quorum
 from millstream_server.kafka.admin.changes import Changes
-from millstream_server.kafka.admin.configs import Configs
-from millstream_server.kafka.admin.discovery import Discovery
+from millstream_server.kafka.admin.configs import Configs, configured_resources
+from millstream_server.kafka.admin.discovery import ENCODED_METADATA, Discovery
 from millstream_server.kafka.admin.logs import Logs
 from millstream_server.kafka.admin.reassignments import alter_reassignments, list_reassignments
 from millstream_server.kafka.admin.topics import Topics
 from millstream_server.kafka.protocol.messages import (
+    alter_configs,
     alter_partition_reassignments,
+    create_acls,
+    create_partitions,
+    create_topics,
+    delete_acls,
+    delete_records,
+    delete_topics,
+    describe_acls,
+    describe_cluster,
+    describe_configs,
+    describe_log_dirs,
     describe_quorum,
     elect_leaders,
+    incremental_alter_configs,
     init_producer_id,
     list_partition_reassignments,
+    metadata,
 )
 from millstream_server.kafka.protocol.route import Route
+from millstream_server.runtime.rpc.access import (
+    ANY_TOPIC,
+    CLUSTER,
+    Operation,
+    Resource,
+    always,
+    topics,
+)
 
 
 def admin_routes(
@@ -31,18 +55,109 @@ def admin_routes(
     dead_nodes: DeadNodes,
     broker: BrokerApp | None,
 ) -> list[Route]:
-    """The same routes on every node, because clients take each one for a broker."""
+    """Every node serves these requests, because clients treat every node as a broker."""
     images = FreshImages(plane)
     changes = Changes(plane, images, config)
+    discovery = Discovery(plane, images, dead_nodes)
+    topic_admin = Topics(changes, config.topic_configs)
+    configs = Configs(images, changes, config, node_id)
+    logs = Logs(plane, changes, config, broker)
+    cluster, twin = always(CLUSTER), METADATA_SERVICE.rows
     return [
-        *Discovery(plane, images, dead_nodes).routes(),
-        *Topics(changes, config.topic_configs).routes(),
-        *Configs(images, changes, config, node_id).routes(),
-        *Logs(plane, changes, config, broker).routes(),
-        *acls.ROUTES,
-        Route(describe_quorum.API, partial(quorum.describe_quorum, plane)),
-        Route(init_producer_id.API, partial(producer_ids.init_producer_id, plane)),
-        Route(elect_leaders.API, partial(elections.elect_leaders, changes)),
-        Route(alter_partition_reassignments.API, partial(alter_reassignments, changes)),
-        Route(list_partition_reassignments.API, partial(list_reassignments, plane, images)),
+        Route(ENCODED_METADATA, discovery.describe_topics, Operation.DESCRIBE, _described_topics),
+        Route(describe_cluster.API, discovery.describe_brokers, Operation.DESCRIBE, cluster),
+        Route(
+            create_topics.API,
+            topic_admin.create_topics,
+            Operation.CREATE,
+            _topics_by_name,
+            audit=twin["CreateTopic"],
+        ),
+        Route(
+            delete_topics.API,
+            topic_admin.delete_topics,
+            Operation.DELETE,
+            _deleted_topics,
+            audit=twin["DeleteTopic"],
+        ),
+        Route(
+            create_partitions.API,
+            topic_admin.create_partitions,
+            Operation.ALTER,
+            _topics_by_name,
+            audit=twin["CreatePartitions"],
+        ),
+        Route(
+            describe_configs.API,
+            configs.describe_configs,
+            Operation.DESCRIBE_CONFIGS,
+            configured_resources,
+        ),
+        Route(
+            incremental_alter_configs.API,
+            configs.alter_keys,
+            Operation.ALTER_CONFIGS,
+            configured_resources,
+            audit=twin["AlterConfigs"],
+        ),
+        Route(
+            alter_configs.API,
+            configs.replace_configs,
+            Operation.ALTER_CONFIGS,
+            configured_resources,
+            audit=twin["AlterConfigs"],
+        ),
+        Route(
+            delete_records.API,
+            logs.delete_records,
+            Operation.DELETE,
+            _topics_by_name,
+            audit=BROKER_SERVICE.rows["DeleteRecords"],
+        ),
+        Route(describe_log_dirs.API, logs.describe_log_dirs, Operation.DESCRIBE, cluster),
+        Route(describe_acls.API, acls.describe, Operation.DESCRIBE, cluster),
+        Route(create_acls.API, acls.create, Operation.ALTER, cluster),
+        Route(delete_acls.API, acls.delete, Operation.ALTER, cluster),
+        Route(
+            describe_quorum.API, partial(quorum.describe_quorum, plane), Operation.DESCRIBE, cluster
+        ),
+        Route(
+            init_producer_id.API,
+            partial(producer_ids.init_producer_id, plane),
+            Operation.IDEMPOTENT_WRITE,
+            cluster,
+        ),
+        Route(
+            elect_leaders.API,
+            partial(elections.elect_leaders, changes),
+            Operation.ALTER,
+            cluster,
+            audit=twin["ElectLeaders"],
+        ),
+        Route(
+            alter_partition_reassignments.API,
+            partial(alter_reassignments, changes),
+            Operation.ALTER,
+            cluster,
+            audit=twin["AlterPartitionReassignments"],
+        ),
+        Route(
+            list_partition_reassignments.API,
+            partial(list_reassignments, plane, images),
+            Operation.DESCRIBE,
+            cluster,
+        ),
     ]
+
+
+def _topics_by_name(request: Any) -> list[Resource]:
+    return topics(one.name for one in request.topics)
+
+
+def _described_topics(request: metadata.MetadataRequest) -> list[Resource]:
+    """A null list stands for all topics, and so does an empty list in version 0."""
+    return topics(one.name or one.topic_id for one in request.topics or ()) or [ANY_TOPIC]
+
+
+def _deleted_topics(request: delete_topics.DeleteTopicsRequest) -> list[Resource]:
+    return topics([*request.topic_names, *(one.name or one.topic_id for one in request.topics)])

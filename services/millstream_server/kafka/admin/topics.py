@@ -23,7 +23,7 @@ from millstream_server.kafka.protocol.encoding.wire import NO_UUID
 from millstream_server.kafka.protocol.messages import create_partitions as grow
 from millstream_server.kafka.protocol.messages import create_topics as create
 from millstream_server.kafka.protocol.messages import delete_topics as delete
-from millstream_server.kafka.protocol.route import Call, Route
+from millstream_server.kafka.protocol.route import Call
 
 # In place of a number of partitions or replicas: as configured, or as the assignments have.
 _NOT_GIVEN = -1
@@ -36,17 +36,10 @@ class Topics:
         self._changes = changes
         self._defaults = defaults
 
-    def routes(self) -> list[Route]:
-        """The requests that are answered here."""
-        return [
-            Route(create.API, self._create),
-            Route(delete.API, self._delete),
-            Route(grow.API, self._grow),
-        ]
-
-    async def _create(
+    async def create_topics(
         self, request: create.CreateTopicsRequest, call: Call
     ) -> create.CreateTopicsResponse:
+        """Serve CreateTopics."""
         change = await self._changes.begin(call, request.timeout_ms)
         results = []
         for asked, count in counted(request.topics, attrgetter("name")):
@@ -73,9 +66,10 @@ class Topics:
             for one in topic_entries(topic.configs, self._defaults, result.replication_factor)
         ]
 
-    async def _delete(
+    async def delete_topics(
         self, request: delete.DeleteTopicsRequest, call: Call
     ) -> delete.DeleteTopicsResponse:
+        """Serve DeleteTopics."""
         change = await self._changes.begin(call, request.timeout_ms)
         named = request.topics or [delete.DeleteTopicState(name=one) for one in request.topic_names]
         results = []
@@ -89,9 +83,10 @@ class Topics:
                 result.error_code = ErrorCode.UNKNOWN_TOPIC_ID
         return delete.DeleteTopicsResponse(responses=results)
 
-    async def _grow(
+    async def create_partitions(
         self, request: grow.CreatePartitionsRequest, call: Call
     ) -> grow.CreatePartitionsResponse:
+        """Serve CreatePartitions."""
         change = await self._changes.begin(call, request.timeout_ms)
         results = []
         for asked, count in counted(request.topics, attrgetter("name")):
@@ -129,7 +124,7 @@ async def _create(
             write = pb.ExecuteRequest(create_assigned_topic=assigned)
         return (await change.execute(write)).create_topic.topic
 
-    return await change.audited("CreateTopic", twin, work)
+    return await change.audited(twin, work)
 
 
 def _check_numbers(asked: create.CreatableTopic) -> None:
@@ -163,7 +158,7 @@ async def _delete(change: Change, asked: delete.DeleteTopicState) -> tuple[str, 
         topic = topic_by_name(change.image, asked.name)
     twin = public.DeleteTopicRequest(topic_id=topic.topic_id)
     write = pb.ExecuteRequest(delete_topic=twin)
-    await change.audited("DeleteTopic", twin, partial(change.execute, write))
+    await change.audited(twin, partial(change.execute, write))
     return topic.name, topic.topic_id
 
 
@@ -178,7 +173,7 @@ async def _grow(change: Change, asked: grow.CreatePartitionsTopic, validate_only
         replicas = _assignments(one.broker_ids for one in asked.assignments)
         assigned = pb.CreateAssignedPartitions(request=twin, assignments=replicas)
         write = pb.ExecuteRequest(create_assigned_partitions=assigned)
-    await change.audited("CreatePartitions", twin, partial(change.execute, write))
+    await change.audited(twin, partial(change.execute, write))
 
 
 def _assignments(chosen: Iterable[Sequence[int]]) -> list[command_pb.ReplicaAssignment]:

@@ -184,7 +184,6 @@ async def delete(
             await groups.call_audited(
                 group_id,
                 lambda core, _: core.groups.delete(group_id),
-                "DeleteGroup",
                 twin,
                 call,
                 allow_empty_id=True,

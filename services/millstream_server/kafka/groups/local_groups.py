@@ -23,7 +23,6 @@ from millstream_server.coordinator.serving.group_shards import GroupRuntime
 from millstream_server.coordinator.shards.state_machine import Handler
 from millstream_server.kafka.groups.errors import RejectionLog
 from millstream_server.kafka.protocol.route import Call
-from millstream_server.runtime.rpc.audit import audited
 
 T = TypeVar("T")
 Item = TypeVar("Item")
@@ -78,7 +77,6 @@ class LocalGroups:
         self,
         group_id: str,
         handler: Handler[GroupShard, T],
-        method: str,
         twin: Message,
         call: Call,
         *,
@@ -87,14 +85,7 @@ class LocalGroups:
         """Like ``call``, with the line in the audit log that the gRPC request ``twin`` gets."""
         self.admission.check_group_id(group_id, allow_empty=allow_empty_id)
         return await _retry_while_loading(
-            lambda: audited(
-                method,
-                twin,
-                self._shard(group_id).call(handler),
-                who=call.caller,
-                address=call.host,
-                names=bytes.hex,
-            )
+            lambda: call.audited(twin, self._shard(group_id).call(handler), bytes.hex)
         )
 
     async def summaries(self) -> list[GroupSummary]:

@@ -178,9 +178,7 @@ async def delete(
         twin.partitions.add(topic=topic.name[:_NAME_LENGTH_MAX], partitions=sorted(numbers))
     try:
         await groups.catch_up((one.topic, one.partitions) for one in twin.partitions)
-        outcome = await groups.call_audited(
-            request.group_id, partial(_delete, twin), "DeleteOffsets", twin, call
-        )
+        outcome = await groups.call_audited(request.group_id, partial(_delete, twin), twin, call)
     except ServiceError as error:
         return offset_delete.OffsetDeleteResponse(error_code=code_for(error))
     codes = {

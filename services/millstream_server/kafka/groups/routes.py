@@ -1,8 +1,10 @@
 """The requests about groups that a node serves."""
 
 from functools import partial
+from typing import Any
 
 from millstream_server.cluster.dead_nodes import DeadNodes
+from millstream_server.cluster.group_front import GROUP_SERVICE
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.coordinator.app import CoordinatorApp
 from millstream_server.kafka.groups import administration, classic_members, offsets, polling_members
@@ -24,26 +26,95 @@ from millstream_server.kafka.protocol.messages import (
     sync_group,
 )
 from millstream_server.kafka.protocol.route import Route
+from millstream_server.runtime.rpc.access import (
+    ANY_GROUP,
+    ANY_TOPIC,
+    Operation,
+    Resource,
+    always,
+    groups,
+    one_group,
+    topics,
+)
 
 
 def group_routes(
     plane: MetadataPlane, dead_nodes: DeadNodes, coordinator: CoordinatorApp | None
 ) -> list[Route]:
-    """Without a coordinator the node finds those of others, and has no groups."""
-    groups = LocalGroups(plane, coordinator)
+    """A node without a coordinator has no groups, but still finds the other coordinators."""
+    local = LocalGroups(plane, coordinator)
     finder = CoordinatorFinder(plane, dead_nodes)
     return [
-        Route(find_coordinator.API, finder.find),
-        Route(join_group.API, partial(classic_members.join, groups)),
-        Route(sync_group.API, partial(classic_members.sync, groups)),
-        Route(heartbeat.API, partial(classic_members.heartbeat, groups)),
-        Route(leave_group.API, partial(classic_members.leave, groups)),
-        Route(consumer_group_heartbeat.API, partial(polling_members.heartbeat, groups)),
-        Route(offset_commit.API, partial(offsets.commit, groups)),
-        Route(offset_fetch.API, partial(offsets.fetch, groups)),
-        Route(offset_delete.API, partial(offsets.delete, groups)),
-        Route(list_groups.API, partial(administration.list_groups, groups)),
-        Route(describe_groups.API, partial(administration.describe, groups)),
-        Route(consumer_group_describe.API, partial(administration.describe_consumers, groups)),
-        Route(delete_groups.API, partial(administration.delete, groups)),
+        Route(find_coordinator.API, finder.find, Operation.DESCRIBE, _found_groups),
+        Route(join_group.API, partial(classic_members.join, local), Operation.READ, one_group),
+        Route(sync_group.API, partial(classic_members.sync, local), Operation.READ, one_group),
+        Route(heartbeat.API, partial(classic_members.heartbeat, local), Operation.READ, one_group),
+        Route(leave_group.API, partial(classic_members.leave, local), Operation.READ, one_group),
+        Route(
+            consumer_group_heartbeat.API,
+            partial(polling_members.heartbeat, local),
+            Operation.READ,
+            _subscription,
+        ),
+        Route(offset_commit.API, partial(offsets.commit, local), Operation.READ, _group_and_topics),
+        Route(
+            offset_fetch.API, partial(offsets.fetch, local), Operation.DESCRIBE, _fetched_offsets
+        ),
+        Route(
+            offset_delete.API,
+            partial(offsets.delete, local),
+            Operation.DELETE,
+            _group_and_topics,
+            audit=GROUP_SERVICE.rows["DeleteOffsets"],
+        ),
+        Route(
+            list_groups.API,
+            partial(administration.list_groups, local),
+            Operation.DESCRIBE,
+            always(ANY_GROUP),
+        ),
+        Route(
+            describe_groups.API,
+            partial(administration.describe, local),
+            Operation.DESCRIBE,
+            lambda request: groups(request.groups),
+        ),
+        Route(
+            consumer_group_describe.API,
+            partial(administration.describe_consumers, local),
+            Operation.DESCRIBE,
+            lambda request: groups(request.group_ids),
+        ),
+        Route(
+            delete_groups.API,
+            partial(administration.delete, local),
+            Operation.DELETE,
+            lambda request: groups(request.groups_names),
+            audit=GROUP_SERVICE.rows["DeleteGroup"],
+        ),
     ]
+
+
+def _found_groups(request: find_coordinator.FindCoordinatorRequest) -> list[Resource]:
+    """The other key types, such as transactional ids, are not supported."""
+    return [] if request.key_type else groups(request.coordinator_keys or [request.key])
+
+
+def _subscription(
+    request: consumer_group_heartbeat.ConsumerGroupHeartbeatRequest,
+) -> list[Resource]:
+    by_pattern = [ANY_TOPIC] if request.subscribed_topic_regex else []
+    return [*one_group(request), *topics(request.subscribed_topic_names or ()), *by_pattern]
+
+
+def _group_and_topics(request: Any) -> list[Resource]:
+    """A null list of topics stands for all topics."""
+    if request.topics is None:
+        return [*one_group(request), ANY_TOPIC]
+    return [*one_group(request), *topics(one.name for one in request.topics)]
+
+
+def _fetched_offsets(request: offset_fetch.OffsetFetchRequest) -> list[Resource]:
+    """From version 8 on, a request lists several groups."""
+    entries: list[Any] = [*request.groups] or [request]
+    return list(dict.fromkeys(one for entry in entries for one in _group_and_topics(entry)))

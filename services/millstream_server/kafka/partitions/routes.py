@@ -1,7 +1,8 @@
-"""The routes of this package."""
+"""The rows of the requests about partitions."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
+from typing import Any
 
 from millstream_server.broker.app import BrokerApp
 from millstream_server.kafka.partitions import without_broker
@@ -11,7 +12,7 @@ from millstream_server.kafka.partitions.fetching import begin_fetch
 from millstream_server.kafka.partitions.leaders import Leaders
 from millstream_server.kafka.partitions.offsets import OffsetLookups
 from millstream_server.kafka.partitions.producing import Producing
-from millstream_server.kafka.port.exchange import DirectRoute, by_tasks
+from millstream_server.kafka.port.exchange import DirectRoute, Exchange, by_tasks
 from millstream_server.kafka.protocol.messages import describe_producers as producers
 from millstream_server.kafka.protocol.messages import (
     fetch,
@@ -20,18 +21,71 @@ from millstream_server.kafka.protocol.messages import (
     produce,
 )
 from millstream_server.kafka.protocol.route import Route
+from millstream_server.runtime.rpc.access import Operation, Resource, topics
 
 
 def partition_routes(broker: BrokerApp | None) -> Sequence[DirectRoute]:
-    """``broker`` is None on a node that does not have that role."""
+    """``broker`` is None on a node that does not have that role. Such a node serves the same
+    requests, and fails every partition."""
     if broker is None:
-        return without_broker.ROUTES
+        return (
+            _writing(lambda: without_broker.reject_produce),
+            _reading(lambda: without_broker.reject_fetch),
+            DirectRoute(
+                list_offsets.API,
+                lambda: without_broker.reject_list_offsets,
+                Operation.DESCRIBE,
+                _topics_by_name,
+            ),
+            DirectRoute(
+                offset_for_leader_epoch.API,
+                lambda: without_broker.reject_epoch_ends,
+                Operation.DESCRIBE,
+                _epoch_topics,
+            ),
+            DirectRoute(
+                producers.API,
+                lambda: without_broker.reject_describe_producers,
+                Operation.READ,
+                _topics_by_name,
+            ),
+        )
     leaders = Leaders(broker.replicas)
     lookups = OffsetLookups(leaders)
     return (
-        DirectRoute(produce.API, lambda: Producing(broker.appender, leaders).begin),
-        DirectRoute(fetch.API, lambda: partial(begin_fetch, leaders, EarlyAnswers())),
-        by_tasks(Route(list_offsets.API, lookups.of_times)),
-        by_tasks(Route(offset_for_leader_epoch.API, lookups.of_epochs)),
-        by_tasks(Route(producers.API, partial(describe_producers, leaders))),
+        _writing(lambda: Producing(broker.appender, leaders).begin),
+        _reading(lambda: partial(begin_fetch, leaders, EarlyAnswers())),
+        by_tasks(Route(list_offsets.API, lookups.of_times, Operation.DESCRIBE, _topics_by_name)),
+        by_tasks(
+            Route(offset_for_leader_epoch.API, lookups.of_epochs, Operation.DESCRIBE, _epoch_topics)
+        ),
+        by_tasks(
+            Route(
+                producers.API, partial(describe_producers, leaders), Operation.READ, _topics_by_name
+            )
+        ),
     )
+
+
+def _writing(new_handler: Callable[[], Callable[[Any, Exchange], None]]) -> DirectRoute:
+    return DirectRoute(produce.API, new_handler, Operation.WRITE, _produced_topics)
+
+
+def _reading(new_handler: Callable[[], Callable[[Any, Exchange], None]]) -> DirectRoute:
+    return DirectRoute(fetch.API, new_handler, Operation.READ, _fetched_topics)
+
+
+def _produced_topics(request: produce.ProduceRequest) -> list[Resource]:
+    return topics(one.name or one.topic_id for one in request.topic_data)
+
+
+def _fetched_topics(request: fetch.FetchRequest) -> list[Resource]:
+    return topics(one.topic or one.topic_id for one in request.topics)
+
+
+def _epoch_topics(request: offset_for_leader_epoch.OffsetForLeaderEpochRequest) -> list[Resource]:
+    return topics(one.topic for one in request.topics)
+
+
+def _topics_by_name(request: Any) -> list[Resource]:
+    return topics(one.name for one in request.topics)

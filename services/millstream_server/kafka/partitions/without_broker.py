@@ -5,7 +5,7 @@ It still has to serve these requests: some clients take one node's versions for 
 
 from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_server.kafka.partitions.producing import all_refused
-from millstream_server.kafka.port.exchange import DirectRoute, Exchange
+from millstream_server.kafka.port.exchange import Exchange
 from millstream_server.kafka.protocol.messages import (
     describe_producers,
     fetch,
@@ -17,13 +17,15 @@ from millstream_server.kafka.protocol.messages import offset_for_leader_epoch as
 _CODE = ErrorCode.NOT_LEADER_OR_FOLLOWER
 
 
-def _produce(request: produce.ProduceRequest, exchange: Exchange) -> None:
+def reject_produce(request: produce.ProduceRequest, exchange: Exchange) -> None:
+    """Fail every partition of a Produce request."""
     if not request.acks:
         exchange.connection.refuse("records were sent to a node that is no broker")
     exchange.answer(all_refused(request, _CODE) if request.acks else None)
 
 
-def _fetch(request: fetch.FetchRequest, exchange: Exchange) -> None:
+def reject_fetch(request: fetch.FetchRequest, exchange: Exchange) -> None:
+    """Fail every partition of a Fetch request."""
     topics = [
         fetch.FetchableTopicResponse(
             topic.topic_id,
@@ -35,7 +37,8 @@ def _fetch(request: fetch.FetchRequest, exchange: Exchange) -> None:
     exchange.answer(fetch.FetchResponse(responses=topics))
 
 
-def _list_offsets(request: list_offsets.ListOffsetsRequest, exchange: Exchange) -> None:
+def reject_list_offsets(request: list_offsets.ListOffsetsRequest, exchange: Exchange) -> None:
+    """Fail every partition of a ListOffsets request."""
     result = list_offsets.ListOffsetsPartitionResponse
     topics = [
         list_offsets.ListOffsetsTopicResponse(
@@ -46,7 +49,8 @@ def _list_offsets(request: list_offsets.ListOffsetsRequest, exchange: Exchange) 
     exchange.answer(list_offsets.ListOffsetsResponse(topics=topics))
 
 
-def _epoch_ends(request: epoch_ends.OffsetForLeaderEpochRequest, exchange: Exchange) -> None:
+def reject_epoch_ends(request: epoch_ends.OffsetForLeaderEpochRequest, exchange: Exchange) -> None:
+    """Fail every partition of an OffsetForLeaderEpoch request."""
     result = epoch_ends.EpochEndOffset
     topics = [
         epoch_ends.OffsetForLeaderTopicResult(
@@ -57,7 +61,10 @@ def _epoch_ends(request: epoch_ends.OffsetForLeaderEpochRequest, exchange: Excha
     exchange.answer(epoch_ends.OffsetForLeaderEpochResponse(topics=topics))
 
 
-def _producers(request: describe_producers.DescribeProducersRequest, exchange: Exchange) -> None:
+def reject_describe_producers(
+    request: describe_producers.DescribeProducersRequest, exchange: Exchange
+) -> None:
+    """Fail every partition of a DescribeProducers request."""
     result = describe_producers.PartitionResponse
     topics = [
         describe_producers.TopicResponse(
@@ -66,12 +73,3 @@ def _producers(request: describe_producers.DescribeProducersRequest, exchange: E
         for topic in request.topics
     ]
     exchange.answer(describe_producers.DescribeProducersResponse(topics=topics))
-
-
-ROUTES = (
-    DirectRoute(produce.API, lambda: _produce),
-    DirectRoute(fetch.API, lambda: _fetch),
-    DirectRoute(list_offsets.API, lambda: _list_offsets),
-    DirectRoute(epoch_ends.API, lambda: _epoch_ends),
-    DirectRoute(describe_producers.API, lambda: _producers),
-)

@@ -19,7 +19,7 @@ import structlog
 
 from millstream.transport.connection import shared_buffer
 from millstream.transport.intake import SMALL_READ_BYTES
-from millstream.transport.peers import address_of
+from millstream.transport.peers import address_of, identity_of
 from millstream.transport.time_budget import TimeBudget
 from millstream_server.kafka.port.backlog import Backlog, ReconnectPauses
 from millstream_server.kafka.port.exchange import DirectRoute, Exchange
@@ -36,7 +36,7 @@ from millstream_server.kafka.protocol.messages import (
     sync_group,
 )
 from millstream_server.kafka.protocol.route import Call
-from millstream_server.runtime.rpc.callers import certified_name
+from millstream_server.runtime.rpc.callers import Caller, principal_of
 
 _log = structlog.get_logger()
 # uvloop's TLS drops its buffer if a client closes while reading is paused, as a producer with
@@ -115,7 +115,8 @@ class Connection(asyncio.BufferedProtocol):
         """See ``asyncio.BaseProtocol``."""
         self._transport = cast("asyncio.Transport", transport)
         self._address = transport.get_extra_info("peername") or ("", 0)
-        self._caller = certified_name(transport.get_extra_info("peercert"))
+        identity = identity_of(transport.get_extra_info("peercert"))
+        self._caller = Caller(principal_of(identity), self._address[0])
         self._has_tls = transport.get_extra_info("ssl_object") is not None
         if (endpoint := transport.get_extra_info("socket")) is not None:
             endpoint.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -258,7 +259,7 @@ class Connection(asyncio.BufferedProtocol):
         self._backlog.began(len(data))
         if route.api is produce.API and self._acknowledged is not False:
             self._acknowledged = bool(request.acks)
-        call = Call(version, client_id, self._address[0], self._caller)
+        call = Call(version, client_id, self._caller)
         self._current = exchange = Exchange(self, route.api, correlation_id, call, len(data))
         self._exchanges.append(exchange)
         handler = self._handlers.get(route)

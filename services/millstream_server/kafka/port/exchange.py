@@ -1,4 +1,4 @@
-"""One request on its way to its response, and the two ways to answer it."""
+"""A request in progress, and the two kinds of handler: callbacks and coroutines."""
 
 import asyncio
 from collections.abc import Callable, Coroutine
@@ -11,6 +11,7 @@ from millstream.transport.time_budget import Share
 from millstream_server.kafka.protocol.encoding.api import Api, Request
 from millstream_server.kafka.protocol.encoding.wire import Pieces
 from millstream_server.kafka.protocol.route import Call, Route
+from millstream_server.runtime.rpc.access import Operation, Resources
 
 _log = structlog.get_logger()
 
@@ -30,7 +31,7 @@ class Carrier(Protocol):
         """The next request need not wait for this one's response."""
 
     def answered(self) -> None:
-        """Send the responses whose turn has come."""
+        """Send the responses that are next in order."""
 
     def refuse(self, reason: str) -> None:
         """Log the reason, read no more, and close once the requests that began are answered."""
@@ -40,7 +41,7 @@ class Carrier(Protocol):
 
 
 class Exchange:
-    """Everything runs on the event loop."""
+    """One request and its response. Runs on the event loop."""
 
     __slots__ = (
         "_api",
@@ -73,7 +74,7 @@ class Exchange:
         self.on_hurried: Callable[[], object] | None = None
 
     def answer(self, response: object | None) -> None:
-        """Call this once. None: the request gets no response."""
+        """Set the response, once. With None, the request gets no response."""
         self.on_abandoned = self.on_hurried = None
         if response is None:
             self.response = []
@@ -83,7 +84,7 @@ class Exchange:
         self.connection.answered()
 
     def go_on_with(self, work: Coroutine[Any, Any, None]) -> None:
-        """Run what answers the request as a task, which ends with the connection."""
+        """Continue the request in a task, which is cancelled if the connection closes."""
         task = start_client_task(self.connection.share, work)
         self.on_abandoned = task.cancel
         task.add_done_callback(self._task_done)
@@ -96,7 +97,7 @@ class Exchange:
         self.connection.share.run_soon(lambda: self.run(pending[0]) if pending else None)
 
     def run(self, work: Callable[..., None], *arguments: object) -> None:
-        """Run what answers the request now."""
+        """Run a step of the request's handler now."""
         try:
             work(*arguments)
         except Exception as error:  # noqa: BLE001 - a bug ends one connection, not the node
@@ -115,19 +116,27 @@ class Exchange:
 
 
 class DirectRoute:
-    """A kind of request whose handler answers by callbacks, without the cost of a task. Each
-    connection gets a handler of its own."""
+    """A request type whose handler responds through callbacks, without the cost of a task. Each
+    connection gets its own handler."""
 
     def __init__(
-        self, api: Api[Request, Any], new_handler: Callable[[], Callable[[Request, Exchange], None]]
+        self,
+        api: Api[Request, Any],
+        new_handler: Callable[[], Callable[[Request, Exchange], None]],
+        operation: Operation,
+        resources: Resources,
     ) -> None:
         self.api: Api[Any, Any] = api
         self.new_handler: Callable[[], Callable[[Any, Exchange], None]] = new_handler
+        self.operation = operation
+        self.resources = resources
 
 
 def by_tasks(route: Route) -> DirectRoute:
-    """Runs an asynchronous handler in a task."""
-    return DirectRoute(route.api, lambda: _TaskHandler(route).begin)
+    """Adapt a route with an asynchronous handler, which then runs in a task."""
+    return DirectRoute(
+        route.api, lambda: _TaskHandler(route).begin, route.operation, route.resources
+    )
 
 
 class _TaskHandler:
@@ -144,6 +153,7 @@ class _TaskHandler:
         self._next: tuple[Any, Exchange] | None = None
 
     def begin(self, request: Any, exchange: Exchange) -> None:
+        exchange.call.audit = self._route.audit
         self._next = request, exchange
         if self._idle_task is None:
             exchange.go_on_with(self._serve())

@@ -1,4 +1,4 @@
-"""Which requests are served: reads them, and tells clients the list."""
+"""The table of requests of the Kafka port: parses and counts them, and serves ApiVersions."""
 
 import asyncio
 from collections.abc import Iterable
@@ -10,6 +10,7 @@ from millstream_server.kafka.protocol.encoding.api import REQUEST_HEAD, Api
 from millstream_server.kafka.protocol.encoding.wire import ELEMENTS_MAX, MalformedRequestError
 from millstream_server.kafka.protocol.messages import api_versions, produce, sasl_handshake
 from millstream_server.kafka.protocol.messages.api_names import API_NAMES
+from millstream_server.runtime.rpc.access import Operation, always
 
 # A larger request that may have very many elements is read on a thread. Reading the largest takes
 # longer than Raft's election timeout.
@@ -21,13 +22,13 @@ class Routes:
 
     def __init__(self, routes: Iterable[DirectRoute]) -> None:
         opening = (
-            DirectRoute(api_versions.API, lambda: self._list_versions),
-            DirectRoute(sasl_handshake.API, lambda: _refuse_sasl),
+            DirectRoute(api_versions.API, lambda: self._list_versions, Operation.NONE, always()),
+            DirectRoute(sasl_handshake.API, lambda: _refuse_sasl, Operation.NONE, always()),
         )
-        self._by_key = {route.api.key: route for route in (*routes, *opening)}
+        self.by_key = {route.api.key: route for route in (*routes, *opening)}
         self._on_thread = {
             key: _read_on_thread(route)
-            for key, route in self._by_key.items()
+            for key, route in self.by_key.items()
             if route.api.elements_max > ELEMENTS_MAX
         }
         self._versions = [
@@ -37,16 +38,16 @@ class Routes:
                 min_version=0 if route.api is produce.API else min(route.api.readers),
                 max_version=max(route.api.readers),
             )
-            for key, route in sorted(self._by_key.items())
+            for key, route in sorted(self.by_key.items())
         ]
         # Requests so far, by name.
-        self.counts = {route.api.name: 0 for route in self._by_key.values()}
+        self.counts = {route.api.name: 0 for route in self.by_key.values()}
 
     def read(self, data: memoryview) -> tuple[DirectRoute, int, int, str, Any]:
         """Route, version of the response, correlation id, client id and request. Raises
         MalformedRequestError."""
         key, version, correlation_id, _ = REQUEST_HEAD.unpack_from(data)
-        route = self._by_key.get(key)
+        route = self.by_key.get(key)
         if route is None:
             raise MalformedRequestError(f"the request {API_NAMES.get(key, key)} is not supported")
         api = route.api
@@ -97,7 +98,7 @@ def _read_on_thread(route: DirectRoute) -> DirectRoute:
     def begin(data: memoryview, exchange: Exchange) -> None:
         exchange.go_on_with(read(data, exchange))
 
-    return DirectRoute(route.api, lambda: begin)
+    return DirectRoute(route.api, lambda: begin, route.operation, route.resources)
 
 
 def _refuse_sasl(_: sasl_handshake.SaslHandshakeRequest, exchange: Exchange) -> None:

@@ -1,30 +1,57 @@
-"""Joins a kind of request to the function that answers it."""
+"""A row of the Kafka port's table of requests, and the context that its handler receives."""
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, TypeVar
 
 from millstream_server.kafka.protocol.encoding.api import Api, Request, Response
+from millstream_server.runtime.rpc.access import Operation, Resources
+from millstream_server.runtime.rpc.audit import Names
+from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.rpc.rows import Row
+
+_Result = TypeVar("_Result")
 
 
 @dataclass(slots=True)
 class Call:
-    """What is known of a request beside its fields."""
+    """The header of a request, and its caller."""
 
     version: int
     client_id: str
-    # The client's address, without the port.
-    host: str
-    # The name in the client's certificate; empty without TLS.
-    caller: str
+    caller: Caller
+    # The ``audit`` of the request's route.
+    audit: Row | None = None
+
+    @property
+    def host(self) -> str:
+        """The client's address, without the port."""
+        return self.caller.address
+
+    async def audited(self, twin: Any, work: Awaitable[_Result], names: Names) -> _Result:
+        """Await the work for one part of the request, and write the same audit line as for the
+        equivalent gRPC request ``twin``. The work fails by raising ServiceError."""
+        assert self.audit is not None
+        with self.audit.audit_line(twin, self.caller, names) as line:
+            line.response = result = await work
+        return result
 
 
 class Route:
-    """A kind of request and its handler. A connection runs one handler at a time, and cancels it
-    when it closes. To send a client to another node, raise ConnectionAbortedError."""
+    """A request type with an asynchronous handler. A connection runs one handler at a time, and
+    cancels it when it closes. To send a client to another node, raise ConnectionAbortedError."""
 
     def __init__(
-        self, api: Api[Request, Response], handler: Callable[[Request, Call], Awaitable[Response]]
+        self,
+        api: Api[Request, Response],
+        handler: Callable[[Request, Call], Awaitable[Response]],
+        operation: Operation,
+        resources: Resources,
+        audit: Row | None = None,
     ) -> None:
+        """``audit`` is the gRPC method under whose name each part of the request is audited."""
         self.api: Api[Any, Any] = api
         self.handler: Callable[[Any, Call], Awaitable[Any]] = handler
+        self.operation = operation
+        self.resources = resources
+        self.audit = audit

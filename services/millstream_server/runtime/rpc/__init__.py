@@ -1,1 +1,1 @@
-"""The gRPC port of a node, and the steps that every call passes through."""
+"""The gRPC port of a node: its table of calls, and the wrapper that serves each call."""

@@ -1,67 +1,112 @@
-"""Identifies calling nodes by their certificates, never by the content of messages (CVE-2018-1288).
+"""Identifies the caller of a request.
 
-``NodeGate`` checks this before every internal method. Methods that act for one node (a voter's
-stream, a registration) check that the caller is that node.
+A node is identified by its certificate, never by the content of a message (CVE-2018-1288). Only a
+node may make a call on behalf of a client.
 """
 
-from collections.abc import Mapping
-from typing import Any, Protocol
+import asyncio
+from collections.abc import Iterable, Mapping
+from functools import lru_cache
+from typing import Any, NamedTuple
 
 import grpc
 
-from millstream.transport.peers import identity_of
-from millstream_server.runtime.network.node_name import NodeName, named_node
+from millstream.transport.forwarding import CLIENT
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.runtime.network.node_name import named_node
 
 Context = grpc.aio.ServicerContext[Any, Any]
 
-
-class Callers(Protocol):
-    """Identifies callers."""
-
-    def is_a_node(self, context: Context) -> bool:
-        """True if the caller is a node of this cluster."""
-
-    def is_node(self, context: Context, node_id: int) -> bool:
-        """True if the caller is this node of this cluster."""
-
-
-class UnknownCallers:
-    """For a plaintext port, where callers cannot be identified: treats every caller as a node. Only
-    safe if no one else can reach the port."""
-
-    def is_a_node(self, context: Context) -> bool:
-        """See ``Callers``."""
-        return True
-
-    def is_node(self, context: Context, node_id: int) -> bool:
-        """See ``Callers``."""
-        return True
+#: The metadata key with the client's principal in a forwarded call. ``CLIENT`` has its address.
+PRINCIPAL = "millstream-principal-bin"
+#: The metadata key of a call that must not be forwarded to a group's coordinator.
+DIRECT = "millstream-direct"
+#: The principal of a caller without a certificate.
+ANONYMOUS = ""
+#: The node id of every caller of a plaintext gRPC port, where any caller could be any node.
+ANY_NODE = 0
+# The user agent of the released Python SDK, which finds coordinators itself.
+_SDK_AGENT = "millstream-python"
 
 
-class CertifiedCallers:
-    """Identifies callers by the certificate of their connection."""
+class Caller(NamedTuple):
+    """The client or node that made a call, on any protocol."""
 
-    def __init__(self, cluster_id: str) -> None:
+    #: The first name in the caller's certificate, or ``ANONYMOUS``.
+    principal: str
+    #: The caller's address: ``ipv4:HOST:PORT`` for gRPC and Connect, ``HOST`` for Kafka's protocol.
+    address: str
+    #: The node at the other end of the connection; None if the call came directly from a client.
+    node_id: int | None = None
+    #: The event loop time at which the caller stops waiting.
+    deadline_s: float | None = None
+    #: True if a node forwarded the call. The principal and the address are then the client's.
+    forwarded: bool = False
+    #: True if the caller finds a group's coordinator itself, and expects NOT_COORDINATOR elsewhere.
+    direct: bool = False
+
+    @property
+    def from_node(self) -> bool:
+        """True if a node of this cluster sent the call, for itself or for a client."""
+        return self.node_id is not None
+
+    def check_is_node(self, node_id: int) -> None:
+        """Raise ServiceError PERMISSION_DENIED unless the node with this id sent the call."""
+        if self.node_id not in (node_id, ANY_NODE):
+            raise ServiceError(
+                Reason.PERMISSION_DENIED, f"the certificate does not belong to node {node_id}"
+            )
+
+    def remaining_s(self) -> float | None:
+        """Return the time until the deadline, or None if the call has no deadline."""
+        if self.deadline_s is None:
+            return None
+        return max(0.0, self.deadline_s - asyncio.get_running_loop().time())
+
+
+class Callers:
+    """Identifies the callers of a gRPC port."""
+
+    def __init__(self, cluster_id: str | None = None) -> None:
+        """With a ``cluster_id``, a caller is a node only if it has the certificate of a node of
+        that cluster. Without one, the port is plaintext and every caller is treated as a node,
+        which is safe only on a trusted network."""
         self._cluster_id = cluster_id
 
-    def is_a_node(self, context: Context) -> bool:
-        """See ``Callers``."""
-        name = _name_of(context)
-        return name is not None and name.cluster_id == self._cluster_id
+    def node_id(self, context: Context) -> int | None:
+        """Return the id of the node at the other end of the connection, or None for a client."""
+        if self._cluster_id is None:
+            return ANY_NODE
+        # Only the verified DNS names identify a node. The subject and other names do not.
+        return _node_id(self._cluster_id, tuple(context.auth_context().get("peer_dns", ())))
 
-    def is_node(self, context: Context, node_id: int) -> bool:
-        """See ``Callers``."""
-        return _name_of(context) == NodeName(self._cluster_id, node_id)
+    def identify(self, context: Context) -> Caller:
+        """Return the caller of a call."""
+        node_id = self.node_id(context)
+        metadata: dict[str, Any] = dict(context.invocation_metadata() or ())
+        remaining_s = context.time_remaining()
+        deadline_s = (
+            None if remaining_s is None else asyncio.get_running_loop().time() + remaining_s
+        )
+        direct = DIRECT in metadata or _SDK_AGENT in metadata.get("user-agent", "")
+        forwarded = node_id is not None and CLIENT in metadata
+        address = (forwarded and metadata[CLIENT]) or context.peer()
+        if self._cluster_id is None:  # on a plaintext port, any client could send the metadata
+            principal = ANONYMOUS
+        elif forwarded:
+            principal = metadata.get(PRINCIPAL, b"").decode(errors="replace")
+        else:
+            principal = principal_of(context.auth_context())
+        return Caller(principal, address, node_id, deadline_s, forwarded, direct)
 
 
-def certified_name(certificate: Mapping[str, Any] | None) -> str:
-    """Who the holder of a verified certificate is in the audit log; empty without TLS."""
-    identity = identity_of(certificate)
+def principal_of(identity: Mapping[str, Iterable[bytes]]) -> str:
+    """Return the principal of a verified certificate, given as gRPC's authentication context."""
     names = identity.get("x509_subject_alternative_name") or identity.get("x509_common_name")
-    return names[0].decode(errors="replace") if names else ""
+    return next(iter(names)).decode(errors="replace") if names else ANONYMOUS
 
 
-def _name_of(context: Context) -> NodeName | None:
-    # Only the verified DNS names: no other name in a certificate proves anything, nor its subject.
-    names = context.auth_context().get("peer_dns", ())
-    return named_node(name.decode("ascii", "replace") for name in names)
+@lru_cache(maxsize=256)
+def _node_id(cluster_id: str, dns_names: tuple[bytes, ...]) -> int | None:
+    node = named_node(name.decode("ascii", "replace") for name in dns_names)
+    return node.node_id if node is not None and node.cluster_id == cluster_id else None

@@ -14,9 +14,19 @@ _ADVICE_PREFIX = "RETRY_ADVICE_"
 _STATUS_CODES = {code.value[0]: code for code in grpc.StatusCode}
 
 
+class PlainStatus(Exception):
+    """Ends a call with a status that has no reason. It is for standard services whose
+    specification defines their statuses, such as health checking."""
+
+    def __init__(self, code: grpc.StatusCode, message: str) -> None:
+        super().__init__(message)
+        self.code = code
+        self.message = message
+
+
 def add_advice(results: Iterable[Any]) -> None:
-    """Set the retry advice of every failed partial result. Done by the node that answers the
-    client, because the result may come from a node of an older version, which does not set it."""
+    """Set the retry advice of every failed partial result. The node that responds to the client
+    does this, because the result may come from an older node, which does not set it."""
     for result in results:
         if result.error and not result.retry:
             result.retry = Reason.of_number(result.error).retry
@@ -48,6 +58,15 @@ async def abort(context: grpc.aio.ServicerContext[Any, Any], error: ServiceError
     code, trailers = code_and_trailers(error)
     context.set_trailing_metadata(trailers)
     await context.abort(code, error.message)
+
+
+def code_of(context: grpc.aio.ServicerContext[Any, Any]) -> grpc.StatusCode:
+    """The current status of a call; OK if none was set."""
+    # grpc.aio may return a number even if the status was set as a member of StatusCode.
+    code: Any = context.code()
+    if isinstance(code, grpc.StatusCode):
+        return code
+    return _STATUS_CODES.get(code, grpc.StatusCode.UNKNOWN) if code else grpc.StatusCode.OK
 
 
 def error_of(call_error: grpc.RpcError) -> ServiceError:

@@ -1,32 +1,26 @@
 """The one gRPC port of a node: limits, health, reflection, browsers."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from functools import partial
 
-import grpc
-from grpc_health.v1 import health_pb2_grpc
 from prometheus_client import CollectorRegistry
 
 from millstream.transport import Limits, Server, TlsContext
 from millstream.transport.exchange import Web
 from millstream.transport.time_budget import TimeBudget
 from millstream_server.runtime.network.channels import MESSAGE_BYTES_MAX
-from millstream_server.runtime.rpc.answer_size import AnswerSizeInterceptor
-from millstream_server.runtime.rpc.audit import AuditInterceptor, Names
-from millstream_server.runtime.rpc.callers import Callers, UnknownCallers
-from millstream_server.runtime.rpc.grpc_metrics import GrpcServerMetrics, MetricsInterceptor
-from millstream_server.runtime.rpc.health import SERVICE_NAME as HEALTH_SERVICE
-from millstream_server.runtime.rpc.health import HealthServicer
-from millstream_server.runtime.rpc.malformed import MalformedRequestInterceptor
-from millstream_server.runtime.rpc.node_gate import NodeGate, RefusedPeers, is_public
+from millstream_server.runtime.rpc.audit import Names
+from millstream_server.runtime.rpc.callers import Callers
+from millstream_server.runtime.rpc.health import HEALTH_SERVICE, HealthServicer
 from millstream_server.runtime.rpc.overload import priority_of
-from millstream_server.runtime.rpc.reflection import Reflection
+from millstream_server.runtime.rpc.reflection import REFLECTION_SERVICES, Reflection
+from millstream_server.runtime.rpc.refused_peers import RefusedPeers
+from millstream_server.runtime.rpc.rows import is_public
+from millstream_server.runtime.rpc.table import CallTable
 
-# A message above ``MESSAGE_BYTES_MAX`` is refused with a reason. The transport, which has none to
-# give, lets it through up to this size.
+# A message above ``MESSAGE_BYTES_MAX`` is rejected with a reason. The transport cannot give a
+# reason, so it accepts messages up to this size.
 _RECEIVED_BYTES_MAX = 2 * MESSAGE_BYTES_MAX
-# Space for what another node may add when it forwards a response.
-_ANSWER_MARGIN_BYTES = 64 * 1024
 # Streams of one connection.
 STREAMS_MAX = 1_000
 # Collectors send large batches, and drop a batch that is rejected.
@@ -44,7 +38,6 @@ LIVE, STARTUP, READY = "", "startup", "ready"
 
 
 def make_server(
-    interceptors: Sequence[grpc.aio.ServerInterceptor] = (),
     on_refused: Callable[[str, str], None] | None = None,
     web: Web | None = None,
     budget: TimeBudget | None = None,
@@ -53,20 +46,19 @@ def make_server(
     """A server with the limits and priorities of a node's port. ``callers`` identifies other nodes;
     for the other arguments, see ``Server``."""
     return Server(
-        interceptors,
         _LIMITS,
         streams_max=STREAMS_MAX,
         on_refused=on_refused or (lambda *_: None),
         web=web,
         budget=budget,
-        priority_of=partial(priority_of, callers or UnknownCallers()),
+        priority_of=partial(priority_of, callers or Callers()),
     )
 
 
 class GrpcServer:
     """A server with metrics, health and, unless switched off, reflection.
 
-    Add servicers to ``server`` between construction and ``start``.
+    Add services to ``table`` between construction and ``start``.
     """
 
     def __init__(
@@ -81,50 +73,47 @@ class GrpcServer:
         web: Callable[[Callable[[str, str], None]], Web] | None = None,
         budget: TimeBudget | None = None,
     ) -> None:
-        """``callers`` judges who may call internal methods; by default everybody. ``topic_names``
-        turns ids into names for the audit log. ``tls`` gives the context of each new connection;
-        without it the port is plaintext. ``web`` makes what serves browsers, given where to report
-        refusals. ``budget`` limits the time for clients. Raises RuntimeError when the address is in
-        use."""
+        """``callers`` identifies nodes; by default every caller is treated as a node.
+        ``topic_names`` resolves topic ids for the audit log. ``tls`` returns the context of each
+        new connection; without it the port is plaintext. ``web`` creates the front end for
+        browsers, given the function that reports rejected connections. ``budget`` limits the time
+        spent on clients. Raises RuntimeError if the address is in use."""
         self._reflection = reflection
         self.refused = refused = RefusedPeers(registry)
         self.server = make_server(
-            (
-                MetricsInterceptor(GrpcServerMetrics(registry)),
-                AnswerSizeInterceptor(MESSAGE_BYTES_MAX - _ANSWER_MARGIN_BYTES),
-                NodeGate(callers or UnknownCallers(), refused),
-                AuditInterceptor(callers or UnknownCallers(), topic_names),
-                MalformedRequestInterceptor(),
-            ),
             refused.note_connection,
             web(refused.note_connection) if web is not None else None,
             budget,
             callers,
         )
+        self.table = CallTable(
+            self.server, registry, callers=callers, topic_names=topic_names, refused=refused
+        )
         self._health = HealthServicer()
-        health_pb2_grpc.add_HealthServicer_to_server(self._health, self.server)
         if tls is None:
             self.port = self.server.add_insecure_port(address)
         else:
             self.port = self.server.add_tls_port(address, tls)
 
-    async def start(self, services: Sequence[str]) -> None:
-        """Start to serve. ``services`` are the full names of the added services; their health is
-        NOT_SERVING at first."""
+    async def start(self) -> None:
+        """Start to serve. The health of each service in the table is NOT_SERVING at first."""
+        services = tuple(self.table.services)
+        self.table.add(HEALTH_SERVICE, self._health)
         if self._reflection:
-            names = (*services, HEALTH_SERVICE)
-            Reflection(name for name in names if is_public(f"/{name}/")).add_to(self.server)
+            reflection = Reflection(name for name in self.table.services if is_public(f"/{name}/"))
+            for service in REFLECTION_SERVICES:
+                self.table.add(service, reflection)
         self._health.set(LIVE, serving=True)
         for name in (STARTUP, READY, *services):
             self._health.set(name, serving=False)
         await self.server.start()
 
     async def set_serving(self, *names: str, serving: bool = True) -> None:
-        """Answer health checks of these entries with SERVING or NOT_SERVING."""
+        """Set the health of these entries to SERVING or NOT_SERVING."""
         for name in names:
             self._health.set(name, serving=serving)
 
     async def stop(self, grace_s: float) -> None:
-        """Refuse new calls, give running ones ``grace_s`` seconds, then end them."""
+        """Reject new calls, and cancel the running calls after ``grace_s`` seconds."""
         self._health.shut_down()
         await self.server.stop(grace_s)

@@ -12,15 +12,17 @@ from typing import Any
 
 import grpc
 from grpc_health.v1 import health_pb2 as pb
-from grpc_health.v1 import health_pb2_grpc as pb_grpc
 
-SERVICE_NAME: str = pb.DESCRIPTOR.services_by_name["Health"].full_name
+from millstream_server.runtime.rpc.access import Operation, always
+from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.rpc.errors import PlainStatus
+from millstream_server.runtime.rpc.rows import Row, Service
+
 _STATUS = pb.HealthCheckResponse
-_Context = grpc.aio.ServicerContext[Any, Any]
 
 
-class HealthServicer(pb_grpc.HealthServicer):  # type: ignore[misc] # its stubs are incomplete
-    """Entries by name, and whether each serves. On the event loop."""
+class HealthServicer:
+    """Holds the serving status of each entry. Runs on the event loop."""
 
     def __init__(self) -> None:
         self._serving: dict[str, bool] = {}
@@ -29,13 +31,13 @@ class HealthServicer(pb_grpc.HealthServicer):  # type: ignore[misc] # its stubs 
         self._shut_down = False
 
     def set(self, name: str, *, serving: bool) -> None:
-        """Answer checks of an entry with SERVING or NOT_SERVING."""
+        """Set the status of an entry to SERVING or NOT_SERVING."""
         if not self._shut_down:
             self._serving[name] = serving
             self._notify()
 
     def shut_down(self) -> None:
-        """Nothing serves any more, whatever ``set`` is called with."""
+        """Set all entries to NOT_SERVING, and ignore later calls of ``set``."""
         self._shut_down = True
         self._serving = dict.fromkeys(self._serving, False)
         self._notify()
@@ -44,15 +46,15 @@ class HealthServicer(pb_grpc.HealthServicer):  # type: ignore[misc] # its stubs 
         changed, self._changed = self._changed, asyncio.Event()
         changed.set()
 
-    async def Check(self, request: Any, context: _Context) -> Any:
-        """See the proto."""
+    async def check(self, request: Any, caller: Caller) -> Any:
+        """Return the status of an entry."""
         serving = self._serving.get(request.service)
         if serving is None:
-            await context.abort(grpc.StatusCode.NOT_FOUND, f"there is no entry {request.service!r}")
+            raise PlainStatus(grpc.StatusCode.NOT_FOUND, f"there is no entry {request.service!r}")
         return _STATUS(status=_STATUS.SERVING if serving else _STATUS.NOT_SERVING)
 
-    async def Watch(self, request: Any, context: _Context) -> AsyncIterator[Any]:
-        """See the proto."""
+    async def watch(self, request: Any, caller: Caller) -> AsyncIterator[Any]:
+        """Yield the status of an entry, and then each change of it."""
         sent = None
         while True:
             changed = self._changed
@@ -64,3 +66,10 @@ class HealthServicer(pb_grpc.HealthServicer):  # type: ignore[misc] # its stubs 
                 yield _STATUS(status=status)
                 sent = status
             await changed.wait()
+
+
+HEALTH_SERVICE = Service(
+    pb.DESCRIPTOR.services_by_name["Health"],
+    Row("Check", HealthServicer.check, Operation.NONE, always()),
+    Row("Watch", HealthServicer.watch, Operation.NONE, always()),
+)

@@ -11,7 +11,7 @@ from millstream.transport.server_call import Priority, ServerCall
 from millstream.transport.time_budget import TimeBudget
 from millstream_server.runtime.network.channels import NODE_AGENT
 from millstream_server.runtime.rpc.callers import Callers
-from millstream_server.runtime.rpc.node_gate import is_public
+from millstream_server.runtime.rpc.rows import is_public
 
 # A group evicts a member with late heartbeats, and Kubernetes restarts a node with late probes.
 _URGENT_METHODS = frozenset(
@@ -25,12 +25,13 @@ def priority_of(callers: Callers, call: ServerCall[Any]) -> Priority:
     A node's call of a public method is urgent, such as a coordinator's write, unless the node
     forwards it for a client.
     """
+    from_node = callers.node_id(call) is not None
     if not is_public(call.method):
-        return Priority.UNLIMITED if callers.is_a_node(call) else Priority.ORDINARY
+        return Priority.UNLIMITED if from_node else Priority.ORDINARY
     if call.method in _URGENT_METHODS:
         return Priority.URGENT
     metadata = dict(call.invocation_metadata())
-    if metadata.get("user-agent", "").startswith(NODE_AGENT) and callers.is_a_node(call):
+    if metadata.get("user-agent", "").startswith(NODE_AGENT) and from_node:
         return Priority.FORWARDED if CLIENT in metadata else Priority.URGENT
     return Priority.ORDINARY
 

@@ -4,11 +4,9 @@ grpcio-reflection serves v1alpha only, does not find methods, and describes ever
 process has loaded, including messages between nodes. This one describes only the public services,
 the files that they import, and the details of errors. The messages of both versions have the same
 encoding.
-
-Pure, except for ``add_to``.
 """
 
-from collections.abc import AsyncIterator, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 import grpc
@@ -23,16 +21,15 @@ from google.protobuf.descriptor_pb2 import (
 from google.rpc import error_details_pb2
 from grpc_reflection.v1alpha import reflection_pb2 as pb
 
-from millstream_protocol.errors import ServiceError
-from millstream_server.runtime.rpc.errors import abort
-from millstream_server.runtime.rpc.requests import parser_of
+from millstream_server.runtime.rpc.access import Operation, always
+from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.rpc.rows import Row, Service, Stream
 
 SERVICE_NAMES = (
     "grpc.reflection.v1.ServerReflection",
     "grpc.reflection.v1alpha.ServerReflection",
 )
 _ALPHA_PACKAGE, _PACKAGE = "grpc.reflection.v1alpha", "grpc.reflection.v1"
-_METHOD = pb.DESCRIPTOR.services_by_name["ServerReflection"].methods_by_name["ServerReflectionInfo"]
 _NOT_FOUND: int = grpc.StatusCode.NOT_FOUND.value[0]
 
 
@@ -68,26 +65,10 @@ class Reflection:
                 field.json_name = field.json_name or _json_name(field.name)
         self._files[file.name] = file
 
-    def add_to(self, server: grpc.aio.Server) -> None:
-        """Serve both versions."""
-        method = grpc.stream_stream_rpc_method_handler(
-            self._answer_all,
-            request_deserializer=parser_of(_METHOD),
-            response_serializer=pb.ServerReflectionResponse.SerializeToString,
-        )
-        for service in SERVICE_NAMES:
-            handler = grpc.method_handlers_generic_handler(
-                service, {"ServerReflectionInfo": method}
-            )
-            server.add_generic_rpc_handlers((handler,))
-
-    async def _answer_all(
-        self, requests: AsyncIterator[Any], context: grpc.aio.ServicerContext[Any, Any]
-    ) -> AsyncIterator[Any]:
-        async for request in requests:
-            if isinstance(request, ServiceError):
-                await abort(context, request)
-            yield self.answer(request)
+    async def serve(self, stream: Stream, caller: Caller) -> None:
+        """Respond to each request on a stream."""
+        while (request := await stream.read()) is not grpc.aio.EOF:
+            await stream.write(self.answer(request))
 
     def answer(self, request: Any) -> Any:
         """The ``ServerReflectionResponse`` to a ``ServerReflectionRequest``."""
@@ -122,6 +103,16 @@ class Reflection:
         for name in file.dependency:
             found.update((one.name, one) for one in self._with_imports(self._files[name]))
         return list(found.values())
+
+
+REFLECTION_SERVICES = [
+    Service(
+        pb.DESCRIPTOR.services_by_name["ServerReflection"],
+        Row("ServerReflectionInfo", Reflection.serve, Operation.NONE, always()),
+        name=name,
+    )
+    for name in SERVICE_NAMES
+]
 
 
 def _first_version() -> FileDescriptorProto:

@@ -1,9 +1,9 @@
-"""Parses requests, and refuses those that cannot be parsed or have unknown fields.
+"""Parses requests, and rejects those that cannot be parsed or have unknown fields.
 
 An older server must not execute only a part of what a newer client requests. A field that it does
 not know may be a condition, such as "only if the log ends at this offset". Protobuf would drop the
 field, and the server would do what the condition was meant to prevent. So calls that change
-something refuse unknown fields. Fields that can be ignored have numbers from ``HINTS_FROM``
+something reject unknown fields. Fields that can be ignored have numbers from ``HINTS_FROM``
 upwards. Calls marked NO_SIDE_EFFECTS in their proto ignore all unknown fields, so that clients of
 other versions can still read.
 """
@@ -21,7 +21,7 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.network.channels import MESSAGE_BYTES_MAX
 
 HINTS_FROM = 1_000
-# Only these services refuse unknown fields: between nodes, the older version ignores them.
+# Only these services reject unknown fields: between nodes, the older version ignores them.
 PUBLIC_PACKAGE = "millstream.v1"
 
 
@@ -34,7 +34,7 @@ def refuses_unknown_fields(method: MethodDescriptor) -> bool:
 
 
 def unknown_field_sentence(field: int | str, message_name: str) -> str:
-    """Why a request with this field, given by number or by name, is refused."""
+    """The error message for a request with an unknown field, given by number or by name."""
     return (
         f"this version of the server does not know field {field!r} of {message_name}, which may "
         "be a condition: nothing was done"
@@ -42,14 +42,13 @@ def unknown_field_sentence(field: int | str, message_name: str) -> str:
 
 
 def parser_of(method: MethodDescriptor) -> Callable[[bytes], Any]:
-    """A deserialiser for the method's requests. For a request to refuse it returns the ServiceError
-    instead of raising it, because gRPC would turn an exception into a status without a reason."""
+    """Return the parser of a method's requests. It raises ServiceError for an invalid request."""
     message_type: Any = message_factory.GetMessageClass(method.input_type)
     changes = refuses_unknown_fields(method)
 
     def parse(data: bytes) -> Any:
         if len(data) > MESSAGE_BYTES_MAX:
-            return ServiceError(
+            raise ServiceError(
                 Reason.REQUEST_TOO_LARGE,
                 f"the message has {len(data)} bytes, at most {MESSAGE_BYTES_MAX} are accepted",
             )
@@ -57,14 +56,14 @@ def parser_of(method: MethodDescriptor) -> Callable[[bytes], Any]:
             message = message_type.FromString(data)
         except DecodeError:
             name = message_type.DESCRIPTOR.name
-            return ServiceError(
+            raise ServiceError(
                 Reason.INVALID_REQUEST, f"the bytes are not a message of type {name}"
-            )
+            ) from None
         if changes and _discards(message):
             message = message_type.FromString(data)
             sentence = unknown_field(message)
             if sentence:
-                return ServiceError(Reason.UNSUPPORTED, sentence)
+                raise ServiceError(Reason.UNSUPPORTED, sentence)
         return message
 
     return parse

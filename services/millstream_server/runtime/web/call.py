@@ -1,4 +1,4 @@
-"""Runs a call of gRPC-Web or Connect through the handlers of gRPC."""
+"""Runs a call of gRPC-Web or Connect through the same table of calls as gRPC."""
 
 import asyncio
 from functools import partial
@@ -13,7 +13,6 @@ from millstream.transport.header_fields import Fields
 from millstream.transport.messages import MessageFault
 from millstream.transport.server_call import FindHandler, Handler, ServerCall
 from millstream_protocol.errors import ServiceError
-from millstream_server.runtime.rpc.method_handlers import behaviour_of, rebuild
 from millstream_server.runtime.web.converter import Converter
 from millstream_server.runtime.web.json_messages import request_from_json, response_to_json
 from millstream_server.runtime.web.protocols import WebProtocol
@@ -53,7 +52,7 @@ class WebCall:
             async with asyncio.timeout(timeout_s):
                 self._message = await self._read(exchange, patience_s)
         except ServiceError as error:
-            find_handler = partial(_refusing, find_handler, error)
+            find_handler = partial(_rejecting, find_handler, error)
         except MessageFault as fault:
             self._response.end(Status(fault.code, str(fault), []))
             return
@@ -111,12 +110,10 @@ class WebCall:
         self._ended.set()
 
 
-async def _refusing(
+def _rejecting(
     find_handler: FindHandler, error: ServiceError, method: str, metadata: Any
 ) -> Handler | None:
-    """The method's handler, which gets the error for a request, as from ``requests.parser_of``. So
-    the refusal is counted like that of a request over gRPC."""
-    handler = await find_handler(method, metadata)
-    if handler is None:
-        return None
-    return rebuild(handler, behaviour_of(handler), lambda _: error, handler.response_serializer)
+    """Return a handler that passes the error to the method's wrapper in place of the request's
+    bytes. The wrapper then audits and counts the call like an invalid gRPC request."""
+    handler = find_handler(method, metadata)
+    return None if handler is None else handler._replace(request_deserializer=lambda _: error)

@@ -14,7 +14,7 @@ from millstream.transport.server_call import FindHandler
 from millstream.transport.time_budget import Share
 from millstream.transport.windows import HeldBytes
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.runtime.rpc.node_gate import is_public
+from millstream_server.runtime.rpc.rows import is_public
 from millstream_server.runtime.web import cors
 from millstream_server.runtime.web.call import WebCall
 from millstream_server.runtime.web.converter import Converter

@@ -12,6 +12,7 @@ from millstream.transport.time_budget import TimeBudget
 from millstream_server.kafka.port.exchange import DirectRoute, Exchange
 from millstream_server.kafka.port.routes import Routes
 from millstream_server.kafka.protocol.route import Call
+from millstream_server.runtime.rpc.callers import Caller
 from tests.simulation.world.network import Connection, Network
 from tests.simulation.world.process import Process
 
@@ -87,7 +88,7 @@ class SimCarrier:
 
     def _begin(self, data: bytes) -> None:
         route, version, number, client_id, request = self._port.routes.read(memoryview(data))
-        call = Call(version, client_id, self._connection.client.host, "")
+        call = Call(version, client_id, Caller("", self._connection.client.host))
         self._current = exchange = Exchange(self, route.api, number, call, len(data))
         self._unanswered.append(exchange)
         if route not in self._handlers:

@@ -8,7 +8,7 @@ import grpc
 import pytest
 
 from millstream.transport import Channel, Server
-from millstream.transport.forwarding import CLIENT, forwarding
+from millstream.transport.forwarding import CLIENT
 from millstream.transport.frames import DATA, END_HEADERS, HEADERS, frame
 from millstream.transport.messages import prefix
 from millstream.transport.server_call import Priority
@@ -49,10 +49,6 @@ async def served():
         async for request in requests:
             state.requests.append(len(request))
 
-    async def forward(request, context):
-        state.requests.append((context.peer(), forwarding(3_600, ("key", "value"))))
-        return request
-
     def priority_of(call):
         if CLIENT in dict(call.invocation_metadata()):
             return Priority.FORWARDED
@@ -67,7 +63,6 @@ async def served():
             "Note": unary,
             "Heartbeat": unary,
             "Mirror": stream,
-            "Forward": grpc.unary_unary_rpc_method_handler(forward),
         },
     )
     state.port = server.add_insecure_port("127.0.0.1:0")
@@ -160,14 +155,6 @@ async def test_a_forwarded_call_of_a_light_client_overtakes_those_of_a_busy_one(
         served.budget.release()
         await asyncio.gather(*calls)
     assert served.requests.index(b"light") < 5
-
-
-async def test_a_forwarded_call_names_its_client_and_keeps_its_deadline(served):
-    async with served.channel() as client:
-        await client.unary_unary("/test.Service/Forward")(b"", timeout=600)
-    [(peer, options)] = served.requests
-    assert options["metadata"] == ((CLIENT, peer), ("key", "value"))
-    assert options["timeout"] <= 601
 
 
 async def test_the_age_of_a_node_connection_does_not_count_against_its_calls(served):

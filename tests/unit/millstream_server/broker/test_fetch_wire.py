@@ -1,11 +1,13 @@
 """Raw messages agree with the generated ones, byte for byte or field by field."""
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from millstream.record import build_batch, encode_records
 from millstream.record.batch import broker_head, frame
 from millstream.v1 import broker_service_pb2 as pb
+from millstream_protocol.errors import ServiceError
 from millstream_server.broker.fetch.fetch_wire import (
     encode_entry,
     error_header,
@@ -168,7 +170,8 @@ def test_malformed_bytes_give_no_message_and_no_exception(data: bytes) -> None:
 
 
 def test_rubbish_is_no_request() -> None:
-    assert parse_produce_request(b"\xff\xff\xff") == (3, None)
+    with pytest.raises(ServiceError, match="INVALID_REQUEST: the message is not a ProduceRequest"):
+        parse_produce_request(b"\xff\xff\xff")
 
 
 def test_credit_allows_one_large_batch_only_when_nothing_is_outstanding() -> None:

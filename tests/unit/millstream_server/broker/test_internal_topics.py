@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable
 
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_protocol.errors import Reason
-from millstream_server.runtime.rpc.callers import CertifiedCallers
+from millstream_server.runtime.rpc.callers import Callers
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request
 
 
@@ -12,7 +12,7 @@ async def test_a_client_does_not_write_what_a_coordinator_may(
     start_broker: Callable[..., Awaitable[BrokerNode]],
 ) -> None:
     """The caller gives the shard's own producer id, and a fence that would shut its owner out."""
-    node = await start_broker(callers=CertifiedCallers("test"))
+    node = await start_broker(callers=Callers("test"))
     offsets = await node.lead("__consumer_offsets", 2)
     fence = batch_of(b"fence", producer_id=9001, attributes=0x20, producer_epoch=900)
     refused = await answer(node, produce_request(offsets, fence, partition=1))

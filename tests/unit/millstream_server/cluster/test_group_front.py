@@ -8,15 +8,16 @@ from typing import Any
 import grpc
 import pytest
 
-from millstream.transport.forwarding import CLIENT, origin
+from millstream.transport.forwarding import CLIENT
 from millstream.v1 import broker_service_pb2 as broker_pb
 from millstream.v1 import group_coordinator_service_pb2 as pb
 from millstream.v1 import group_coordinator_service_pb2_grpc as pb_grpc
 from millstream_protocol.errors import ServiceError
 from millstream_server.cluster.config import ClusterConfig
-from millstream_server.cluster.group_front import DIRECT, GroupFront
-from millstream_server.runtime.rpc.callers import UnknownCallers
+from millstream_server.cluster.group_front import GroupFront
+from millstream_server.runtime.rpc.callers import DIRECT, Caller, Callers
 from millstream_server.runtime.rpc.errors import error_of
+from millstream_server.runtime.rpc.table import CallTable
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.coordinator_node import CoordinatorCluster, CoordinatorNode, Member
 
@@ -24,20 +25,18 @@ TOPIC = "logs"
 ALL = {(TOPIC, number) for number in range(4)}
 
 
-class Strangers(UnknownCallers):
-    """Callers that are all nodes, or all not."""
+class RemoteClients(Callers):
+    """Every caller is a client on another machine."""
 
-    def __init__(self, nodes: bool) -> None:
-        self._nodes = nodes
-
-    def is_a_node(self, context: object) -> bool:
-        return self._nodes
+    def identify(self, context: Any) -> Caller:
+        return Caller("", "ipv4:10.0.0.9:5")
 
 
 class Broker:
     """A node without a coordinator, which forwards members and calls."""
 
-    def __init__(self, cluster: CoordinatorCluster) -> None:
+    def __init__(self, cluster: CoordinatorCluster, callers: Callers | None = None) -> None:
+        self._callers = callers
         self.view = cluster.metadata.view(7)
 
     async def __aenter__(self) -> "Broker":
@@ -46,7 +45,7 @@ class Broker:
         self.front = GroupFront(
             self.view, 7, ClusterConfig(coordinator_wait_ms=500), local=None, relays_max=2
         )
-        self.front.register(self.server)
+        self.front.register(CallTable(self.server, callers=self._callers))
         await self.server.start()
         self.address = f"127.0.0.1:{port}"
         self.channel = grpc.aio.insecure_channel(self.address)
@@ -182,23 +181,21 @@ async def test_reading_does_not_create_the_topic_of_the_coordinators() -> None:
 async def test_a_forwarded_member_has_the_address_of_its_client(
     cluster: CoordinatorCluster,
 ) -> None:
-    async with CoordinatorNode(cluster, callers=Strangers(True)) as coordinator:
-        token = origin.set(("ipv4:10.0.0.9:5", None))  # as a node's server does for each call
-        async with Broker(cluster) as broker:
-            origin.reset(token)
-            member = Member(broker, "g", [TOPIC])  # type: ignore[arg-type]
-            await member.join()
-            request = pb.DescribeGroupRequest(group_id="g")
-            described = await coordinator.ask("DescribeGroup", request)
-            assert described.members[0].client_host == "10.0.0.9"
-            await member.close()
+    async with CoordinatorNode(cluster) as coordinator, Broker(cluster, RemoteClients()) as broker:
+        member = Member(broker, "g", [TOPIC])  # type: ignore[arg-type]
+        await member.join()
+        request = pb.DescribeGroupRequest(group_id="g")
+        described = await coordinator.ask("DescribeGroup", request)
+        assert described.members[0].client_host == "10.0.0.9"
+        await member.close()
 
 
 @pytest.mark.parametrize(("from_node", "host"), [(True, "10.0.0.9"), (False, "127.0.0.1")])
 async def test_a_forwarded_client_address_is_believed_only_from_nodes(
     cluster: CoordinatorCluster, from_node: bool, host: str
 ) -> None:
-    async with CoordinatorNode(cluster, callers=Strangers(from_node)) as coordinator:
+    callers = Callers() if from_node else Callers("a-cluster-with-certificates")
+    async with CoordinatorNode(cluster, callers=callers) as coordinator:
         call = coordinator.stub.Session(metadata=((DIRECT, "1"), (CLIENT, "ipv4:10.0.0.9:5")))
         await call.write(pb.SessionRequest(join=pb.Join(group_id="g", topics=[TOPIC])))
         await call.read()
@@ -216,7 +213,7 @@ class OlderCoordinator:
     async def answer(self, method: str, request: Any) -> pb.ResetOffsetsResponse:
         return pb.ResetOffsetsResponse()
 
-    async def session(self, first: Any, client: str, context: Any) -> None:
+    async def session(self, first: Any, caller: Caller, stream: Any) -> None:
         raise NotImplementedError
 
 

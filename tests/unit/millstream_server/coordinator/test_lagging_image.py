@@ -9,15 +9,17 @@ import pytest
 from millstream.v1 import group_coordinator_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.kafka_error_codes import ErrorCode
+from millstream_server.cluster.group_front import GROUP_SERVICE
 from millstream_server.kafka.groups import offsets
 from millstream_server.kafka.groups.local_groups import LocalGroups
 from millstream_server.kafka.protocol.messages import offset_commit, offset_delete, offset_fetch
 from millstream_server.kafka.protocol.route import Call
+from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.errors import error_of
 from tests.fakes.coordinator_node import CoordinatorCluster, CoordinatorNode, Member
 from tests.fakes.waiting import until
 
-CALL = Call(7, "client", "127.0.0.1", "")
+CALL = Call(7, "client", Caller("", "127.0.0.1"), audit=GROUP_SERVICE.rows["DeleteOffsets"])
 # (topic, partition) that the coordinator's image lacks.
 new_partitions = pytest.mark.parametrize("place", [("new", 0), ("logs", 1)], ids=["topic", "added"])
 

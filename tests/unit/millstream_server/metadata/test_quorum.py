@@ -21,6 +21,7 @@ from millstream_server.metadata.app import MetadataApp, quorum_on_disk
 from millstream_server.metadata.config import MetadataConfig
 from millstream_server.node.format import inspect_peers
 from millstream_server.runtime.rpc.grpc_server import make_server
+from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.system.production import SystemClock, SystemFiles
 from tests.fakes.metadata_cluster import CLUSTER_ID, identity
 from tests.fakes.waiting import until
@@ -75,7 +76,7 @@ class Quorum:
         )
         self.apps[node_id] = app
         await app.open()
-        app.register(server)
+        app.register(CallTable(server))
         await server.start()
         await app.start()
 

@@ -15,9 +15,8 @@ from millstream.v1 import broker_service_pb2 as broker
 from millstream.v1 import group_coordinator_service_pb2 as group
 from millstream.v1 import metadata_service_pb2 as metadata
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.runtime.rpc.audit import DETAILS, EVERYDAY
-from millstream_server.runtime.rpc.errors import abort
 from millstream_server.runtime.rpc.grpc_server import GrpcServer
+from tests.fakes.services import PUBLIC_SERVICES, with_handlers
 from tests.fakes.waiting import until
 
 SERVICES = [
@@ -30,6 +29,19 @@ CHANGING = {
     name
     for name, method in METHODS.items()
     if method.GetOptions().idempotency_level != MethodOptions.NO_SIDE_EFFECTS
+}
+AUDITED = {name for one in PUBLIC_SERVICES for name, row in one.rows.items() if row.audit}
+# Calls with side effects that are not administrative.
+EVERYDAY = {
+    "Produce",
+    "Publish",
+    "Session",
+    "CommitOffsets",
+    "OpenRequestSession",
+    "AllocateProducerId",
+    # These have side effects only if auto.create.topics.enable is set.
+    "DescribeTopics",
+    "FindCoordinator",
 }
 ORDERS = b"o" * 16
 
@@ -45,28 +57,18 @@ class Port:
             reflection=False,
             topic_names=lambda topic_id: {ORDERS: "orders"}.get(topic_id, topic_id.hex()),
         )
-        for service in SERVICES:
-            handlers = {
-                method.name: self._handler(method)
-                for method in service.methods
-                if not method.client_streaming and not method.server_streaming
-            }
-            handler = grpc.method_handlers_generic_handler(service.full_name, handlers)
-            self.server.server.add_generic_rpc_handlers((handler,))
+        for service in PUBLIC_SERVICES:
+            self.server.table.add(with_handlers(service, self._handler), None)
         self.channel = grpc.aio.insecure_channel(f"127.0.0.1:{self.server.port}")
 
     def _handler(self, method: MethodDescriptor) -> Any:
-        async def answer(request: Any, context: Any) -> Any:
+        async def answer(_: None, request: Any, caller: Any) -> Any:
             wanted = self.answers.get(method.name)
             if isinstance(wanted, ServiceError):
-                await abort(context, wanted)
+                raise wanted
             return wanted or message_factory.GetMessageClass(method.output_type)()
 
-        return grpc.unary_unary_rpc_method_handler(
-            answer,
-            request_deserializer=message_factory.GetMessageClass(method.input_type).FromString,
-            response_serializer=lambda response: response.SerializeToString(),
-        )
+        return answer
 
     async def lines(
         self, name: str, request: Any = None, *, waits: bool = True, **more: Any
@@ -87,18 +89,18 @@ class Port:
 @pytest.fixture
 async def port() -> AsyncIterator[Port]:
     made = Port()
-    await made.server.start([])
+    await made.server.start()
     yield made
     await made.channel.close()
     await made.server.stop(0)
 
 
 def test_every_call_with_side_effects_is_audited_or_listed_as_everyday() -> None:
-    assert DETAILS.keys() | EVERYDAY == CHANGING
-    assert not DETAILS.keys() & EVERYDAY
+    assert AUDITED | EVERYDAY == CHANGING
+    assert not AUDITED & EVERYDAY
 
 
-@pytest.mark.parametrize("name", sorted(DETAILS))
+@pytest.mark.parametrize("name", sorted(AUDITED))
 async def test_each_is_one_line_done_or_refused(port: Port, name: str) -> None:
     (line,) = await port.lines(name)
     assert (line["action"], line["result"], line["dry_run"]) == (name, "done", False)
@@ -176,3 +178,15 @@ async def test_a_reset_says_where_it_went(port: Port) -> None:
     assert line["partitions"] == ["orders to earliest", "carts to earliest"]
     (line,) = await port.lines("ResetOffsets", group.ResetOffsetsRequest(group_id="g", to=hour))
     assert line["partitions"] == ["all committed offsets to time -1h"]
+
+
+async def test_a_request_that_cannot_be_parsed_is_logged_as_refused(port: Port) -> None:
+    with capture_logs() as lines:
+        call = port.channel.unary_unary("/millstream.v1.MetadataService/DeleteTopic")(b"\xff")
+        assert await call.code() is grpc.StatusCode.INVALID_ARGUMENT
+    assert [(line["action"], line["result"]) for line in lines] == [("DeleteTopic", "refused")]
+
+
+async def test_a_plaintext_port_does_not_believe_the_principal_of_a_caller(port: Port) -> None:
+    (line,) = await port.lines("DeleteGroup", metadata=[("millstream-principal-bin", b"admin")])
+    assert line["who"].startswith("ipv4:127.0.0.1:")

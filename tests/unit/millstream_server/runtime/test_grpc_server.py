@@ -1,14 +1,23 @@
 """The gRPC port serves health and reflection, and counts calls."""
 
+from collections.abc import Callable
+from typing import Any
+
 import grpc
 import pytest
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha import reflection_pb2, reflection_pb2_grpc
 from prometheus_client import CollectorRegistry, generate_latest
 
+from millstream.transport.forwarding import CLIENT
 from millstream.v1 import broker_service_pb2  # noqa: F401 - its service is described
+from millstream_server.broker.servicer import BROKER_SERVICE
+from millstream_server.runtime.rpc.access import Operation, always
+from millstream_server.runtime.rpc.callers import PRINCIPAL, Caller
 from millstream_server.runtime.rpc.errors import error_of
+from millstream_server.runtime.rpc.forwarding import call_options
 from millstream_server.runtime.rpc.grpc_server import GrpcServer
+from millstream_server.runtime.rpc.rows import Row, Service
 from tests.fakes.waiting import until
 
 SERVING = health_pb2.HealthCheckResponse.SERVING
@@ -23,7 +32,8 @@ async def health_of(channel: grpc.aio.Channel, name: str) -> int:
 
 async def test_health_has_an_entry_per_service_and_per_probe() -> None:
     server = GrpcServer("127.0.0.1:0", CollectorRegistry(), reflection=True)
-    await server.start(["millstream.v1.BrokerService"])
+    server.table.add(BROKER_SERVICE, None)
+    await server.start()
     async with grpc.aio.insecure_channel(f"127.0.0.1:{server.port}") as channel:
         assert await health_of(channel, "") == SERVING
         for name in ("startup", "ready", "millstream.v1.BrokerService"):
@@ -45,7 +55,8 @@ async def listed_services(channel: grpc.aio.Channel) -> set[str]:
 
 async def test_reflection_lists_the_services() -> None:
     server = GrpcServer("127.0.0.1:0", CollectorRegistry(), reflection=True)
-    await server.start(["millstream.v1.BrokerService"])
+    server.table.add(BROKER_SERVICE, None)
+    await server.start()
     async with grpc.aio.insecure_channel(f"127.0.0.1:{server.port}") as channel:
         names = await listed_services(channel)
         assert {"millstream.v1.BrokerService", "grpc.health.v1.Health"} <= names
@@ -54,7 +65,8 @@ async def test_reflection_lists_the_services() -> None:
 
 async def test_reflection_can_be_switched_off() -> None:
     server = GrpcServer("127.0.0.1:0", CollectorRegistry(), reflection=False)
-    await server.start(["millstream.v1.BrokerService"])
+    server.table.add(BROKER_SERVICE, None)
+    await server.start()
     async with grpc.aio.insecure_channel(f"127.0.0.1:{server.port}") as channel:
         with pytest.raises(grpc.aio.AioRpcError) as caught:
             await listed_services(channel)
@@ -65,7 +77,7 @@ async def test_reflection_can_be_switched_off() -> None:
 async def test_calls_are_counted_under_the_usual_names() -> None:
     registry = CollectorRegistry()
     server = GrpcServer("127.0.0.1:0", registry, reflection=False)
-    await server.start([])
+    await server.start()
     async with grpc.aio.insecure_channel(f"127.0.0.1:{server.port}") as channel:
         await health_of(channel, "")
         with pytest.raises(grpc.aio.AioRpcError):
@@ -83,7 +95,7 @@ async def test_calls_are_counted_under_the_usual_names() -> None:
 async def test_connections_with_a_call_in_progress_are_counted() -> None:
     registry = CollectorRegistry()
     server = GrpcServer("127.0.0.1:0", registry, reflection=False)
-    await server.start([])
+    await server.start()
     async with grpc.aio.insecure_channel(f"127.0.0.1:{server.port}") as channel:
         watch = health_pb2_grpc.HealthStub(channel).Watch(health_pb2.HealthCheckRequest())
         await watch.read()
@@ -102,21 +114,55 @@ async def test_a_port_in_use_is_refused() -> None:
 
 
 async def test_a_response_that_is_too_large_gets_an_error_with_a_reason() -> None:
-    async def answer(request: bytes, context: object) -> bytes:
+    async def answer(_: None, request: bytes, caller: Caller) -> bytes:
         return bytes(int(request))
 
     server = GrpcServer("127.0.0.1:0", CollectorRegistry(), reflection=False)
-    handler = grpc.unary_unary_rpc_method_handler(answer, response_serializer=bytes)
-    server.server.add_generic_rpc_handlers(
-        (grpc.method_handlers_generic_handler("millstream.v1.Test", {"Fill": handler}),)
-    )
-    await server.start([])
+    row = Row("DescribeLogDirs", answer, Operation.NONE, always(), parse=bytes)
+    server.table.add(Service(BROKER_SERVICE.descriptor, row), None)
+    await server.start()
     options = [("grpc.max_receive_message_length", -1)]
     async with grpc.aio.insecure_channel(f"127.0.0.1:{server.port}", options=options) as channel:
-        fill = channel.unary_unary("/millstream.v1.Test/Fill")
+        fill = channel.unary_unary(BROKER_SERVICE.path("DescribeLogDirs"))
         assert len(await fill(b"%d" % (15 << 20))) == 15 << 20
         with pytest.raises(grpc.aio.AioRpcError) as caught:
             await fill(b"%d" % (17 << 20))
         assert error_of(caught.value).reason == "REQUEST_TOO_LARGE"
         assert "request less" in error_of(caught.value).message
     await server.stop(0)
+
+
+async def call_publish(handler: Callable[..., Any], **options: Any) -> None:
+    """Make one call to a plaintext port with this handler."""
+    server = GrpcServer("127.0.0.1:0", CollectorRegistry(), reflection=False)
+    row = Row("Publish", handler, Operation.NONE, always())
+    server.table.add(Service(BROKER_SERVICE.descriptor, row), None)
+    await server.start()
+    async with grpc.aio.insecure_channel(f"127.0.0.1:{server.port}") as channel:
+        await channel.unary_unary(BROKER_SERVICE.path("Publish"))(b"", **options)
+    await server.stop(0)
+
+
+async def test_a_forwarded_call_names_its_client_and_keeps_its_deadline() -> None:
+    seen = []
+
+    async def publish(_: None, request: object, caller: Caller) -> bytes:
+        seen.append((caller.address, call_options(caller, 3_600)))
+        return b""
+
+    await call_publish(publish, timeout=600)
+    [(address, options)] = seen
+    assert address.startswith("ipv4:127.0.0.1:")
+    assert options["metadata"] == ((CLIENT, address), ("millstream-direct", "1"))
+    assert options["timeout"] <= 601
+
+
+async def test_a_call_forwarded_to_a_plaintext_port_is_anonymous() -> None:
+    seen = []
+
+    async def publish(_: None, request: object, caller: Caller) -> bytes:
+        seen.append((caller.principal, caller.address, caller.forwarded))
+        return b""
+
+    await call_publish(publish, metadata=((CLIENT, "ipv4:10.0.0.9:5"), (PRINCIPAL, b"admin")))
+    assert seen == [("", "ipv4:10.0.0.9:5", True)]

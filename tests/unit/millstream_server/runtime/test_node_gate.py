@@ -4,8 +4,6 @@ The services come from the descriptors of the internal package, so new ones are 
 """
 
 import contextlib
-import importlib
-import pkgutil
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
@@ -16,27 +14,21 @@ from prometheus_client import CollectorRegistry
 
 import millstream.v1
 import millstream_protocol.v1
+from millstream.transport.forwarding import CLIENT
+from millstream.v1 import broker_service_pb2 as broker
+from millstream_server.broker.servicer import BROKER_SERVICE
 from millstream_server.runtime.network.channels import OPTIONS
 from millstream_server.runtime.network.tls import NodeTls, TlsFiles
 from millstream_server.runtime.network.tls_renewal import RenewedTls
-from millstream_server.runtime.rpc.callers import CertifiedCallers
+from millstream_server.runtime.rpc.access import Operation, always
+from millstream_server.runtime.rpc.callers import PRINCIPAL, Caller, Callers
+from millstream_server.runtime.rpc.forwarding import forward
 from millstream_server.runtime.rpc.grpc_server import GrpcServer
-from millstream_server.runtime.rpc.node_gate import PUBLIC_PREFIXES
+from millstream_server.runtime.rpc.rows import PUBLIC_PREFIXES, Row, Service
 from tests.fakes.certificate_authority import LOOPBACK, Authority, node_name
+from tests.fakes.services import INTERNAL_SERVICES, PUBLIC_SERVICES, services_of, with_handlers
 
 CLUSTER = "logs"
-
-
-def services_of(package: Any) -> list[Any]:
-    """Descriptors of all services of a package of generated modules."""
-    modules = [
-        importlib.import_module(f"{package.__name__}.{module.name}")
-        for module in pkgutil.iter_modules(package.__path__)
-        if module.name.endswith("_pb2")
-    ]
-    return [
-        service for module in modules for service in module.DESCRIPTOR.services_by_name.values()
-    ]
 
 
 def paths(package: Any) -> list[str]:
@@ -51,37 +43,13 @@ INTERNAL = paths(millstream_protocol.v1)
 PUBLIC = paths(millstream.v1)
 
 
-def handlers(package: Any, called: list[str]) -> list[grpc.GenericRpcHandler]:
-    """A handler for every method of the package, which records its call and returns nothing."""
-    made = []
-    for service in services_of(package):
-        methods = {method.name: handler_of(method, called) for method in service.methods}
-        made.append(grpc.method_handlers_generic_handler(service.full_name, methods))
-    return made
-
-
-def handler_of(method: Any, called: list[str]) -> Any:
-    kinds = ("unary", "stream")
-    kind = f"{kinds[method.client_streaming]}_{kinds[method.server_streaming]}"
-
-    async def answer(request: Any, context: Any) -> bytes:
-        called.append(method.name)
-        return b""
-
-    async def stream(request: Any, context: Any) -> AsyncIterator[bytes]:
-        called.append(method.name)
-        yield b""
-
-    make = getattr(grpc, f"{kind}_rpc_method_handler")
-    return make(stream if method.server_streaming else answer)
-
-
 class Port:
     """A node's port whose methods do nothing, and helpers to call them."""
 
     def __init__(self, folder: Path) -> None:
         self.authority = Authority(folder)
         self.called: list[str] = []
+        self.callers: list[Caller] = []
         self.registry = CollectorRegistry()
         certificate, key = self.authority.issue("one", node_name(CLUSTER, 1), *LOOPBACK)
         files = TlsFiles(str(certificate), str(key), str(self.authority.ca))
@@ -90,11 +58,25 @@ class Port:
             "127.0.0.1:0",
             self.registry,
             reflection=True,
-            callers=CertifiedCallers(CLUSTER),
+            callers=Callers(CLUSTER),
             tls=tls.server_context,
         )
-        for package in (millstream.v1, millstream_protocol.v1):
-            self.server.server.add_generic_rpc_handlers(tuple(handlers(package, self.called)))
+        for service in (*PUBLIC_SERVICES, *INTERNAL_SERVICES):
+            self.server.table.add(with_handlers(service, self.handler_of), self)
+
+    @staticmethod
+    def handler_of(method: Any) -> Any:
+        """A handler that records its call, and returns an empty response."""
+
+        async def respond(port: Port, request: Any, caller: Caller) -> bytes:
+            port.called.append(method.name)
+            port.callers.append(caller)
+            return b""
+
+        async def stream(port: Port, request: Any, caller: Caller) -> AsyncIterator[bytes]:
+            yield await respond(port, request, caller)
+
+        return stream if method.server_streaming and not method.client_streaming else respond
 
     def channel(self, *names: str) -> grpc.aio.Channel:
         """A channel of a caller with a certificate of these names."""
@@ -139,7 +121,7 @@ class Port:
 @pytest.fixture
 async def port(tmp_path: Path) -> AsyncIterator[Port]:
     made = Port(tmp_path)
-    await made.server.start(())
+    await made.server.start()
     yield made
     await made.server.stop(0)
 
@@ -198,15 +180,56 @@ async def test_a_connection_to_a_node_reaches_that_node_or_fails(
 
 async def test_methods_of_future_services_are_internal_by_default(port: Port) -> None:
     """Only the methods of public packages are open to everyone."""
-    handler = grpc.method_handlers_generic_handler(
-        "millstream_next.v1.Service",
-        {"Do": handler_of(INTERNAL_METHOD, port.called)},
-    )
-    port.server.server.add_generic_rpc_handlers((handler,))
+    descriptor, name = INTERNAL_METHOD.containing_service, INTERNAL_METHOD.name
+
+    def future_service(operation: Operation) -> Service:
+        row = Row(name, port.handler_of(INTERNAL_METHOD), operation, always())
+        return Service(descriptor, row, name="millstream_next.v1.Service")
+
+    with pytest.raises(ValueError, match="must be CLUSTER_ACTION"):
+        future_service(Operation.READ)
+    port.server.table.add(future_service(Operation.CLUSTER_ACTION), port)
     async with port.channel("client.example") as channel:
-        call = channel.unary_unary("/millstream_next.v1.Service/Do")(b"", timeout=10)
+        call = channel.unary_unary(f"/millstream_next.v1.Service/{name}")(b"", timeout=10)
         assert await call.code() is grpc.StatusCode.PERMISSION_DENIED
     assert port.called == []
+
+
+PUBLISH = BROKER_SERVICE.path("Publish")
+AS_ADMIN = ((CLIENT, "ipv4:10.0.0.9:5"), (PRINCIPAL, b"admin.example"))
+
+
+@pytest.mark.parametrize("path", [PUBLISH, "/millstream_server.v1.ControllerService/Execute"])
+@pytest.mark.parametrize("principal", ["zoë.example", ""])
+async def test_the_receiver_of_a_forwarded_call_sees_the_original_caller(
+    port: Port, path: str, principal: str
+) -> None:
+    async with port.channel(node_name(CLUSTER, 2)) as channel:
+        await forward(channel.unary_unary(path), b"", Caller(principal, "ipv4:10.0.0.9:5"), 60)
+    [caller] = port.callers
+    assert (caller.principal, caller.address) == (principal, "ipv4:10.0.0.9:5")
+    assert (caller.forwarded, caller.node_id) == (True, 2)
+
+
+@pytest.mark.parametrize("name", ["client.example", node_name("another", 2)])
+async def test_a_client_cannot_pose_as_another_caller(port: Port, name: str) -> None:
+    request = broker.PublishRequest(forwarded=True).SerializeToString()
+    async with port.channel(name) as channel:
+        await channel.unary_unary(PUBLISH)(request, metadata=AS_ADMIN, timeout=10)
+    [caller] = port.callers
+    assert (caller.principal, caller.forwarded, caller.from_node) == (name, False, False)
+    assert caller.address.startswith("ipv4:127.0.0.1:")
+
+
+async def test_a_call_forwarded_by_version_0_2_does_not_get_the_principal_of_the_node(
+    port: Port,
+) -> None:
+    async with port.channel(node_name(CLUSTER, 2)) as channel:
+        for forwarded in (True, False):
+            request = broker.PublishRequest(forwarded=forwarded).SerializeToString()
+            await channel.unary_unary(PUBLISH)(request, timeout=10)
+    seen = [(caller.principal, caller.forwarded) for caller in port.callers]
+    assert seen == [("", True), (node_name(CLUSTER, 2), False)]
 
 
 INTERNAL_METHOD = next(

@@ -26,7 +26,7 @@ NODE = "millstream-node millstream-transport"
 )
 def test_only_nodes_and_heartbeats_go_before_other_clients(method, agent, is_node, expected):
     call = SimpleNamespace(method=method, invocation_metadata=lambda: {"user-agent": agent}.items())
-    assert priority_of(SimpleNamespace(is_a_node=lambda _: is_node), call) is expected
+    assert priority_of(SimpleNamespace(node_id=lambda _: 2 if is_node else None), call) is expected
 
 
 @pytest.mark.parametrize(
@@ -35,4 +35,4 @@ def test_only_nodes_and_heartbeats_go_before_other_clients(method, agent, is_nod
 def test_only_a_node_may_call_in_the_name_of_another_client(is_node, expected):
     metadata = (("user-agent", NODE), ("millstream-client", "ipv4:127.0.0.1:1"))
     call = SimpleNamespace(method=PUBLISH, invocation_metadata=lambda: metadata)
-    assert priority_of(SimpleNamespace(is_a_node=lambda _: is_node), call) is expected
+    assert priority_of(SimpleNamespace(node_id=lambda _: 2 if is_node else None), call) is expected

@@ -11,6 +11,8 @@ from prometheus_client import CollectorRegistry
 
 from millstream.v1 import broker_service_pb2, metadata_service_pb2  # noqa: F401 - to be described
 from millstream_protocol.v1 import controller_service_pb2  # noqa: F401 - not to be described
+from millstream_server.broker.servicer import BROKER_SERVICE
+from millstream_server.metadata.servicer import CONTROLLER_SERVICE
 from millstream_server.runtime.rpc.grpc_server import GrpcServer
 from millstream_server.runtime.rpc.reflection import SERVICE_NAMES, Reflection
 
@@ -90,7 +92,9 @@ def test_what_is_not_public_is_not_found(request_of: dict[str, str]) -> None:
 
 async def test_both_versions_are_served_and_list_public_services_only() -> None:
     server = GrpcServer("127.0.0.1:0", CollectorRegistry(), reflection=True)
-    await server.start([BROKER, "millstream_server.v1.ControllerService"])
+    server.table.add(BROKER_SERVICE, None)
+    server.table.add(CONTROLLER_SERVICE, None)
+    await server.start()
     async with grpc.aio.insecure_channel(f"127.0.0.1:{server.port}") as channel:
         for service in SERVICE_NAMES:
             call: Any = channel.stream_stream(

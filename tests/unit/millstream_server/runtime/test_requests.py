@@ -2,6 +2,7 @@
 
 import pytest
 from google.protobuf import descriptor_pb2
+from google.protobuf.descriptor import MethodDescriptor
 from google.protobuf.message import Message
 
 from millstream.v1 import broker_service_pb2 as broker
@@ -38,6 +39,12 @@ def nested(number: int) -> bytes:
     return broker.PublishRequest(topic="t", records=[RECORD, record]).SerializeToString()
 
 
+def error_of_parsing(method: MethodDescriptor, data: bytes) -> ServiceError:
+    with pytest.raises(ServiceError) as caught:
+        parser_of(method)(data)
+    return caught.value
+
+
 def test_a_known_request_is_read_as_it_is() -> None:
     request = broker.PublishRequest(topic="t", records=[RECORD, RECORD])
     assert parser_of(BROKER["Publish"])(request.SerializeToString()) == request
@@ -52,15 +59,13 @@ def test_a_call_that_changes_something_is_refused_with_an_unknown_field(number: 
         (GROUPS["Session"], groups.SessionRequest(correlation_id=1)),
         (METADATA["CreateTopic"], metadata.CreateTopicRequest(name="t")),
     ):
-        refused = parser_of(method)(with_field(message, number))
-        assert isinstance(refused, ServiceError)
+        refused = error_of_parsing(method, with_field(message, number))
         assert refused.reason == "UNSUPPORTED"
         assert f"field {number} of {message.DESCRIPTOR.name}" in refused.message
 
 
 def test_an_unknown_field_is_found_at_any_depth() -> None:
-    refused = parser_of(BROKER["Publish"])(nested(99))
-    assert isinstance(refused, ServiceError)
+    refused = error_of_parsing(BROKER["Publish"], nested(99))
     assert "field 99 of PublishRecord" in refused.message
 
 
@@ -82,6 +87,5 @@ def test_nodes_of_other_versions_are_understood() -> None:
 
 
 def test_bytes_that_are_not_a_message_are_refused() -> None:
-    refused = parser_of(BROKER["Fetch"])(b"\xff\xff\xff")
-    assert isinstance(refused, ServiceError)
+    refused = error_of_parsing(BROKER["Fetch"], b"\xff\xff\xff")
     assert refused.reason == "INVALID_REQUEST"

@@ -77,7 +77,7 @@ class Node:
 @pytest.fixture
 async def node(tmp_path: Path) -> AsyncIterator[Node]:
     made = Node(tmp_path)
-    await made.server.start([])
+    await made.server.start()
     yield made
     made.tls.stop()
     await made.server.stop(0)

@@ -10,6 +10,7 @@ from millstream_server.cluster.dead_nodes import DeadNodes
 from millstream_server.kafka.groups.finding import CoordinatorFinder
 from millstream_server.kafka.protocol.messages.find_coordinator import FindCoordinatorRequest
 from millstream_server.kafka.protocol.route import Call
+from millstream_server.runtime.rpc.callers import Caller
 from tests.fakes.coordinator_node import CoordinatorCluster
 from tests.fakes.kafka_groups import ASSIGNMENT, KafkaGroup
 from tools.generators.kafka_messages.schemas import versions
@@ -79,7 +80,9 @@ class Coordinators(CoordinatorCluster):
         return port == 1
 
     async def find(self):
-        return await self._finder.find(FindCoordinatorRequest(key="g"), Call(2, "test", "", ""))
+        return await self._finder.find(
+            FindCoordinatorRequest(key="g"), Call(2, "test", Caller("", ""))
+        )
 
 
 @pytest.mark.parametrize("owner_id", [None, 1])

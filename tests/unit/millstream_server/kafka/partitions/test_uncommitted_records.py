@@ -20,6 +20,7 @@ from millstream_server.kafka.partitions.routes import partition_routes
 from millstream_server.kafka.port.exchange import Exchange
 from millstream_server.kafka.port.routes import Routes
 from millstream_server.kafka.protocol.route import Call
+from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.storage.log.log import Log
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request
 from tests.fakes.cluster import FakeMetadata
@@ -61,7 +62,7 @@ class Leader:
             abort=future.cancel,
         )
         exchange = Exchange(
-            connection, route.api, number, Call(version, client_id, "", ""), len(data)
+            connection, route.api, number, Call(version, client_id, Caller("", "")), len(data)
         )
         route.new_handler()(parsed, exchange)
         return future

@@ -32,6 +32,7 @@ from millstream_server.kafka.protocol.messages import (
     sync_group,
 )
 from millstream_server.kafka.protocol.route import Route
+from millstream_server.runtime.rpc.access import Operation, always
 from tests.fakes.kafka_client import KafkaClient, decoded_response, encoded_request
 from tests.fakes.time_budget import ManualBudget
 from tests.fakes.waiting import until
@@ -66,10 +67,12 @@ class Port:
             on_refused=lambda _, reason: self.reasons.append(reason),
         )
         routes = [
-            DirectRoute(one.API, lambda: self._hold)
+            DirectRoute(one.API, lambda: self._hold, Operation.NONE, always())
             for one in (sync_group, produce, describe_configs)
         ]
-        self.server.start([*routes, by_tasks(Route(list_groups.API, self._fail))])
+        self.server.start(
+            [*routes, by_tasks(Route(list_groups.API, self._fail, Operation.NONE, always()))]
+        )
 
     def _hold(self, _, exchange):
         self.exchanges.append(exchange)
@@ -415,7 +418,9 @@ async def test_pipelined_requests_share_a_task_while_the_server_is_behind(open_p
         return list_groups.ListGroupsResponse()
 
     port = open_port(budget=budget)
-    port.server.routes = Routes([by_tasks(Route(list_groups.API, list_no_groups))])
+    port.server.routes = Routes(
+        [by_tasks(Route(list_groups.API, list_no_groups, Operation.NONE, always()))]
+    )
     stop = budget.keep_busy(5)
     reader = await port.send(
         b"".join(framed(struct.pack(">hhih", 16, 0, n, -1)) for n in range(20))

@@ -29,7 +29,10 @@ from millstream.transport.header_fields import FieldDecoder, encode_fields
 from millstream.transport.messages import prefix
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_protocol.v1 import controller_service_pb2
-from millstream_server.runtime.rpc.malformed import MalformedRequestInterceptor
+from millstream_server.runtime.rpc.access import Operation, always
+from millstream_server.runtime.rpc.callers import Caller, Callers
+from millstream_server.runtime.rpc.rows import Row, Service
+from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.web.front import WebFront
 from tests.fakes.certificate_authority import LOOPBACK, Authority
 from tests.fakes.raw_http2 import RawClient
@@ -42,10 +45,12 @@ STREAM = {"path": f"/{SERVICE}/Subscribe", "body": prefix(0), "kind": "applicati
 both_versions = pytest.mark.parametrize("version", [1, 2])
 
 
-class Broker:
+class Broker(Callers):
     """``Publish`` answers while ``willing`` is set, and ``Subscribe`` sends without end."""
 
     def __init__(self) -> None:
+        super().__init__()
+        self.contexts: dict[object, grpc.aio.ServicerContext] = {}
         self.server: Server
         self.port = 0
         self.willing = asyncio.Event()
@@ -53,16 +58,20 @@ class Broker:
         self.calls: list[grpc.aio.ServicerContext] = []
         self.sent = 0
 
-    async def publish(self, request: Any, context: grpc.aio.ServicerContext) -> bytes:
-        self.calls.append(context)
+    def identify(self, context: grpc.aio.ServicerContext) -> Caller:
+        self.contexts[asyncio.current_task()] = context
+        return super().identify(context)
+
+    async def publish(self, request: Any, caller: Caller) -> bytes:
+        self.calls.append(self.contexts[asyncio.current_task()])
         await self.willing.wait()
         return b""
 
-    async def subscribe(self, request: Any, context: grpc.aio.ServicerContext) -> None:
-        self.calls.append(context)
+    async def subscribe(self, request: Any, caller: Caller) -> AsyncIterator[bytes]:
+        self.calls.append(self.contexts[asyncio.current_task()])
         await self.willing.wait()
         while True:
-            await context.write(bytes(256 * 1024))
+            yield bytes(256 * 1024)
             self.sent += 1
 
 
@@ -74,14 +83,16 @@ async def serving(
     failures: list[object] = []
     asyncio.get_running_loop().set_exception_handler(lambda _, failure: failures.append(failure))
     server = broker.server = Server(
-        [MalformedRequestInterceptor()],
         Limits(BODY_BYTES_MAX),
         held_bytes_max=2 * BODY_BYTES_MAX,
         web=front,
     )
-    publish = grpc.unary_unary_rpc_method_handler(broker.publish, pb.PublishRequest.FromString)
-    subscribe = grpc.unary_stream_rpc_method_handler(broker.subscribe)
-    server.add_registered_method_handlers(SERVICE, {"Publish": publish, "Subscribe": subscribe})
+    service = Service(
+        pb.DESCRIPTOR.services_by_name["BrokerService"],
+        Row("Publish", Broker.publish, Operation.WRITE, always()),
+        Row("Subscribe", Broker.subscribe, Operation.READ, always()),
+    )
+    CallTable(server, callers=broker).add(service, broker)
     free = "127.0.0.1:0"
     broker.port = server.add_tls_port(free, lambda: tls) if tls else server.add_insecure_port(free)
     await server.start()

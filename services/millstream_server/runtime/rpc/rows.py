@@ -1,0 +1,88 @@
+"""The rows that a gRPC service contributes to a node's table of calls."""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import Any, Protocol
+
+from google.protobuf.descriptor import ServiceDescriptor
+
+from millstream_server.runtime.rpc.access import Operation, Resources
+from millstream_server.runtime.rpc.audit import Audit, AuditLine, Names
+from millstream_server.runtime.rpc.callers import Caller
+
+PUBLIC_PREFIXES = (
+    "/millstream.v1.",
+    "/grpc.health.v1.",
+    "/grpc.reflection.",
+    "/opentelemetry.proto.collector.",
+)
+
+
+def is_public(path: str) -> bool:
+    """True if the method ``/package.Service/Method`` belongs to a package that clients may call."""
+    return path.startswith(PUBLIC_PREFIXES)
+
+
+class Stream(Protocol):
+    """The messages of a call with a stream of requests."""
+
+    async def read(self) -> Any:
+        """Return the next request, or ``grpc.aio.EOF`` after the last one. Raises ServiceError if
+        the request is invalid."""
+
+    async def write(self, message: Any, /) -> None:
+        """Send a response."""
+
+    async def send_initial_metadata(self, metadata: Any, /) -> None:
+        """Send the response headers before the first response."""
+
+
+@dataclass(frozen=True, slots=True)
+class Row:
+    """One method of a service.
+
+    ``handler`` is a method of the service's servicer. Its form depends on the kind of call:
+
+    - unary: ``async def handler(self, request, caller)`` returns the response;
+    - a stream of responses: ``async def handler(self, request, caller)`` yields the responses;
+    - a stream of requests: ``async def handler(self, stream, caller)`` reads from a ``Stream``, and
+      writes the responses to it or returns the only response.
+
+    A response is a message or its serialised bytes. A handler fails by raising ServiceError.
+    """
+
+    method: str
+    handler: Callable[[Any, Any, Caller], Any]
+    operation: Operation
+    resources: Resources
+    #: The content of the audit line; None if the call is not audited.
+    audit: Audit | None = None
+    #: Replaces the parser of the request's message type. Raises ServiceError.
+    parse: Callable[[bytes], Any] | None = None
+    #: The ``api`` label under which the broker's request metrics count the call.
+    api: str = ""
+
+    def audit_line(self, request: Any | None, caller: Caller, names: Names) -> AuditLine:
+        """Begin the audit line of a call. ``request`` is None if it could not be parsed."""
+        assert self.audit is not None
+        fields = {} if request is None else self.audit.fields(request, self.resources, names)
+        return AuditLine(self.method, caller, fields, names)
+
+
+class Service:
+    """The rows of one service."""
+
+    def __init__(self, descriptor: ServiceDescriptor, *rows: Row, name: str = "") -> None:
+        """``name`` replaces the full name in the descriptor. Raises ValueError if the service is
+        not in a public package and has a method that is open to clients."""
+        self.descriptor = descriptor
+        self.name: str = name or descriptor.full_name
+        self.rows: Mapping[str, Row] = {row.method: row for row in rows}
+        for row in rows:
+            path = self.path(row.method)
+            if not is_public(path) and row.operation is not Operation.CLUSTER_ACTION:
+                raise ValueError(f"{path} is internal, so its operation must be CLUSTER_ACTION")
+
+    def path(self, method: str) -> str:
+        """Return the HTTP path of a method."""
+        return f"/{self.name}/{method}"

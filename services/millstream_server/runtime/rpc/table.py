@@ -1,0 +1,246 @@
+"""A node's table of calls, and the wrapper that serves every call of gRPC, gRPC-Web and Connect.
+
+The wrapper identifies the caller, checks that it may call the method, parses the request, runs the
+handler, writes the audit line, updates the metrics, and turns a ServiceError into a status. On a
+stream, its only work for each message is to count it.
+"""
+
+from __future__ import annotations  # grpc.RpcMethodHandler takes no parameters at run time
+
+import asyncio
+import time
+from collections.abc import Callable, Mapping, MutableMapping
+from contextlib import aclosing
+from functools import cached_property
+from typing import Any, Protocol
+
+import grpc
+from google.protobuf import message_factory
+from prometheus_client import CollectorRegistry
+
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.runtime.network.channels import MESSAGE_BYTES_MAX
+from millstream_server.runtime.rpc.access import Operation
+from millstream_server.runtime.rpc.audit import Names
+from millstream_server.runtime.rpc.callers import ANONYMOUS, Caller, Callers, Context
+from millstream_server.runtime.rpc.errors import PlainStatus, abort, code_of
+from millstream_server.runtime.rpc.grpc_metrics import GrpcServerMetrics, MethodMetrics
+from millstream_server.runtime.rpc.refused_peers import RefusedPeers
+from millstream_server.runtime.rpc.requests import parser_of
+from millstream_server.runtime.rpc.rows import Row, Service
+
+# Leaves space for the fields that another node may add when it forwards a response.
+_RESPONSE_BYTES_MAX = MESSAGE_BYTES_MAX - 64 * 1024
+# By whether the requests and the responses are streams: the ``grpc_type`` label and the handler.
+_KINDS: Mapping[tuple[bool, bool], tuple[str, Callable[..., Any]]] = {
+    (False, False): ("unary", grpc.unary_unary_rpc_method_handler),
+    (False, True): ("server_stream", grpc.unary_stream_rpc_method_handler),
+    (True, False): ("client_stream", grpc.stream_unary_rpc_method_handler),
+    (True, True): ("bidi_stream", grpc.stream_stream_rpc_method_handler),
+}
+
+
+class Durations(Protocol):
+    """A histogram of durations."""
+
+    def observe(self, seconds: float, /) -> None:
+        """Add a duration."""
+
+
+class ApiCounters(Protocol):
+    """The request metrics of a broker, for the rows that have an ``api`` label."""
+
+    @property
+    def durations(self) -> Mapping[str, Durations]:
+        """The durations of unary calls, by label."""
+
+    @property
+    def errors(self) -> MutableMapping[tuple[str, str], int]:
+        """The number of failed calls, by label and reason."""
+
+
+class CallTable:
+    """The methods that one server serves."""
+
+    def __init__(
+        self,
+        server: grpc.aio.Server,
+        registry: CollectorRegistry | None = None,
+        *,
+        callers: Callers | None = None,
+        topic_names: Names = bytes.hex,
+        refused: RefusedPeers | None = None,
+    ) -> None:
+        """By default every caller is treated as a node. ``topic_names`` resolves topic ids for the
+        audit log."""
+        registry = registry or CollectorRegistry()
+        self.callers = callers or Callers()
+        self.topic_names = topic_names
+        self.refused = refused or RefusedPeers(registry)
+        self.metrics = GrpcServerMetrics(registry)
+        #: The full names of the services that were added.
+        self.services: list[str] = []
+        self._server = server
+
+    def add(self, service: Service, servicer: object, counters: ApiCounters | None = None) -> None:
+        """Serve the rows of a service with this servicer."""
+        handlers = {
+            name: _Wrapper(self, service, row, servicer, counters).method_handler()
+            for name, row in service.rows.items()
+        }
+        self._server.add_generic_rpc_handlers(
+            (grpc.method_handlers_generic_handler(service.name, handlers),)
+        )
+        self._server.add_registered_method_handlers(service.name, handlers)
+        self.services.append(service.name)
+
+
+class _Wrapper:
+    """Serves the calls of one row."""
+
+    def __init__(
+        self,
+        table: CallTable,
+        service: Service,
+        row: Row,
+        servicer: object,
+        counters: ApiCounters | None,
+    ) -> None:
+        method = service.descriptor.methods_by_name[row.method]
+        self._table = table
+        self._service = service
+        self._row = row
+        self._servicer = servicer
+        self._counters = counters if row.api else None
+        self._parse = row.parse or parser_of(method)
+        self._nodes_only = row.operation is Operation.CLUSTER_ACTION
+        self._reads_stream: bool = method.client_streaming
+        self._writes_stream: bool = method.server_streaming
+        self._has_forwarded_field = "forwarded" in method.input_type.fields_by_name
+        self._response_type: Any = message_factory.GetMessageClass(method.output_type)
+
+    def method_handler(self) -> grpc.RpcMethodHandler[Any, Any]:
+        _, create = _KINDS[self._reads_stream, self._writes_stream]
+        handler: grpc.RpcMethodHandler[Any, Any] = create(
+            self._serve,
+            request_deserializer=self._read if self._reads_stream else None,
+            response_serializer=self._serialize if self._writes_stream else None,
+        )
+        return handler
+
+    @cached_property
+    def _metrics(self) -> MethodMetrics:
+        """Created by the first call, so that unused methods have no time series."""
+        kind, _ = _KINDS[self._reads_stream, self._writes_stream]
+        return MethodMetrics(self._table.metrics, kind, self._service.name, self._row.method)
+
+    def _read(self, data: bytes) -> Any:
+        self._metrics.received.inc()
+        return self._parse(data)
+
+    def _serialize(self, response: Any) -> bytes:
+        self._metrics.sent.inc()
+        return _serialized(response)
+
+    async def _serve(self, data: Any, context: Context) -> bytes | None:
+        """Serve one call. If the method has a single request, ``data`` is its bytes, or the error
+        with which the conversion of a Connect request failed."""
+        metrics, peer, begin_s = self._metrics, context.peer(), time.perf_counter()
+        metrics.call_started(peer)
+        completed, admitted = False, True
+        try:
+            caller = self._table.callers.identify(context)
+            if not self._reads_stream:
+                metrics.received.inc()
+            if self._nodes_only and not caller.from_node:
+                admitted = False
+                raise ServiceError(
+                    Reason.PERMISSION_DENIED,
+                    "only nodes of this cluster may call this method, and the caller has no "
+                    "certificate of a node",
+                )
+            response = await self._run(data, context, caller)
+            encoded = None if self._writes_stream else self._checked(response)
+            completed = True
+            return encoded
+        except ServiceError as error:
+            await abort(context, error)
+        except PlainStatus as status:
+            await context.abort(status.code, status.message)
+        finally:
+            code = code_of(context)
+            if self._nodes_only:
+                path = self._service.path(self._row.method)
+                self._table.refused.note_call(path, context, code, from_node=admitted)
+            if not completed and code is grpc.StatusCode.OK:  # or the connection broke
+                code = grpc.StatusCode.CANCELLED
+            metrics.call_ended(peer, code, time.perf_counter() - begin_s)
+
+    async def _run(self, data: Any, context: Context, caller: Caller) -> Any:
+        """Parse the request and run the handler. Returns the response, if the method has one."""
+        row = self._row
+        try:
+            if self._reads_stream:
+                return await row.handler(self._servicer, context, caller)
+            request = self._parsed(data, caller)
+            if self._has_forwarded_field and request.forwarded and not caller.forwarded:
+                caller = _forwarded_without_client(caller)
+            if self._writes_stream:
+                async with aclosing(row.handler(self._servicer, request, caller)) as responses:
+                    async for response in responses:
+                        await context.write(response)
+                return None
+            if row.audit is None or caller.forwarded:
+                return await self._respond(request, caller)
+            with row.audit_line(request, caller, self._table.topic_names) as line:
+                response = await self._respond(request, caller)
+                encoded = isinstance(response, bytes)
+                line.response = self._response_type.FromString(response) if encoded else response
+            return response
+        except ServiceError as error:
+            if self._counters is not None:
+                self._counters.errors[row.api, error.reason] += 1
+            raise
+
+    def _parsed(self, data: bytes | ServiceError, caller: Caller) -> Any:
+        try:
+            if isinstance(data, ServiceError):
+                raise data
+            return self._parse(data)
+        except ServiceError as error:
+            if self._row.audit is not None and not caller.forwarded:
+                self._row.audit_line(None, caller, self._table.topic_names).failed(error)
+            raise
+
+    async def _respond(self, request: Any, caller: Caller) -> Any:
+        if self._counters is None:
+            return await self._row.handler(self._servicer, request, caller)
+        now_s = asyncio.get_running_loop().time
+        begin_s = now_s()
+        try:
+            return await self._row.handler(self._servicer, request, caller)
+        finally:
+            self._counters.durations[self._row.api].observe(now_s() - begin_s)
+
+    def _checked(self, response: Any) -> bytes:
+        """Serialise the only response of a call. Raises ServiceError if it is too large, because
+        gRPC's own status for this does not tell the client what to do."""
+        data = _serialized(response)
+        if len(data) > _RESPONSE_BYTES_MAX:
+            raise ServiceError(
+                Reason.REQUEST_TOO_LARGE,
+                f"the response has {len(data)} bytes, but at most {_RESPONSE_BYTES_MAX} can be "
+                "sent: request less at a time",
+            )
+        self._metrics.sent.inc()
+        return data
+
+
+def _serialized(response: Any) -> bytes:
+    return response if type(response) is bytes else response.SerializeToString()
+
+
+def _forwarded_without_client(caller: Caller) -> Caller:
+    """A node of version 0.2.0 marks a forwarded call only in the request, and does not identify its
+    client. Such a call must not get the principal of the node."""
+    return caller._replace(principal=ANONYMOUS, forwarded=True) if caller.from_node else caller

@@ -1,0 +1,39 @@
+"""The services of a node with their real rows, and with handlers that a test supplies."""
+
+import importlib
+import pkgutil
+from collections.abc import Callable
+from dataclasses import replace
+from types import ModuleType
+from typing import Any
+
+from google.protobuf.descriptor import MethodDescriptor, ServiceDescriptor
+
+from millstream_server.broker.replication.servicer import REPLICATION_SERVICE
+from millstream_server.broker.servicer import BROKER_SERVICE
+from millstream_server.cluster.group_front import GROUP_SERVICE
+from millstream_server.cluster.metadata_servicer import METADATA_SERVICE
+from millstream_server.metadata.servicer import CONTROLLER_SERVICE, RAFT_SERVICE
+from millstream_server.runtime.rpc.rows import Service
+
+PUBLIC_SERVICES = (BROKER_SERVICE, GROUP_SERVICE, METADATA_SERVICE)
+INTERNAL_SERVICES = (CONTROLLER_SERVICE, RAFT_SERVICE, REPLICATION_SERVICE)
+
+
+def services_of(package: ModuleType) -> list[ServiceDescriptor]:
+    """Return the descriptors of all services in a package of generated modules."""
+    modules = [
+        importlib.import_module(f"{package.__name__}.{module.name}")
+        for module in pkgutil.iter_modules(package.__path__)
+        if module.name.endswith("_pb2")
+    ]
+    return [
+        service for module in modules for service in module.DESCRIPTOR.services_by_name.values()
+    ]
+
+
+def with_handlers(service: Service, handler_of: Callable[[MethodDescriptor], Any]) -> Service:
+    """Return a service with the same rows, except for their handlers."""
+    methods = service.descriptor.methods_by_name
+    rows = [replace(row, handler=handler_of(methods[name])) for name, row in service.rows.items()]
+    return Service(service.descriptor, *rows)

@@ -1,0 +1,133 @@
+"""Every Kafka request has a row, and the row names the request's operation and resources."""
+
+import dataclasses
+import re
+from collections.abc import AsyncIterator
+from pathlib import Path
+from types import ModuleType
+from typing import Any
+
+import pytest
+
+from millstream_server.cluster.config import ClusterConfig
+from millstream_server.kafka.port.routes import Routes
+from millstream_server.kafka.routes import node_routes
+from millstream_server.runtime.rpc.access import (
+    ANY_GROUP,
+    ANY_TOPIC,
+    CLUSTER,
+    Resource,
+    groups,
+    topics,
+)
+from tests.fakes.broker_node import BrokerNode
+from tests.fakes.cluster import FakeMetadata
+from tests.fakes.kafka_messages import MODULES
+
+ID = b"i" * 16
+A, B, BY_ID = topics(["a", "b", ID])
+G, H = groups(["g", "h"])
+GROUP = {"group_id": "g"}
+NAMED = {"topics": [{"name": "a"}, {"name": "b"}]}
+TOPIC_CONFIG = {"resource_type": 2, "resource_name": "a"}
+BROKER_CONFIG = {"resource_type": 4, "resource_name": "1"}
+
+# A request, its fields, and the expected operation and resources.
+SAMPLES: list[tuple[str, dict[str, Any], str, list[Resource]]] = [
+    ("produce", {"topic_data": [{"name": "a"}, {"topic_id": ID}]}, "WRITE", [A, BY_ID]),
+    ("fetch", {"topics": [{"topic": "a"}, {"topic_id": ID}]}, "READ", [A, BY_ID]),
+    ("list_offsets", NAMED, "DESCRIBE", [A, B]),
+    ("offset_for_leader_epoch", {"topics": [{"topic": "a"}]}, "DESCRIBE", [A]),
+    ("describe_producers", NAMED, "READ", [A, B]),
+    ("metadata", {"topics": [{"name": "a"}, {"topic_id": ID}]}, "DESCRIBE", [A, BY_ID]),
+    ("metadata", {"topics": None}, "DESCRIBE", [ANY_TOPIC]),
+    ("describe_cluster", {}, "DESCRIBE", [CLUSTER]),
+    ("create_topics", NAMED, "CREATE", [A, B]),
+    ("delete_topics", {"topic_names": ["a"]}, "DELETE", [A]),
+    ("delete_topics", {"topics": [{"name": "b"}, {"topic_id": ID}]}, "DELETE", [B, BY_ID]),
+    ("create_partitions", NAMED, "ALTER", [A, B]),
+    (
+        "describe_configs",
+        {"resources": [TOPIC_CONFIG, BROKER_CONFIG]},
+        "DESCRIBE_CONFIGS",
+        [A, CLUSTER],
+    ),
+    ("alter_configs", {"resources": [TOPIC_CONFIG]}, "ALTER_CONFIGS", [A]),
+    ("incremental_alter_configs", {"resources": [BROKER_CONFIG]}, "ALTER_CONFIGS", [CLUSTER]),
+    ("delete_records", NAMED, "DELETE", [A, B]),
+    ("describe_log_dirs", {}, "DESCRIBE", [CLUSTER]),
+    ("describe_acls", {}, "DESCRIBE", [CLUSTER]),
+    ("create_acls", {}, "ALTER", [CLUSTER]),
+    ("delete_acls", {}, "ALTER", [CLUSTER]),
+    ("describe_quorum", {}, "DESCRIBE", [CLUSTER]),
+    ("init_producer_id", {}, "IDEMPOTENT_WRITE", [CLUSTER]),
+    ("elect_leaders", {}, "ALTER", [CLUSTER]),
+    ("alter_partition_reassignments", {}, "ALTER", [CLUSTER]),
+    ("list_partition_reassignments", {}, "DESCRIBE", [CLUSTER]),
+    ("find_coordinator", {"key": "g"}, "DESCRIBE", [G]),
+    ("find_coordinator", {"coordinator_keys": ["g", "h"]}, "DESCRIBE", [G, H]),
+    ("find_coordinator", {"key": "transaction", "key_type": 1}, "DESCRIBE", []),
+    ("join_group", GROUP, "READ", [G]),
+    ("sync_group", GROUP, "READ", [G]),
+    ("heartbeat", GROUP, "READ", [G]),
+    ("leave_group", GROUP, "READ", [G]),
+    ("consumer_group_heartbeat", {**GROUP, "subscribed_topic_names": ["a"]}, "READ", [G, A]),
+    (
+        "consumer_group_heartbeat",
+        {**GROUP, "subscribed_topic_regex": "a.*"},
+        "READ",
+        [G, ANY_TOPIC],
+    ),
+    ("offset_commit", GROUP | NAMED, "READ", [G, A, B]),
+    ("offset_fetch", {**GROUP, "topics": None}, "DESCRIBE", [G, ANY_TOPIC]),
+    (
+        "offset_fetch",
+        {"groups": [GROUP | NAMED, {"group_id": "h", **NAMED}]},
+        "DESCRIBE",
+        [G, A, B, H],
+    ),
+    ("offset_delete", GROUP | NAMED, "DELETE", [G, A, B]),
+    ("list_groups", {}, "DESCRIBE", [ANY_GROUP]),
+    ("describe_groups", {"groups": ["g", "h"]}, "DESCRIBE", [G, H]),
+    ("consumer_group_describe", {"group_ids": ["g"]}, "DESCRIBE", [G]),
+    ("delete_groups", {"groups_names": ["g"]}, "DELETE", [G]),
+    ("api_versions", {}, "NONE", []),
+    ("sasl_handshake", {}, "NONE", []),
+]
+
+
+def message(module: ModuleType, class_name: str, values: dict[str, Any]) -> Any:
+    """Build a generated message. A dictionary in a list becomes a nested message."""
+    message_type = getattr(module, class_name)
+    types = {field.name: str(field.type) for field in dataclasses.fields(message_type)}
+
+    def built(name: str, value: Any) -> Any:
+        if isinstance(value, list):
+            return [built(name, one) for one in value]
+        if isinstance(value, dict):
+            return message(module, re.findall(r"(\w+)\]", types[name])[0], value)
+        return value
+
+    return message_type(**{name: built(name, value) for name, value in values.items()})
+
+
+@pytest.fixture(params=["broker", "coordinator"])
+async def routes(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[Routes]:
+    node = BrokerNode(FakeMetadata(), tmp_path)
+    await node.start()
+    broker = node.app if request.param == "broker" else None
+    yield Routes(node_routes(node.view, ClusterConfig(), 1, broker, None))
+    await node.stop()
+
+
+async def test_every_generated_request_has_a_row_and_a_sample(routes: Routes) -> None:
+    assert routes.by_key.keys() == {module.API.key for module in MODULES.values()}
+    assert {name for name, *_ in SAMPLES} == MODULES.keys()
+
+
+async def test_each_row_names_the_operation_and_the_resources_of_a_request(routes: Routes) -> None:
+    for name, values, operation, resources in SAMPLES:
+        module = MODULES[name]
+        row = routes.by_key[module.API.key]
+        request = message(module, f"{module.API.name}Request", values)
+        assert (row.operation.name, list(row.resources(request))) == (operation, resources), name

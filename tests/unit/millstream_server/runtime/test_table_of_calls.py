@@ -1,0 +1,122 @@
+"""Every gRPC method has a row, and the row names the method's operation and resources."""
+
+from typing import Any
+
+import pytest
+from google.protobuf import message_factory
+from opentelemetry.proto.collector.logs.v1 import logs_service_pb2
+
+import millstream.v1
+import millstream_protocol.v1
+from millstream_server.broker.servicer import OTLP_LOGS_SERVICE
+from millstream_server.runtime.rpc.access import (
+    ANY_GROUP,
+    ANY_TOPIC,
+    CLUSTER,
+    Operation,
+    Resource,
+    groups,
+    topics,
+)
+from millstream_server.runtime.rpc.health import HEALTH_SERVICE
+from millstream_server.runtime.rpc.reflection import REFLECTION_SERVICES
+from millstream_server.runtime.rpc.requests import parser_of
+from tests.fakes.services import INTERNAL_SERVICES, PUBLIC_SERVICES, services_of
+
+OPEN_SERVICES = (*PUBLIC_SERVICES, OTLP_LOGS_SERVICE, HEALTH_SERVICE, *REFLECTION_SERVICES)
+SERVICE_OF = {method: service for service in OPEN_SERVICES for method in service.rows}
+ID = b"i" * 16
+A, B, BY_ID = topics(["a", "b", ID])
+[G] = groups(["g"])
+GROUP = {"group_id": "g"}
+
+# A method, the fields of a request, and the expected operation and resources.
+SAMPLES: list[tuple[str, dict[str, Any], str, list[Resource]]] = [
+    ("Produce", {"partitions": [{"topic_id": ID}] * 2}, "WRITE", [BY_ID]),
+    ("Fetch", {"positions": [{"topic_id": ID}]}, "READ", [BY_ID]),
+    ("Publish", {"topic": "a"}, "WRITE", [A]),
+    ("Subscribe", {"topic": "a"}, "READ", [A]),
+    (
+        "ListOffsets",
+        {"queries": [{"topic": "a"}, {"topic": "b", "topic_id": ID}]},
+        "DESCRIBE",
+        [A, BY_ID],
+    ),
+    ("DeleteRecords", {"deletions": [{"topic": "a"}, {"topic": "b"}]}, "DELETE", [A, B]),
+    ("DescribeLogDirs", {}, "DESCRIBE", [CLUSTER]),
+    ("Export", {}, "WRITE", [ANY_TOPIC]),
+    ("Session", {"join": {**GROUP, "topics": ["a"]}}, "READ", [G, A]),
+    ("Session", {"join": {**GROUP, "topic_pattern": "a.*"}}, "READ", [G, ANY_TOPIC]),
+    ("Session", {"heartbeat": {"topics": ["b"]}}, "READ", [B]),
+    ("Session", {"commit": {"offsets": [{"topic_id": ID}]}}, "READ", [BY_ID]),
+    ("Session", {"leave": {}}, "READ", []),
+    ("FetchOffsets", GROUP, "DESCRIBE", [G, ANY_TOPIC]),
+    ("FetchOffsets", {**GROUP, "partitions": [{"topic": "a"}]}, "DESCRIBE", [G, A]),
+    ("CommitOffsets", {**GROUP, "offsets": [{"topic": "a"}]}, "READ", [G, A]),
+    ("ResetOffsets", {**GROUP, "offsets": [{"topic": "a"}]}, "READ", [G, A]),
+    ("ResetOffsets", {**GROUP, "to": {}, "topics": ["b"]}, "READ", [G, B]),
+    ("ResetOffsets", {**GROUP, "to": {}}, "READ", [G, ANY_TOPIC]),
+    ("DeleteOffsets", {**GROUP, "partitions": [{"topic": "a"}]}, "DELETE", [G, A]),
+    ("ListGroups", {}, "DESCRIBE", [ANY_GROUP]),
+    ("DescribeGroup", GROUP, "DESCRIBE", [G]),
+    ("DeleteGroup", GROUP, "DELETE", [G]),
+    ("WatchCluster", {"topics": ["a"]}, "DESCRIBE", [A]),
+    ("WatchCluster", {"all_topics": True}, "DESCRIBE", [ANY_TOPIC]),
+    ("DescribeCluster", {}, "DESCRIBE", [CLUSTER]),
+    ("ListTopics", {}, "DESCRIBE", [ANY_TOPIC]),
+    ("DescribeTopics", {"names": ["a"], "topic_ids": [ID]}, "DESCRIBE", [A, BY_ID]),
+    ("OpenRequestSession", {}, "NONE", []),
+    ("CreateTopic", {"name": "a"}, "CREATE", [A]),
+    ("DeleteTopic", {"topic_id": ID}, "DELETE", [BY_ID]),
+    ("CreatePartitions", {"topic_id": ID}, "ALTER", [BY_ID]),
+    ("DescribeConfigs", {"topic": "a"}, "DESCRIBE_CONFIGS", [A]),
+    ("AlterConfigs", {"topic": "a"}, "ALTER_CONFIGS", [A]),
+    ("AllocateProducerId", {}, "IDEMPOTENT_WRITE", [CLUSTER]),
+    ("FindCoordinator", GROUP, "DESCRIBE", [G]),
+    ("DescribeQuorum", {}, "DESCRIBE", [CLUSTER]),
+    ("UnregisterNode", {}, "ALTER", [CLUSTER]),
+    ("ElectLeaders", {}, "ALTER", [CLUSTER]),
+    ("AlterPartitionReassignments", {}, "ALTER", [CLUSTER]),
+    ("ListPartitionReassignments", {}, "DESCRIBE", [CLUSTER]),
+    ("DecommissionBroker", {}, "ALTER", [CLUSTER]),
+    ("DrainBroker", {}, "ALTER", [CLUSTER]),
+    ("Check", {}, "NONE", []),
+    ("Watch", {}, "NONE", []),
+    ("ServerReflectionInfo", {}, "NONE", []),
+]
+
+
+def test_every_method_of_every_service_has_a_row() -> None:
+    declared = {
+        method.full_name
+        for service in (
+            *services_of(millstream.v1),
+            *services_of(millstream_protocol.v1),
+            *logs_service_pb2.DESCRIPTOR.services_by_name.values(),
+        )
+        for method in service.methods
+    }
+    served = (*PUBLIC_SERVICES, *INTERNAL_SERVICES, OTLP_LOGS_SERVICE)
+    assert {f"{one.name}.{method}" for one in served for method in one.rows} == declared
+
+
+def test_every_row_that_clients_may_call_has_a_sample() -> None:
+    assert {method for method, *_ in SAMPLES} == SERVICE_OF.keys()
+
+
+@pytest.mark.parametrize(("method", "fields", "operation", "resources"), SAMPLES)
+def test_a_row_names_the_operation_and_the_resources_of_a_request(
+    method: str, fields: dict[str, Any], operation: str, resources: list[Resource]
+) -> None:
+    service = SERVICE_OF[method]
+    row, descriptor = service.rows[method], service.descriptor.methods_by_name[method]
+    data = message_factory.GetMessageClass(descriptor.input_type)(**fields).SerializeToString()
+    request = (row.parse or parser_of(descriptor))(data)
+    assert (row.operation.name, list(row.resources(request))) == (operation, resources)
+
+
+def test_every_internal_method_is_a_cluster_action() -> None:
+    rows = [row for service in INTERNAL_SERVICES for row in service.rows.values()]
+    assert {(row.operation, *row.resources(None)) for row in rows} == {
+        (Operation.CLUSTER_ACTION, CLUSTER)
+    }
