@@ -2,7 +2,7 @@
 
 The known address of the controller is only a hint: a wrong one costs one extra call. When this node
 learns of an election, it cancels calls to the former controller, which may hang, and sends the same
-request to the new one. Every call ends within its deadline, with an answer or with an error that
+request to the new one. Every call ends within its deadline, with a response or with an error that
 says whether the outcome is known (invariant 39).
 """
 
@@ -110,7 +110,7 @@ class ControllerClient:
                 task.cancel()
                 await asyncio.gather(task, return_exceptions=True)
             elif not task.cancelled():
-                task.exception()  # seen, also if this call is cancelled at the same moment
+                task.exception()  # retrieve it, even if this call is being cancelled
             raise
 
     async def pause(self, milliseconds: float) -> None:
@@ -127,7 +127,7 @@ class ControllerClient:
         *,
         caller: Caller | None = None,
     ) -> pb.ExecuteResponse:
-        """Execute a write that is safe to repeat, with or without a request id. Raises
+        """Execute a write that is safe to retry, with or without a request id. Raises
         ServiceError. After UNAVAILABLE, QUORUM_UNAVAILABLE and TIMED_OUT the outcome is unknown."""
         return await self._retrying(
             lambda stub, seconds: forward(stub.Execute, request, caller, seconds),
@@ -145,8 +145,8 @@ class ControllerClient:
         return response.version
 
     async def describe_quorum(self) -> pb.DescribeQuorumResponse:
-        """The quorum as described by its leader. Without a leader: by a node that knows of one, or
-        else by any node. Raises ServiceError."""
+        """Return the leader's description of the quorum. If the leader does not respond, prefer the
+        description from a node that knows a leader. Raises ServiceError."""
         first = self.leader_address()
         others = [address for address in self._channels.addresses if address != first]
         error = ServiceError(Reason.UNAVAILABLE, "no metadata node answers")

@@ -46,8 +46,8 @@ from millstream_server.runtime.rpc.table import CallTable
 # changed.
 _RETRIABLE = frozenset({Reason.COORDINATOR_LOADING, Reason.NOT_COORDINATOR})
 _POLL_S = 0.02
-# Most member streams that are forwarded. One connection carries 1000 calls; a further call would
-# wait without an error.
+# The maximum number of forwarded member streams. One connection carries 1000 calls; a further call
+# would wait without an error.
 _RELAYS_MAX = 900
 # The responses of a cluster in which no group has been used yet.
 _NO_OFFSETS: Mapping[str, Callable[[], Message]] = {
@@ -113,7 +113,7 @@ class GroupFront:
     async def answer(self, request: Any, caller: Caller, method: str) -> Message | bytes:
         """Serve a unary call. A response from another node is returned in its serialised form."""
         # Without shards, no group was ever used. But a node that has just started may not know the
-        # cluster yet: then a reader would be told that its group has no offsets, and start over.
+        # cluster yet: a consumer would then find no committed offsets, and reset its position.
         image = self._plane.image
         if not image.shards:
             image = await self._plane.read_barrier()
@@ -166,7 +166,8 @@ class GroupFront:
         return await forward(call, request.SerializeToString(), caller, timeout_s)
 
     async def _list_groups(self, request: pb.ListGroupsRequest, caller: Caller) -> Message:
-        """List the groups of all coordinators; waits for a limited time for those that load."""
+        """List the groups of all coordinators; waits for a limited time for coordinators that are
+        loading."""
         now_s = asyncio.get_running_loop().time
         end_s = now_s() + self._config.coordinator_wait_ms / 1000
 
@@ -211,8 +212,8 @@ class GroupFront:
             await self._relay(*relay, stream)
 
     async def _open_relay(self, first: Any, caller: Caller) -> tuple[Any, bytes] | None:
-        """Connect to the coordinator and send the join. Returns the stream and the answer, or None
-        if this node is the coordinator."""
+        """Connect to the coordinator and send the join. Returns the stream and the response, or
+        None if this node is the coordinator."""
         if first.WhichOneof("kind") != "join":
             raise ServiceError(Reason.INVALID_REQUEST, "kind: the first message must be a join")
         group_id = first.join.group_id
@@ -292,7 +293,7 @@ async def _forward_messages(call: Any, answer: bytes, stream: Stream) -> None:
     try:
         await asyncio.wait((answering, asking), return_when=asyncio.FIRST_COMPLETED)
         if not answering.done():
-            # If the stream broke, reading the answers reports the error.
+            # If the stream broke, reading the responses reports the error.
             with contextlib.suppress(grpc.RpcError, asyncio.InvalidStateError):
                 asking.result()
         await answering

@@ -71,7 +71,7 @@ class Node:
         files: Files,
         fail_stop: FailStop = exit_process,
     ) -> None:
-        """``fail_stop`` ends the process when a metadata node cannot keep its promises any more."""
+        """``fail_stop`` terminates the process when a metadata node cannot continue safely."""
         self._fail_stop = fail_stop
         self._config = config
         self._clock = clock
@@ -132,7 +132,7 @@ class Node:
     async def become_ready(self) -> None:
         """Wait until the node has caught up, then report that it is ready. A rolling restart stops
         the next node then. A node stays ready even if it falls behind later. Raises NodeStartError
-        if the cluster refuses this node."""
+        if the cluster rejects this node."""
         assert self._server is not None
         assert self._view is not None
         await self._take_part(self._view)
@@ -183,7 +183,7 @@ class Node:
         _log.info("stopped", node_id=self._config.node_id)
 
     async def end_threads(self) -> None:
-        """End the threads, and nothing in order: for a process that goes on without the node."""
+        """Stop the threads without an orderly shutdown, in a process that outlives the node."""
         if self._metadata is not None:
             await self._metadata.consensus.stop()
         if self._broker is not None:
@@ -375,7 +375,8 @@ class Node:
     async def _serve(self, server: GrpcServer) -> None:
         assert self._view is not None
         assert self._public_metadata is not None
-        # Before anything starts: loading their code would hold up what already runs.
+        # Load the Kafka routes first, because the import would stall roles that are already
+        # running.
         kafka_routes = self._kafka_routes(self._view) if self._kafka is not None else []
         for role in (self._public_metadata, self._metadata, self._broker, self._groups):
             if role is not None:
@@ -409,7 +410,7 @@ class Node:
         await server.set_serving(STARTUP)
 
     async def _try(self, attempt: Awaitable[_Result]) -> _Result | None:
-        """The result; None after an error that may pass, so that the caller tries again."""
+        """Return the result, or None after a transient error, so that the caller retries."""
         try:
             return await attempt
         except ServiceError as error:

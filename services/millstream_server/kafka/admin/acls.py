@@ -1,4 +1,5 @@
-"""DescribeAcls, CreateAcls and DeleteAcls, answered as by a Kafka broker without an authorizer.
+"""DescribeAcls, CreateAcls and DeleteAcls, with the responses of a Kafka broker without an
+authorizer.
 
 Tools such as MirrorMaker 2 take SECURITY_DISABLED to mean that there are no ACLs, but fail if the
 request is not supported at all.

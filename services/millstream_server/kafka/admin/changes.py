@@ -79,15 +79,15 @@ class Changes:
         self._timeout_ms_max = config.request_timeout_ms
 
     async def begin(self, call: Call, timeout_ms: int = 0) -> Change:
-        """Catches up first, so that a name means the topic that has it now. A client that gives no
-        time gets the outcome too."""
+        """Refresh the image, so that names resolve to the current topics, and begin a change. A
+        request without a timeout gets the maximum, so its client also receives the outcome."""
         await self._images.catch_up()
         most_ms = self._timeout_ms_max
         return Change(self._plane, call, timeout_ms if 0 < timeout_ms < most_ms else most_ms)
 
 
 class Result(Protocol):
-    """The part of a response that answers one part of the request."""
+    """The result of one part of the request."""
 
     error_code: int
     error_message: str | None
@@ -104,7 +104,7 @@ def errors_into(*results: Result) -> Iterator[None]:
 
 
 def counted(parts: Iterable[T], key: Callable[[T], Hashable]) -> list[tuple[T, int]]:
-    """One part for each key, and how many have that key."""
+    """Return one part for each key, with the number of parts that have that key."""
     keyed = [(key(part), part) for part in parts]
     counts = Counter(its_key for its_key, _ in keyed)
     return [(part, counts[its_key]) for its_key, part in dict(keyed).items()]

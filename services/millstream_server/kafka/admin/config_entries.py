@@ -44,7 +44,7 @@ _REMOVED = frozenset(
     }
 )
 _TYPES = {bool: _Type.BOOLEAN, int: _Type.LONG, str: _Type.STRING}
-# Keys of Kafka's brokers that programs read to learn the default of a topic's key.
+# Kafka's broker settings that programs read to learn the default of a topic setting.
 _DEFAULTS_OF = {
     "compression.type": "compression.type",
     "log.cleanup.policy": "cleanup.policy",
@@ -56,7 +56,8 @@ _DEFAULTS_OF = {
 def topic_entries(
     configs: Mapping[str, str], defaults: Mapping[str, str], factor: int
 ) -> list[Entry]:
-    """All keys of a topic that has ``configs`` and so many replicas, by name."""
+    """Return all settings of a topic with these ``configs`` and this replication factor, by
+    name."""
     built_in, of_cluster, of_topic = (
         _INERT_DEFAULTS | topic_config.effective(own, shared, replication_factor=factor)
         for own, shared in (({}, {}), ({}, defaults), (configs, defaults))
@@ -65,7 +66,7 @@ def topic_entries(
     for name, value in of_topic.items():
         if name in _REMOVED and name not in chosen:
             continue
-        # The first one counts. Tools show all that is not a default as somebody's choice.
+        # The first source applies. Tools show every value that is not a default as an override.
         values = []
         if name in chosen:
             values.append(Synonym(name=name, value=value, source=_Source.TOPIC))
@@ -87,7 +88,7 @@ def topic_entries(
 
 
 def node_entries(config: ClusterConfig, image: Image) -> list[Entry]:
-    """The keys of this node, by name."""
+    """Return the settings of this node, by name."""
     settings = dict(config.node_settings)
     # Kafka's programs would take our 0, which means "by the number of brokers", literally.
     for name in ("default.replication.factor", "offsets.topic.replication.factor"):

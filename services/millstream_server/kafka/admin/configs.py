@@ -22,7 +22,7 @@ from millstream_server.kafka.protocol.messages import incremental_alter_configs 
 from millstream_server.kafka.protocol.route import Call
 from millstream_server.runtime.rpc.access import CLUSTER, Resource, topics
 
-# Kafka's numbers for kinds of resources, and for operations on a key.
+# Kafka's numbers for kinds of resources, and for operations on a setting.
 _TOPIC, _BROKER = 2, 4
 _SET, _DELETE, _APPEND, _SUBTRACT = range(4)
 _resource = attrgetter("resource_type", "resource_name")
@@ -36,7 +36,7 @@ def configured_resources(request: Any) -> list[Resource]:
 
 
 class Configs:
-    """The handlers."""
+    """The handlers of the requests about settings."""
 
     def __init__(
         self, images: FreshImages, changes: Changes, config: ClusterConfig, node_id: int
@@ -77,7 +77,7 @@ class Configs:
             topic = topic_by_name(image, name)
             factor = len(topic.partitions[0].counted)
             return topic_entries(topic.configs, self._config.topic_configs, factor)
-        if not name:  # asks for what was set for all brokers while they ran
+        if not name:  # requests the dynamic cluster-wide defaults
             return []
         if name != str(self._node_id):
             raise ServiceError(
@@ -107,7 +107,7 @@ class Configs:
         return incremental.IncrementalAlterConfigsResponse(responses=results)
 
     def _value(self, topic: TopicState, asked: incremental.AlterableConfig) -> str:
-        """The key's value after the operation."""
+        """The setting's value after the operation."""
         operation = asked.config_operation
         if operation not in (_SET, _APPEND, _SUBTRACT):
             raise ServiceError(Reason.INVALID_REQUEST, f"there is no operation {operation}")
@@ -168,7 +168,8 @@ def _check_alteration(
     check_once(count, repr(resource.resource_name))
     for name, times in counted((one.name for one in resource.configs), str):
         check_once(times, name)
-    # Removing what was never set is fine: Kafka's tool does so after every reassignment.
+    # Removing a setting that was never set is allowed: Kafka's tool does so after every
+    # reassignment.
     if resource.resource_type == _BROKER and sets:
         raise ServiceError(
             Reason.INVALID_REQUEST,

@@ -1,7 +1,7 @@
-"""How Metadata tells librdkafka of a broker that has just gone.
+"""How Metadata responses report a broker that has just failed, for the sake of librdkafka.
 
-It asks as soon as its connection breaks, and then once a second. So that first request waits until
-the dead leader has a successor.
+librdkafka sends Metadata as soon as its connection breaks, and then once a second. So that first
+request waits until the dead leader has a successor.
 
 Since 2.10 it also drops a broker that a response no longer lists. If the same response moves a
 partition away from it, two of its threads race, and about every second time the partition has no
@@ -21,7 +21,7 @@ from millstream_server.cluster.metadata_plane import MetadataPlane
 # librdkafka asks once a second while its leader is down.
 _LISTED_S = 3.0
 _SUCCESSOR_S = 0.5
-# Of Metadata, as librdkafka 2.10 sends it. Other clients ask again soon by themselves.
+# The Metadata version that librdkafka 2.10 sends. Other clients retry soon by themselves.
 _FIRST_VERSION = 13
 
 
@@ -34,7 +34,7 @@ class Departures:
         self._plane = plane
         self._dead_nodes = dead_nodes
         self._on_over = on_over
-        # Once for each time that a node went.
+        # One entry for each time that a node was fenced.
         self._node_ids: list[int] = []
 
     def image_changed(self, delta: Delta) -> None:
@@ -63,7 +63,8 @@ class Departures:
     def still_listed(
         self, image: Image, topics: Sequence[TopicState], version: int
     ) -> list[NodeState]:
-        """Those that may have led a partition of the topics that a request names."""
+        """Return the departed nodes that may have led a partition of the topics that a request
+        names."""
         if version < _FIRST_VERSION:
             return []
         return [

@@ -28,8 +28,8 @@ from millstream_server.kafka.protocol.route import Call
 _log = structlog.get_logger()
 # Longest time that one request spends creating topics. The client asks again for the rest.
 _CREATING_S = 2.0
-# While the node is out of touch, a client is disconnected after this many answers. It is more than
-# clients need to start.
+# While the node has no contact with the controller, it disconnects a client after this many
+# responses. It is more than clients need to start.
 _STALE_ANSWERS_MAX = 4
 _COUNTED_CLIENTS_MAX = 10_000
 _KEPT_RESPONSES_MAX = 256
@@ -41,7 +41,7 @@ _Wanted = str | bytes
 
 
 class _Question(NamedTuple):
-    """All of a Metadata request that its response depends on."""
+    """The fields of a Metadata request that its response depends on."""
 
     version: int
     # None: all.
@@ -56,8 +56,8 @@ ENCODED_METADATA = replace(_METADATA, writers=dict.fromkeys(_METADATA.writers, l
 
 
 class Discovery:
-    """Answers from the node's image. Responses are kept encoded until that changes: after a
-    failure, all clients of a topic ask the same at once."""
+    """Serves requests from the node's image. Encoded responses are cached until the image changes,
+    because after a failure all clients of a topic send the same request at once."""
 
     def __init__(self, plane: MetadataPlane, images: FreshImages, dead_nodes: DeadNodes) -> None:
         self._plane = plane
@@ -127,7 +127,7 @@ class Discovery:
     def _check_in_touch(self, call: Call) -> None:
         """Raises ConnectionAbortedError to send the client to another node, which no error code
         does. Not at once: without a quorum no node knows more, and clients must still find the
-        leaders. A client that keeps asking is not helped by what this node knows."""
+        leaders. If a client keeps retrying, this node's image is evidently not helping it."""
         if self._plane.in_touch():
             self._stale_answers.clear()
             return
@@ -144,7 +144,7 @@ class Discovery:
     async def _find(
         self, wanted: Sequence[_Wanted], call: Call, *, create: bool
     ) -> dict[_Wanted, ErrorCode]:
-        """Get missing topics into the image. Returns errors for those that are certain to stay
+        """Get missing topics into the image. Returns errors for the topics that are certain to stay
         missing."""
         if not self._missing(wanted) or not await self._images.catch_up():
             return {}
@@ -163,8 +163,8 @@ class Discovery:
         return [one for one in wanted if find_topic(image, one) is None]
 
     async def _create(self, names: Sequence[str], call: Call) -> ErrorCode:
-        """Returns the error for those that were not created. All get the same settings, so the
-        first refusal holds for the rest."""
+        """Create topics, and return the error for the topics that were not created. They all have
+        the same settings, so the first error applies to the rest."""
         try:
             with suppress(TimeoutError):
                 async with asyncio.timeout(_CREATING_S):
@@ -240,7 +240,7 @@ def _response(
     for wanted in sorted(image.topic_ids) if question.topics is None else question.topics:
         topic = find_topic(image, wanted)
         if topic is None:
-            # In doubt, an error after which clients ask again and keep their records.
+            # When in doubt, return an error after which clients retry and keep their records.
             found = _missing_topic(wanted, errors.get(wanted, ErrorCode.LEADER_NOT_AVAILABLE))
         else:
             found = listing.listed_topic(topic, listed, online, question.version)

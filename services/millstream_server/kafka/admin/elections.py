@@ -67,7 +67,7 @@ async def elect_leaders(
 
 
 def _in_need(image: Image, kind: int) -> list[Place]:
-    """Also those where the election will fail: Kafka reports them."""
+    """Includes the partitions whose election will fail, because Kafka reports them."""
     return [
         (topic.name, one.number)
         for topic in image.topics.values()

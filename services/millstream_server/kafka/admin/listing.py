@@ -12,7 +12,7 @@ from millstream_server.kafka.protocol.messages.metadata import (
     MetadataResponseTopic,
 )
 
-# There are no access lists, so a client may do all that can be done. Bits are numbered by Kafka's
+# There are no ACLs, so a client may perform every operation. Bits are numbered by Kafka's
 # operations: read 3, write 4, create 5, delete 6, alter 7, describe 8, cluster action 9, describe
 # configs 10, alter configs 11, idempotent write 12.
 TOPIC_OPERATIONS = sum(1 << bit for bit in (3, 4, 5, 6, 7, 8, 10, 11))
@@ -31,8 +31,9 @@ def listed_nodes(image: Image, *, with_fenced: bool = False) -> list[NodeState]:
 
 
 def controller_id(nodes: Sequence[NodeState]) -> int:
-    """Where clients send changes. The real controller need not speak Kafka, and any node passes
-    them on. All nodes name the same one, and a broker that stays if there is one."""
+    """Return the node to which clients send administrative writes. The real controller may have no
+    Kafka port, and any node forwards writes to it. All nodes choose the same node, preferably a
+    broker that is not leaving."""
     live = [node for node in nodes if not node.fenced]
     return min(live, key=lambda node: not node.may_lead).node_id if live else _NOBODY
 

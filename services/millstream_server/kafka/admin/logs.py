@@ -1,5 +1,5 @@
-"""DeleteRecords and DescribeLogDirs: the requests about a broker's logs. A node that only
-coordinates responds like a broker without replicas."""
+"""DeleteRecords and DescribeLogDirs: the requests about a broker's logs. A node that is only a
+coordinator responds like a broker without replicas."""
 
 import asyncio
 from collections.abc import Iterable
@@ -29,7 +29,7 @@ _DELETIONS_AT_A_TIME = 500
 
 
 class Logs:
-    """The handlers."""
+    """The handlers of the requests about logs."""
 
     def __init__(
         self,
@@ -91,7 +91,7 @@ class Logs:
             return error.reason.kafka_code
         if offset < _HIGH_WATERMARK:
             return ErrorCode.OFFSET_OUT_OF_RANGE
-        # Kafka's programs count on this refusal to protect the last values of keys.
+        # Kafka's programs rely on this error to protect the last values of keys.
         policy = topic_config.effective(topic.configs, self._defaults)["cleanup.policy"]
         if policy == "compact" and not topic.internal:
             return ErrorCode.POLICY_VIOLATION

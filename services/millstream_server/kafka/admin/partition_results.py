@@ -25,7 +25,7 @@ def find_partition(image: Image, place: Place) -> tuple[bytes, PartitionState]:
 
 
 def portions(parts: Mapping[Place, T], size: int) -> Iterator[dict[Place, T]]:
-    """The parts in order, at most so many at a time."""
+    """Split the parts, in order, into lists of a limited size."""
     items = list(parts.items())
     for first in range(0, len(items), size):
         yield dict(items[first : first + size])
@@ -35,7 +35,7 @@ def copy_errors(
     answers: Sequence[public.ElectionResult | public.PartitionReassignmentResult],
     results: Sequence[Result],
 ) -> None:
-    """Give each result the error of the controller's answer at the same position."""
+    """Give each result the error of the controller's result at the same position."""
     for answer, result in zip(answers, results, strict=True):
         if answer.error:
             result.error_code = Reason.of_number(answer.error).kafka_code

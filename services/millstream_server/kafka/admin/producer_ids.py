@@ -22,7 +22,8 @@ _NONE = -1
 async def init_producer_id(
     plane: MetadataPlane, request: InitProducerIdRequest, call: Call
 ) -> InitProducerIdResponse:
-    """A new id, also for a producer that has one: only transactions keep theirs in Kafka."""
+    """Return a new id, even if the producer has one. In Kafka, only a transactional producer keeps
+    its id."""
     if request.transactional_id is not None:
         _log.warning(
             "refused a Kafka producer: transactions are not supported",
@@ -31,11 +32,11 @@ async def init_producer_id(
             client_id=shortened(call.client_id),
             host=call.host,
         )
-        # After most other errors librdkafka tries again until its time is up.
+        # After most other errors librdkafka retries until its timeout expires.
         return _refusal(ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
     if (request.producer_id == _NONE) != (request.producer_epoch == _NONE):
         return _refusal(ErrorCode.INVALID_REQUEST)
-    # What Kafka answers while it waits for ids from its controller. Clients try again.
+    # Kafka returns this error while it waits for ids from its controller. Clients retry.
     later = _refusal(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
     if not plane.in_touch():
         return later

@@ -26,7 +26,7 @@ from millstream_server.kafka.protocol.route import Call
 async def alter_reassignments(
     changes: Changes, request: alter.AlterPartitionReassignmentsRequest, call: Call
 ) -> alter.AlterPartitionReassignmentsResponse:
-    """Begin or cancel moves. If a partition is named twice, the last wish counts."""
+    """Start or cancel reassignments. If a partition is named twice, the last entry applies."""
     change = await changes.begin(call, request.timeout_ms)
     any_factor = request.allow_replication_factor_change
     wishes = {
@@ -55,7 +55,7 @@ async def alter_reassignments(
 def _move(
     image: Image, place: Place, replicas: Sequence[int] | None, *, any_factor: bool
 ) -> public.PartitionReassignment:
-    """Without ``replicas`` it cancels."""
+    """An entry without ``replicas`` cancels the reassignment."""
     topic_id, partition = find_partition(image, place)
     if replicas is not None:
         check_replica_ids(replicas)
@@ -88,8 +88,8 @@ async def list_reassignments(
     request: ongoing.ListPartitionReassignmentsRequest,
     call: Call,
 ) -> ongoing.ListPartitionReassignmentsResponse:
-    """The moves that are under way. Never from an old image: an operator who sees none may switch a
-    broker off."""
+    """List the reassignments in progress. The image must be current, because an operator who sees
+    none may shut a broker down."""
     if not await images.catch_up():
         return ongoing.ListPartitionReassignmentsResponse(
             error_code=ErrorCode.NOT_CONTROLLER, error_message="the controller does not answer"

@@ -30,7 +30,7 @@ _NOT_GIVEN = -1
 
 
 class Topics:
-    """The handlers. ``defaults`` are the cluster's for the configuration of topics."""
+    """The handlers of the requests about topics. ``defaults`` are the cluster's topic settings."""
 
     def __init__(self, changes: Changes, defaults: Mapping[str, str]) -> None:
         self._changes = changes
@@ -52,7 +52,7 @@ class Topics:
 
     def _describe(self, topic: public.Topic, result: create.CreatableTopicResult) -> None:
         result.topic_id = topic.topic_id or NO_UUID
-        if not topic.partitions:  # somebody has deleted it already
+        if not topic.partitions:  # it has already been deleted
             return
         result.num_partitions = len(topic.partitions)
         result.replication_factor = len(topic.partitions[0].replica_ids)

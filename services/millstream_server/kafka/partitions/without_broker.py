@@ -1,6 +1,7 @@
 """A coordinator is listed as a broker, since librdkafka needs that, but it leads no partition.
 
-It still has to serve these requests: some clients take one node's versions for those of all.
+It still has to serve these requests: some clients assume that all nodes support the same API
+versions.
 """
 
 from millstream_protocol.kafka_error_codes import ErrorCode

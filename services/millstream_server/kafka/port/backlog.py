@@ -5,7 +5,7 @@ thousands of small ones. When the oldest request times out, the client reconnect
 them again, while the node may still store the first copies. Without idempotence, that duplicates
 and reorders records.
 
-The node therefore closes such a connection in time, after it has answered every request that it
+The node therefore closes such a connection in time, after it has responded to every request that it
 began. The client sends the other records again, in their order and in large batches.
 
 The client's next connection has to wait for a moment. A librdkafka producer that has lost all its

@@ -1,8 +1,8 @@
 """One connection: begins its requests one after another, and sends their responses in order.
 
-A request begins when the one before it is answered, or has allowed it to, and when the node's time
-budget permits. While a whole request waits, little more is read, so TCP slows down a client that
-sends too fast or reads too slowly.
+A request begins when the previous request has its response or allows pipelining, and when the
+node's time budget permits. While a whole request waits, little more is read, so TCP slows down a
+client that sends too fast or reads too slowly.
 """
 
 import asyncio
@@ -53,7 +53,7 @@ _PIECE_BYTES_MIN = 2048
 
 
 class Port(Protocol):
-    """What the connections of a port share."""
+    """The state that the connections of a port share."""
 
     limits: Limits
     budget: TimeBudget
@@ -71,7 +71,7 @@ class Port(Protocol):
         """The connection has ended."""
 
     def hold(self, more_bytes: int) -> None:
-        """A connection holds so many bytes more, or fewer. May drop any connection."""
+        """Account for a change in the bytes that a connection holds. May drop any connection."""
 
 
 class Connection(asyncio.BufferedProtocol):
@@ -90,9 +90,9 @@ class Connection(asyncio.BufferedProtocol):
         self._growing = False
         self._frames = Frames(port.limits.request_bytes_max)
         self._handlers: dict[DirectRoute, Callable[[Any, Exchange], None]] = {}
-        # Whose responses are not sent yet, oldest first.
+        # The requests whose responses are not sent yet, oldest first.
         self._exchanges: deque[Exchange] = deque()
-        # The one that the next request waits for.
+        # The request that the next request waits for.
         self._current: Exchange | None = None
         self.held_bytes = 0
         self._unsent_bytes = 0
@@ -356,7 +356,7 @@ class Connection(asyncio.BufferedProtocol):
     # Closing
 
     def shut_down(self) -> None:
-        """Begin no more requests, and close once the others are answered."""
+        """Begin no more requests, and close once the requests in progress have their responses."""
         if self._client_left:
             self._end()
         elif not self._closing:

@@ -34,7 +34,8 @@ class Carrier(Protocol):
         """Send the responses that are next in order."""
 
     def refuse(self, reason: str) -> None:
-        """Log the reason, read no more, and close once the requests that began are answered."""
+        """Log the reason, stop reading, and close once the requests in progress have their
+        responses."""
 
     def abort(self) -> None:
         """Close at once."""
@@ -148,7 +149,7 @@ class _TaskHandler:
 
     def __init__(self, route: Route) -> None:
         self._route = route
-        # The task that has answered a request and would take another.
+        # The task that has completed a request and can take another.
         self._idle_task: asyncio.Task[None] | None = None
         self._next: tuple[Any, Exchange] | None = None
 

@@ -1,4 +1,4 @@
-"""Takes the bytes of a connection apart into requests, each of which follows its size. Pure."""
+"""Splits the bytes of a connection into length-prefixed requests. Pure."""
 
 from collections import deque
 
@@ -12,7 +12,7 @@ _CHUNK_BYTES_MIN = 1024
 
 
 class Frames:
-    """Holds what has arrived, and never reserves memory for a size that was only announced."""
+    """Buffers the received bytes, and never reserves memory for a size that was only announced."""
 
     __slots__ = ("_chunks", "_request_bytes_max", "_size", "held_bytes")
 
@@ -20,11 +20,11 @@ class Frames:
         self._request_bytes_max = request_bytes_max
         self._chunks: deque[memoryview] = deque()
         self.held_bytes = 0
-        # Of the next request, once it is known.
+        # The size of the next request, once it is known.
         self._size = 0
 
     def feed(self, data: bytes) -> None:
-        """More has arrived."""
+        """Append received bytes."""
         self.held_bytes += len(data)
         if self._chunks and len(self._chunks[-1]) < _CHUNK_BYTES_MIN:
             data = bytes(self._chunks.pop()) + data

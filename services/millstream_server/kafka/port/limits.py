@@ -1,4 +1,4 @@
-"""What the clients of the Kafka port may take of a node."""
+"""The limits on the resources that clients of the Kafka port may use."""
 
 from dataclasses import dataclass
 
@@ -10,7 +10,7 @@ class Limits:
     request_bytes_max: int
     connections_max: int
     idle_ms_max: int
-    # How long a client may take nothing of a response, or send nothing more of a request.
+    # How long a client may stall while it reads a response or sends a request.
     stall_ms_max: int = 60_000
     # How long a client may keep the node behind with a deep queue of requests: see ``Backlog``.
     # Half of the shortest default request timeout among Kafka's clients.

@@ -28,7 +28,8 @@ class RequestMemory:
         self._paused: dict[Reader, None] = {}
 
     def note(self, reader: Reader, request_bytes: int, *, growing: bool) -> None:
-        """The reader's requests now hold so many bytes. ``growing``: a large one is incomplete."""
+        """Record the bytes that a reader's requests hold. ``growing`` is True while a large request
+        is incomplete."""
         before = self._bytes_by_reader.pop(reader, 0)
         if request_bytes:
             self._bytes_by_reader[reader] = request_bytes

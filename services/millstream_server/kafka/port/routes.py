@@ -44,8 +44,8 @@ class Routes:
         self.counts = {route.api.name: 0 for route in self.by_key.values()}
 
     def read(self, data: memoryview) -> tuple[DirectRoute, int, int, str, Any]:
-        """Route, version of the response, correlation id, client id and request. Raises
-        MalformedRequestError."""
+        """Return the route, the version of the response, the correlation id, the client id and the
+        request. Raises MalformedRequestError."""
         key, version, correlation_id, _ = REQUEST_HEAD.unpack_from(data)
         route = self.by_key.get(key)
         if route is None:

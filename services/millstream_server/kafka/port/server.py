@@ -16,12 +16,12 @@ from millstream_server.kafka.port.limits import Limits
 from millstream_server.kafka.port.request_memory import RequestMemory
 from millstream_server.kafka.port.routes import Routes
 
-# Checks of all connections within the shortest of their time limits.
+# How often all connections are checked within the shortest of their time limits.
 _CHECKS_PER_LIMIT = 15
 
 
 class KafkaServer(Collector):
-    """Implements ``Port``. Has its port from the beginning, and serves after ``start``."""
+    """Implements ``Port``. Binds its port when it is created, and serves after ``start``."""
 
     def __init__(
         self,
@@ -53,7 +53,7 @@ class KafkaServer(Collector):
         self._check_progress()
 
     async def stop(self, grace_s: float) -> None:
-        """Requests that have begun get so long for their responses."""
+        """Close all connections. Requests in progress get ``grace_s`` seconds to complete."""
         await self._listener.close()
         if self._timer is not None:
             self._timer.cancel()

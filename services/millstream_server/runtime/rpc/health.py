@@ -1,7 +1,7 @@
 """The health service of gRPC (grpc.health.v1).
 
-grpcio's own stops notifying the other watchers of an entry once one of them leaves, and its
-shutdown waits for watchers that do not read.
+grpcio's implementation stops notifying the other watchers of an entry once one of them leaves, and
+its shutdown waits for watchers that do not read.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
 """gRPC server reflection, v1 and v1alpha: lets command-line tools call the public services by name.
 
 grpcio-reflection serves v1alpha only, does not find methods, and describes everything that the
-process has loaded, including messages between nodes. This one describes only the public services,
-the files that they import, and the details of errors. The messages of both versions have the same
-encoding.
+process has loaded, including messages between nodes. This implementation describes only the public
+services, the files that they import, and the details of errors. The messages of both versions have
+the same encoding.
 """
 
 from collections.abc import Iterable, Iterator
@@ -34,10 +34,10 @@ _NOT_FOUND: int = grpc.StatusCode.NOT_FOUND.value[0]
 
 
 class Reflection:
-    """Answers reflection requests about some services."""
+    """Responds to reflection requests about a set of services."""
 
     def __init__(self, services: Iterable[str]) -> None:
-        """``services``: full names; their generated code is loaded."""
+        """``services`` are full names. Their generated code must already be imported."""
         self._services = sorted({*services, *SERVICE_NAMES})
         self._files: dict[str, FileDescriptorProto] = {}
         self._add(_first_version())

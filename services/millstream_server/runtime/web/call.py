@@ -44,7 +44,7 @@ class WebCall:
         self._ended = asyncio.Event()
 
     async def run(self, exchange: Exchange, find_handler: FindHandler, patience_s: float) -> None:
-        """Read the request, whose body may take ``patience_s``, and answer it."""
+        """Read the request, waiting up to ``patience_s`` for its body, and serve it."""
         begin_s = self.loop.time()
         timeout_s = None
         try:

@@ -10,22 +10,24 @@ _ON_LOOP_BYTES_MAX = 4 * 1024
 
 
 class Converter:
-    """One thread: more would only take more of the interpreter from the event loop."""
+    """Uses one thread, because more threads would only compete with the event loop for the GIL."""
 
     def __init__(self, waiting_bytes_max: int = 64 * 1024 * 1024) -> None:
         self._thread = ThreadPoolExecutor(1, "web-converter")
-        # Messages wait here, not in the thread's queue, which would keep those of cancelled calls.
+        # Messages wait here, not in the thread's queue, which would retain the messages of
+        # cancelled calls.
         self._turn = asyncio.Lock()
         self._free_bytes = waiting_bytes_max
 
     async def request(self, convert: Callable[[bytes], bytes], data: bytes) -> bytes:
-        """Convert a request. Raises ServiceError THROTTLED while too many wait (invariant 40)."""
+        """Convert a request. Raises ServiceError THROTTLED if too many requests are queued
+        (invariant 40, bounded memory)."""
         if len(data) > max(self._free_bytes, _ON_LOOP_BYTES_MAX):
             raise ServiceError(Reason.THROTTLED, "too many large requests are waiting: try again")
         return await self.run(convert, data)
 
     async def run(self, convert: Callable[[bytes], bytes], data: bytes) -> bytes:
-        """Convert a message, however many wait."""
+        """Convert a message, regardless of the length of the queue."""
         if len(data) <= _ON_LOOP_BYTES_MAX:
             return convert(data)
         self._free_bytes -= len(data)
@@ -36,5 +38,5 @@ class Converter:
             self._free_bytes += len(data)
 
     def close(self) -> None:
-        """Let the thread end."""
+        """Stop the thread."""
         self._thread.shutdown(wait=False)

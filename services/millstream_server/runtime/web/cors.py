@@ -1,4 +1,5 @@
-"""Origins of web pages (RFC 6454), and the fields that let them call (Fetch Standard). Pure."""
+"""Origins of web pages (RFC 6454), and the CORS headers that allow their calls (Fetch Standard).
+Pure."""
 
 import re
 from collections.abc import Mapping
@@ -10,7 +11,7 @@ _NAMES = re.compile(rb"[\w.-]+(?:, ?[\w.-]+)*")
 
 
 def checked_origin(text: str) -> str:
-    """A configured origin as browsers write it. Raises ValueError."""
+    """Normalise a configured origin to the form that browsers send. Raises ValueError."""
     match = _ORIGIN.fullmatch(text.lower())
     if match is None or int(match[3] or 0) > _PORT_MAX:
         raise ValueError(
@@ -33,7 +34,7 @@ def response_fields(origin: bytes) -> list[tuple[bytes, bytes]]:
 
 def preflight_fields(asked: Mapping[bytes, bytes]) -> list[tuple[bytes, bytes]]:
     """Let a page of a listed origin send calls, with any metadata, as every client may."""
-    # Browsers may remember this for long, because the origin of each call is checked again.
+    # Browsers may cache this for a long time, because the origin of each call is checked again.
     fields = [(b"access-control-allow-methods", b"POST"), (b"access-control-max-age", b"7200")]
     names = asked.get(b"access-control-request-headers", b"")
     if _NAMES.fullmatch(names):

@@ -1,4 +1,4 @@
-"""Decides what becomes of a request that is not gRPC: a refusal, a preflight's answer, a call."""
+"""Handles an HTTP request that is not gRPC: rejects it, serves a preflight, or runs a call."""
 
 import re
 from collections.abc import Callable, Iterable
@@ -33,7 +33,7 @@ _CONTENT_TYPES = (
 
 
 class _NoCall(Exception):
-    """A request that is refused with a status of HTTP, before a protocol applies."""
+    """A request that is rejected with an HTTP status, before a protocol applies."""
 
     def __init__(self, http_status: int, reason: Reason, message: str) -> None:
         self.http_status = http_status
@@ -49,8 +49,9 @@ class WebFront:
         on_refused: Callable[[str, str], None],
         patience_s: float = 60.0,
     ) -> None:
-        """``on_refused`` is called with the address of a client that sent no call, or may not, and
-        the reason. Clients get ``patience_s`` for the head of a request, and again for its body."""
+        """``on_refused`` is called with the client's address and the reason when a request is
+        rejected. Clients get ``patience_s`` for the headers of a request, and again for its
+        body."""
         self._origins = frozenset(origin.encode() for origin in origins)
         self._on_refused = on_refused
         self._patience_s = patience_s
@@ -96,8 +97,8 @@ class WebFront:
             respond_whole(exchange, refusal.http_status, fields, JSON, body)
 
     def _admit(self, request: Request) -> Fields:
-        """The fields that every response to this caller has. The port's own origin is no
-        exception: by DNS rebinding, any page can have that."""
+        """Check the origin, and return the headers for every response to this caller. The port's
+        own origin is checked too, because any page can obtain it by DNS rebinding."""
         origins = [value for name, value in request.fields if name == b"origin"]
         for origin in origins:
             if origin not in self._origins:

@@ -63,7 +63,7 @@ class Http1Connection(Accepted):
         self._fault: MessageFault | None = None
         # True if no request is served after the current one.
         self._last = False
-        # True once input is dropped. It is still read, to notice when the client goes.
+        # True once input is dropped. It is still read, to detect that the client disconnects.
         self._deaf = False
 
     # asyncio's side
@@ -119,7 +119,7 @@ class Http1Connection(Accepted):
             elif isinstance(event, h11.EndOfMessage):
                 self._arrived.set()
             elif event is h11.PAUSED:
-                # Browsers do not pipeline, and others send again (RFC 9112, section 9.3.2).
+                # Browsers do not pipeline, and other clients retry (RFC 9112, section 9.3.2).
                 self._deaf = True
             else:
                 return
@@ -142,7 +142,7 @@ class Http1Connection(Accepted):
     def _begin(self, head: h11.Request) -> None:
         fields = list(head.headers)
         if {b"content-length", b"transfer-encoding"} <= dict(fields).keys():
-            # A proxy might see another end of the body (RFC 9112, section 6.1).
+            # A proxy might disagree about where the body ends (RFC 9112, section 6.1).
             self._refuse(400, "the request has both content-length and transfer-encoding")
             return
         self._idle.cancel()
@@ -222,7 +222,8 @@ class Http1Connection(Accepted):
         self._idle.cancel()
         self._begin_idling()
         if self._deaf or self._http.their_state is h11.SEND_BODY:
-            # To close while the client sends would reset the connection before it has read why.
+            # Closing while the client is sending would reset the connection before the client has
+            # read the error.
             self._deaf = True
             if self._transport.can_write_eof():
                 with suppress(OSError):  # the client is gone

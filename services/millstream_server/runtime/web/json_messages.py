@@ -1,7 +1,7 @@
 """Turns requests from JSON into Protobuf, and responses back. Pure.
 
 Unknown fields follow the rule of ``requests``. A name does not tell whether its field may be
-ignored, so calls that change something refuse them all.
+ignored, so calls that change something reject all unknown fields.
 """
 
 import json
@@ -56,7 +56,7 @@ def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
 
 
 def _check(document: Any, message_type: Any, strict: bool) -> None:
-    """Refuse what the library would lose without a word: text in the place of a message, the
+    """Reject input that the library would silently drop: text in place of a message, the
     characters of bytes that are not base64, and a field under both of its names."""
     if not isinstance(document, dict):
         raise ValueError(f"a {message_type.name} must be an object")

@@ -1,4 +1,4 @@
-"""Where the messages and the time-out of a call are in gRPC-Web and in Connect. Pure.
+"""The framing of messages and the timeout header in gRPC-Web and Connect. Pure.
 
 Sources: PROTOCOL-WEB in gRPC's repository, and the Connect Protocol Reference.
 """
@@ -25,7 +25,7 @@ _BASE64_PIECE = re.compile(rb"[^=]+=*|=+")
 
 
 class Framing(Enum):
-    """How messages lie in a body."""
+    """The framing of messages in a body."""
 
     GRPC_WEB = auto()
     GRPC_WEB_TEXT = auto()
@@ -64,7 +64,8 @@ class WebProtocol:
 
     @classmethod
     def of(cls, fields: Mapping[bytes, bytes]) -> "WebProtocol | None":
-        """By the fields of a request; None if its content type is unknown."""
+        """Select the protocol by the request's headers. Returns None if its content type is
+        unknown."""
         content_type = fields.get(b"content-type", b"").partition(b";")[0].strip().lower()
         framing = _FRAMINGS.get(content_type)
         return None if framing is None else cls(content_type, framing, fields)
@@ -75,11 +76,12 @@ class WebProtocol:
         return self.content_type.endswith(b"json")
 
     def carries(self, *, stream: bool) -> bool:
-        """True if the content type fits a method that answers with a stream, or without."""
+        """True if the content type is valid for a method with, or without, a stream of
+        responses."""
         return self.framing is not (Framing.CONNECT_UNARY if stream else Framing.CONNECT_STREAM)
 
     def timeout_s(self) -> float | None:
-        """The caller's time-out, if there is one. Raises ServiceError."""
+        """The caller's timeout, if there is one. Raises ServiceError."""
         if self.framing in (Framing.GRPC_WEB, Framing.GRPC_WEB_TEXT):
             name, read = b"grpc-timeout", read_timeout
         else:
@@ -112,7 +114,7 @@ class WebProtocol:
         return base64.b64encode(data) if self.framing is Framing.GRPC_WEB_TEXT else data
 
     def last_envelope(self, status: Status) -> bytes:
-        """The status as the last part of a response: pages cannot read trailers of HTTP."""
+        """The status as the last part of a response: pages cannot read HTTP trailers."""
         if self.framing is Framing.CONNECT_STREAM:
             return self.envelope(status.connect_end(), _CONNECT_END)
         return self.envelope(status.grpc_web_trailers(), _TRAILERS)

@@ -24,8 +24,8 @@ def respond_whole(
 
 
 class Response:
-    """Envelopes go out as they come. A unary call of Connect has its status in the head, so its
-    message waits for that."""
+    """Sends each envelope immediately. A unary Connect call has its status in the headers, so its
+    message is held until the status is known."""
 
     def __init__(self, exchange: Exchange, protocol: WebProtocol, fields: Fields) -> None:
         self._exchange = exchange
@@ -36,8 +36,8 @@ class Response:
         self._message = b""
 
     def begin(self) -> None:
-        """Send the head if it is known. Browsers and proxies would not wait for it for as long as
-        a topic can be quiet."""
+        """Send the headers if they are known. Browsers and proxies would time out if the headers
+        waited for the first record of an idle topic."""
         if self._in_envelopes and not self._begun:
             self._begun = True
             content_type = (b"content-type", self._protocol.content_type)
@@ -47,13 +47,14 @@ class Response:
         """Send a message, after ``begin``; waits while the client does not read."""
         if self._in_envelopes:
             await self._exchange.write(self._protocol.envelope(message))
-            # Writing never waits for a client that is fast, or gone; others need the loop too.
+            # Yield to the event loop, because a write to a fast or disconnected client never
+            # blocks.
             await asyncio.sleep(0)
         else:
             self._message = message
 
     def end(self, status: Status) -> None:
-        """Send the rest."""
+        """Send the status and end the response."""
         if self._in_envelopes:
             self.begin()
             self._exchange.end(self._protocol.last_envelope(status))

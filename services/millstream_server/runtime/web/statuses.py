@@ -1,4 +1,4 @@
-"""How a call ended, as gRPC-Web and Connect write it. Pure."""
+"""Encodes the status of a call for gRPC-Web and Connect. Pure."""
 
 import base64
 import json
@@ -39,7 +39,7 @@ _HTTP_STATUS = {
 
 @dataclass(frozen=True, slots=True)
 class Status:
-    """The end of a call."""
+    """The status of a completed call."""
 
     code: grpc.StatusCode
     message: str
@@ -47,18 +47,18 @@ class Status:
 
     @classmethod
     def of(cls, error: ServiceError) -> "Status":
-        """The same that a handler would end its call with."""
+        """Return the status of a call that fails with this error."""
         code, trailers = code_and_trailers(error)
         return cls(code, error.message, metadata_fields(trailers))
 
     @property
     def http_status(self) -> int:
-        """Of a unary call with Connect."""
+        """The HTTP status of a unary Connect call."""
         return _HTTP_STATUS[self.code]
 
     @property
     def metadata(self) -> Fields:
-        """The trailers without the details, which Connect has a place of its own for."""
+        """The trailers without the details, which Connect sends in a separate field."""
         return [field for field in self.trailers if field[0] != _DETAILS]
 
     def grpc_web_trailers(self) -> bytes:
