@@ -1,4 +1,4 @@
-"""A broker of a test: real storage, real gRPC on loopback, a fake cluster."""
+"""A broker for tests, with real storage, real gRPC on loopback and a fake cluster."""
 
 import asyncio
 from dataclasses import replace
@@ -29,7 +29,7 @@ _OPTIONS = (
 
 
 class BrokerNode:
-    """Start with ``start``; ``stub`` talks to it over loopback."""
+    """A broker that serves after ``start``. ``stub`` calls it over loopback."""
 
     def __init__(
         self,
@@ -85,29 +85,29 @@ class BrokerNode:
 
     @property
     def channel(self) -> grpc.aio.Channel:
-        """A channel to it."""
+        """A channel to the broker."""
         assert self._channel is not None
         return self._channel
 
     @property
     def stub(self) -> "pb_grpc.BrokerServiceAsyncStub":
-        """A stock stub."""
+        """A generated stub for the broker's service."""
         return pb_grpc.BrokerServiceStub(self.channel)
 
     def replica(self, topic: str, partition: int = 0) -> Replica:
-        """A replica that it hosts."""
+        """Return a replica that the broker hosts."""
         topic_id = self.metadata.image.topic_ids[topic]
         return self.app.replicas.by_key[topic_id, partition]
 
     async def lead(self, topic: str, partitions: int = 1, **configs: str) -> bytes:
-        """Create a topic led by this broker and wait until it is; returns the topic's id."""
+        """Create a topic, wait until this broker leads it, and return the topic's id."""
         names = {key.replace("_", "."): value for key, value in configs.items()}
         topic_id = self.metadata.create_topic(topic, [self.node_id] * partitions, names)
         await self.until_leading(topic, partitions)
         return topic_id
 
     async def until_leading(self, topic: str, partitions: int = 1) -> None:
-        """Wait until it leads the topic's partitions under the image's epochs."""
+        """Wait until the broker leads the topic's partitions in the image's leader epochs."""
         topic_id = self.metadata.image.topic_ids[topic]
 
         def leading() -> bool:

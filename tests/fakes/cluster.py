@@ -1,4 +1,4 @@
-"""A cluster that is what the test says: an image changed by hand, sessions that end on demand."""
+"""A fake cluster. Tests change its image directly, and expire sessions on demand."""
 
 import asyncio
 from collections.abc import Callable, Mapping
@@ -25,7 +25,7 @@ class FakeMetadata:
     def __init__(self) -> None:
         self.image = replace(EMPTY_IMAGE, version=1, cluster_id="test")
         self.views: list[FakeClusterView] = []
-        # What to answer to the next proposals; set ``hold_alter`` to keep answers back.
+        # Errors for the next ISR proposals. Set ``hold_alter`` to delay the responses.
         self.alter_refusals: list[str | ServiceError] = []
         self.hold_alter: asyncio.Event | None = None
         self._topics = 0
@@ -37,7 +37,7 @@ class FakeMetadata:
         return view
 
     def change(self, image: Image, *, reset: bool = False) -> None:
-        """Take one step to another image and tell every view."""
+        """Switch to another image, and notify every view."""
         delta = delta_between(self.image, replace(image, version=self.image.version + 1))
         self.image = delta.image
         for view in self.views:
@@ -66,7 +66,7 @@ class FakeMetadata:
         configs: Mapping[str, str] | None = None,
         replicas: list[tuple[int, ...]] | None = None,
     ) -> bytes:
-        """A topic with one partition per leader given, all replicas in sync; returns its id."""
+        """Create a topic with one partition per leader and full ISRs, and return its id."""
         self._topics += 1
         topic_id = self._topics.to_bytes(16, "big")
         configs = dict(configs or {})
@@ -113,7 +113,7 @@ class FakeMetadata:
         )
 
     def change_partition(self, name: str, number: int, **changes: object) -> None:
-        """Change one partition; its partition epoch is stepped."""
+        """Change one partition, and increment its partition epoch."""
         topic = self.image.topics[self.image.topic_ids[name]]
         old = topic.partitions[number]
         new = replace(old, partition_epoch=old.partition_epoch + 1, **changes)
@@ -121,8 +121,8 @@ class FakeMetadata:
         self.put_topic(replace(topic, partitions=partitions))
 
     async def alter_partitions(self, request: pb.AlterPartitions) -> pb.ExecuteResponse:
-        """What the controller does with proposals, but for its rules: the partition epoch
-        counts. ``alter_refusals`` go first: a reason, or an error for the whole request."""
+        """Apply ISR proposals like the controller, but check only the partition epoch. Entries of
+        ``alter_refusals`` take precedence. Each is a reason, or an error for the whole request."""
         if self.hold_alter is not None:
             await self.hold_alter.wait()
         answers = pb.AlteredPartitions()
@@ -164,13 +164,12 @@ class FakeClusterView:
         self.drained = False
         self.offline_reported = False
         self.executed: list[pb.ExecuteRequest] = []
-        # An older image than the cluster's. It stays, and changes are held back, until a read
-        # barrier.
+        # If set, the view keeps this older image and holds back changes until a read barrier.
         self.behind: Image | None = None
         self._held_back: list[Delta] = []
         self.barrier_count = 0
         self.barrier_error: ServiceError | None = None
-        # Leaders of topics that are created automatically; empty: refused.
+        # The leaders of automatically created topics. If empty, auto-creation is rejected.
         self.auto_create_leaders: list[int] = []
 
     @property
@@ -185,7 +184,7 @@ class FakeClusterView:
         return node.epoch if node is not None else 0
 
     def tell(self, delta: Delta) -> None:
-        """The image changed."""
+        """Notify the subscribers of a change of the image."""
         if self.behind is not None:
             self._held_back.append(delta)
             return

@@ -1,4 +1,4 @@
-"""A coordinator on a loopback port over fake logs and a fake cluster, and members by hand."""
+"""A real coordinator on a loopback port with fake logs and a fake cluster, and scripted members."""
 
 import asyncio
 import contextlib
@@ -36,10 +36,11 @@ QUICK = CoordinatorConfig(
 
 
 class CoordinatorCluster:
-    """The image and the logs, shared by coordinators that come and go."""
+    """The image and the logs, which coordinators share and which outlive them."""
 
     def __init__(self, shards: int = 2, metadata: FakeMetadata | None = None) -> None:
-        """With ``metadata`` its brokers lead the offsets topic; else its logs are fakes."""
+        """If ``metadata`` is given, its brokers lead the offsets topic. Otherwise logs
+        are fakes."""
         self._epoch = 0
         self.logs: FakeShardLogs | None = None
         if metadata is not None:
@@ -47,7 +48,7 @@ class CoordinatorCluster:
             return
         self.metadata = FakeMetadata()
         self.logs = FakeShardLogs(shards)
-        # No broker is registered: ends of logs are not known.
+        # No broker is registered, so the end offsets of partitions are unknown.
         self.metadata.create_topic(OFFSETS_TOPIC, [99] * shards)
 
     def register(self, identity: NodeIdentity) -> None:
@@ -69,7 +70,7 @@ class CoordinatorCluster:
         self.metadata.change(replace(image, nodes={**image.nodes, node.node_id: node}))
 
     def lease(self, node_id: int | None) -> None:
-        """Give all shards to a node, under a new epoch."""
+        """Assign all shards to a node in a new epoch."""
         image = self.metadata.image
         shards = tuple(
             replace(lease, owner_id=node_id, shard_epoch=lease.shard_epoch + 1)
@@ -89,7 +90,7 @@ class CoordinatorNode:
         callers: Callers | None = None,
         local: LocalCoordinator | None = None,
     ) -> None:
-        """``local`` answers calls in place of the coordinator."""
+        """If given, ``local`` serves calls in place of the coordinator."""
         self._cluster = cluster
         self.node_id = node_id
         self.config = config
@@ -136,7 +137,8 @@ class CoordinatorNode:
         await self.server.stop(0)
 
     async def ask(self, method: str, request: Any, *, direct: bool = False) -> Any:
-        """A unary call, repeated while the shard is loaded; ``direct``: not to be forwarded."""
+        """Make a unary call, and retry while the shard is loading. ``direct`` prevents
+        forwarding."""
         metadata = ((DIRECT, "1"),) if direct else ()
         while True:
             try:
@@ -148,7 +150,7 @@ class CoordinatorNode:
 
 
 class Member:
-    """A group member that does as it is told: gives up at once what an assignment leaves out."""
+    """A scripted group member. It immediately releases the partitions that an assignment omits."""
 
     def __init__(self, node: CoordinatorNode, group_id: str, topics: list[str]) -> None:
         self._node = node
@@ -158,7 +160,7 @@ class Member:
         self.owned: set[tuple[str, int]] = set()
         self.assignments: list[pb.Assignment] = []
         self.error = ""
-        # Called with partitions before they are given up.
+        # Offsets to commit before their partitions are released.
         self.committing: dict[tuple[str, int], int] = {}
         self._correlation_id = 0
         self._writing = asyncio.Lock()
@@ -167,7 +169,7 @@ class Member:
         self._task: asyncio.Task[None] | None = None
 
     async def join(self, node: CoordinatorNode | None = None, **fields: Any) -> None:
-        """Open a stream and join, again and again while the shard is loaded."""
+        """Open a stream and join, retrying while the shard is loading."""
         self._node = node or self._node
         while True:
             self._call = self._node.stub.Session()
@@ -188,7 +190,7 @@ class Member:
             await asyncio.sleep(0.005)
 
     async def heartbeat(self) -> None:
-        """Report what is owned."""
+        """Report the owned partitions."""
         await self._ask(
             heartbeat=pb.Heartbeat(
                 member_id=self.member_id, member_epoch=self.epoch, owned=self._owned_message()
@@ -214,7 +216,7 @@ class Member:
         await self._ask(leave=pb.Leave(member_id=self.member_id, temporary=temporary))
 
     async def wait_for(self, condition: Any) -> None:
-        """Wait until something about this member is so."""
+        """Wait until ``condition`` is true for this member."""
         async with asyncio.timeout(10):
             while not condition(self):
                 self._changed.clear()
@@ -231,7 +233,7 @@ class Member:
         self._correlation_id += 1
         future = asyncio.get_running_loop().create_future()
         self._answers[self._correlation_id] = future
-        # gRPC fails a stream with two writes at a time.
+        # gRPC fails a stream that has two concurrent writes.
         async with self._writing:
             with contextlib.suppress(grpc.RpcError, asyncio.InvalidStateError):
                 await self._call.write(

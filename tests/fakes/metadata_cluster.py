@@ -36,17 +36,17 @@ class FakeNode:
     server: grpc.aio.Server
     epochs: list[int] = field(default_factory=list)
     sessions_lost: int = 0
-    # For how long an operation on its disk has been running, as it says.
+    # The duration of a stuck disk operation that the node reports.
     stuck_ms: int = 0
 
     async def kill(self) -> None:
-        """End without a word, as kill -9 does: nobody listens on the port any more."""
+        """Stop abruptly, like kill -9, so that the port is closed."""
         await self.server.stop(None)
         await self.view.stop()
 
 
 class MetadataCluster:
-    """Made by ``running_cluster``."""
+    """The cluster that ``running_cluster`` creates."""
 
     def __init__(self, defaults: ClusterDefaults, session_timeout_ms: int) -> None:
         self._session_timeout_ms = session_timeout_ms
@@ -152,8 +152,8 @@ async def running_cluster(
     session_timeout_ms: int = 5_000,
     callers: Callers | None = None,
 ) -> AsyncIterator[MetadataCluster]:
-    """A metadata node that is the active controller, and whatever nodes are started in it. A
-    session that a test does not wait for the end of outlives a moment in which nothing runs."""
+    """Run a metadata node as the active controller, and stop it and all added nodes afterwards. The
+    default session timeout is long enough to survive a brief stall of the test process."""
     cluster = MetadataCluster(defaults or ClusterDefaults(), session_timeout_ms)
     await cluster.app.open()
     cluster.app.register(CallTable(cluster.server, callers=callers))

@@ -19,7 +19,7 @@ from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.runtime.system.production import SystemClock, SystemFiles
 
 CLUSTER_ID = "test-cluster"
-#: A leader is to lead on though the whole process stands still for a moment.
+#: These timeouts let a leader keep leading if the whole process stalls briefly.
 PATIENT = RaftConfig(
     heartbeat_interval_ms=80,
     election_timeout_min_ms=1_500,
@@ -29,7 +29,8 @@ PATIENT = RaftConfig(
 
 
 class Ledger:
-    """A state machine that keeps its entries, and a listener that compares what it is told."""
+    """A state machine that keeps its entries, and a commit listener that records its
+    notifications."""
 
     def __init__(self) -> None:
         self.entries: list[bytes] = []
@@ -64,8 +65,8 @@ class Quorum:
     def __init__(
         self, folder: Path, count: int, config: RaftConfig = PATIENT, *, eager: int | None = 1
     ) -> None:
-        """The ``eager`` one stands for election soon, so that nobody waits long for the first
-        leader, and nobody disturbs it after that."""
+        """The ``eager`` voter has a short election timeout. So the first leader is elected quickly,
+        and the others do not disturb it afterwards."""
         self._folder = folder
         self._config = config
         self._eager = eager
@@ -138,7 +139,7 @@ class Quorum:
             await asyncio.wait_for(self._changed.wait(), 20)
 
     async def until(self, node: int, condition: Callable[[Ledger], bool]) -> None:
-        """Wait until a voter's listener was told enough."""
+        """Wait until ``condition`` is true for a voter's ledger."""
         ledger = self.ledgers[node]
         while not condition(ledger):
             ledger.changed.clear()

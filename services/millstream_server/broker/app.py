@@ -1,4 +1,4 @@
-"""The broker of a node: all its wiring, and its life from recovery to a clean stop."""
+"""Assembles a node's broker, and manages its lifecycle from recovery to a clean shutdown."""
 
 import asyncio
 import contextlib
@@ -49,12 +49,12 @@ from millstream_server.storage.model.errors import StorageError
 from millstream_server.storage.writer import DirectoryWriter
 
 _log = structlog.get_logger()
-# Descriptors for other files: two for each thread that syncs, and some more.
+# File descriptors reserved for other files: two for each sync thread, and some spares.
 _RESERVED_DESCRIPTORS = 40
 # How often the image is checked while waiting for a change in it.
 _LOOK_S = 0.1
 ExecutorFactory = Callable[[str], Executor]
-# What operators can do about a disk that does not take the node epoch, by error reason.
+# The action for operators if the node epoch cannot be written to disk, by error reason.
 _ACTIONS = {Reason.DISK_FULL: "make room on the disk: the node goes on by itself"}
 
 
@@ -74,8 +74,8 @@ class BrokerApp:
         executor: ExecutorFactory | None = None,
         dial: Dial = dial_plaintext,
     ) -> None:
-        """Nothing is started yet. ``path`` is the log directory; ``executor`` makes a thread of
-        that name, by default a real one."""
+        """Create the broker without starting it. ``path`` is the log directory. ``executor``
+        creates an executor with a given name, and defaults to a real thread."""
         config.validate()
         self._config = config
         self._identity = identity
@@ -110,13 +110,13 @@ class BrokerApp:
         self._executors: list[Executor] = []
         self._tasks: list[asyncio.Task[None]] = []
         self._unsubscribe: list[Unsubscribe] = []
-        # Why the node epoch could not be recorded when that was tried last.
+        # The error of the last attempt to record the node epoch.
         self._epoch_trouble = ""
 
-    # Life
+    # Lifecycle
 
     async def open(self, progress: Callable[[RecoveryProgress], None] | None = None) -> None:
-        """Recover the logs. The node holds the lock on its folder. Raises StorageError.
+        """Recover the logs. The node must hold the lock on its folder. Raises StorageError.
 
         ``progress`` is called from another thread.
         """
@@ -138,7 +138,7 @@ class BrokerApp:
 
     @property
     def registration(self) -> NodeRegistration:
-        """What the node registers with; known after ``open``."""
+        """The data with which the node registers. It is available after ``open``."""
         return NodeRegistration(
             directory_id=self.directory.directory_id,
             previous_epoch=self.directory.previous_node_epoch or 0,
@@ -150,15 +150,15 @@ class BrokerApp:
         )
 
     def refusal(self) -> str:
-        """Why appends are refused for lack of space; empty: they are not."""
+        """Return why appends are rejected for lack of space, or an empty string if they are not."""
         return self.replicas.context.disk.refusal if hasattr(self, "replicas") else ""
 
     def _disk_refuses(self) -> bool:
         return hasattr(self, "replicas") and self.replicas.context.disk.refuses
 
     async def _record_epoch(self, epoch: int) -> None:
-        """Record the node epoch on the disk before anything is served under it (invariant 7).
-        Raises ServiceError; then the session is tried again, and this with it."""
+        """Record the node epoch on disk before anything is served in it (invariant 7, unclean
+        restarts). Raises ServiceError, after which the session is retried and calls this again."""
         try:
             await run_job(self._upkeep_thread, partial(self.directory.record_node_epoch, epoch))
         except StorageError as error:
@@ -227,7 +227,7 @@ class BrokerApp:
         ReplicationServicer(self._leader, self.counters).register(table)
 
     async def start(self) -> None:
-        """Follow the image and look after the logs."""
+        """Subscribe to the image, and start the tasks that maintain the logs."""
         self._unsubscribe = [
             self._cluster.subscribe(subscriber)
             for subscriber in (
@@ -247,8 +247,8 @@ class BrokerApp:
         ]
 
     async def wait_in_sync(self, timeout_ms: int) -> None:
-        """Return once the replicas of this node are in sync again after its start, or after so
-        long. Replicas that fall behind later do not matter here."""
+        """Wait until this node's replicas have rejoined their ISRs after the start, or until the
+        timeout. Replicas that fall behind later are ignored."""
         left = await self._outwait(still_copying, timeout_ms, "replicas have to copy first")
         if left:
             _log.warning(
@@ -256,8 +256,8 @@ class BrokerApp:
             )
 
     async def wait_until_spared(self, timeout_ms: int) -> None:
-        """Return once every partition would keep the in-sync replicas that it needs if this node
-        stopped, as far as waiting helps; or after so long."""
+        """Wait until every partition would keep enough in-sync replicas if this node stopped, or
+        until the timeout. Partitions that waiting cannot fix are ignored."""
         if not self._tasks or not self._cluster.in_session():
             return
         left = await self._outwait(short_without, timeout_ms, "others have to copy first")
@@ -271,7 +271,8 @@ class BrokerApp:
     async def _outwait(
         self, count: Callable[[Image, int], int], timeout_ms: int, reason: str
     ) -> int:
-        """Wait until ``count`` finds no partition in the image any more; how many are left."""
+        """Wait until ``count`` finds no partitions in the image, or until the timeout. Return the
+        number of partitions that remain."""
         node_id = self._identity.node_id
         deadline_ms = self._clock.monotonic_ms() + timeout_ms
         image = self._cluster.image
@@ -286,8 +287,9 @@ class BrokerApp:
         return left
 
     async def stop(self) -> None:
-        """Stop without losing anything: refuse what is new, answer what waits, move leaders, flush,
-        mark the stop as clean. May be called at any stage of the start."""
+        """Shut down without losing data. This rejects new appends, completes pending ones, moves
+        leaderships away, flushes the logs and marks the shutdown as clean. It may be called at any
+        stage of startup."""
         if hasattr(self, "replicas"):
             await self._drain()
         if hasattr(self, "writer"):
@@ -300,7 +302,7 @@ class BrokerApp:
         await self.end_threads()
 
     async def end_threads(self) -> None:
-        """End the threads that do the disk's work."""
+        """Stop the threads that perform disk I/O."""
         for executor in self._executors:
             await asyncio.to_thread(executor.close)
         self._executors = []
@@ -328,6 +330,6 @@ class BrokerApp:
         )
         for replica in tuple(self.replicas.by_key.values()):
             replica.deliver(replica.state.fail_waiting(stopping))
-            replica.deliver(replica.state.resign(None))  # nothing is appended from now on
+            replica.deliver(replica.state.resign(None))  # Nothing is appended from now on.
             replica.lose_readers(stopping)
         self.replicas.context.expiry.close()

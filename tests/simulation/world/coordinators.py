@@ -16,7 +16,7 @@ from tests.simulation.world.server import SimServer
 
 
 class CoordinatorMachine(Machine):
-    """A group coordinator. It has no disk that matters."""
+    """A group coordinator. It keeps no state on disk."""
 
     app: CoordinatorApp
 
@@ -74,5 +74,5 @@ class CoordinatorMachine(Machine):
 
     @property
     def serves(self) -> bool:
-        """True if the coordinator runs."""
+        """True if the coordinator is running."""
         return self.running and "app" in self.__dict__

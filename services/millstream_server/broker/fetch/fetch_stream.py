@@ -1,7 +1,7 @@
-"""One `Fetch` stream: positions and credit in, framed batches out.
+"""One `Fetch` stream. The client sends positions and credit, and receives framed batches.
 
-One task reads what the client asks for; the call's own task writes. At most one message is on its
-way to gRPC at any time.
+One task reads the client's requests, and the call's own task writes the responses. At most one
+write to gRPC is in progress at a time.
 """
 
 import asyncio
@@ -37,7 +37,7 @@ class FetchStream:
         )
         self._wake = self._pushes.wake
         self._cursors: dict[tuple[bytes, int], Cursor] = {}
-        # Entries that need no credit: errors.
+        # Error entries, which need no credit.
         self._notices: list[tuple[bytes, ...]] = []
         self._taken = asyncio.Event()
         self._settings: pb.FetchSettings | None = None
@@ -50,13 +50,13 @@ class FetchStream:
     # The client's side
 
     async def run(self, stream: Stream) -> None:
-        """Serve until the client ends the stream. Raises ServiceError."""
+        """Serve the stream until the client closes it. Raises ServiceError."""
         reading = start_subtask(self._read_requests(stream))
         reading.add_done_callback(lambda _: self._wake.set())
         try:
             while True:
                 if reading.done() and not self._half_closed:
-                    reading.result()  # raises what ended the reading
+                    reading.result()  # Raise the error that stopped the reading task.
                 message = self._next_message()
                 if message is not None:
                     await stream.write(message)
@@ -83,7 +83,7 @@ class FetchStream:
                 await self._taken.wait()
 
     def _finished(self) -> bool:
-        """True if nothing can be pushed any more, given that no more requests will come."""
+        """Return True if nothing more can be pushed, given that no more requests will arrive."""
         waiting = [cursor for cursor in self._cursors.values() if not cursor.at_stop]
         return not waiting or self._pushes.credit.bytes_left <= 0
 
@@ -172,7 +172,7 @@ class FetchStream:
             return
         self._pushes.offer(cursor)
         if cursor.progress_unknown:
-            # The first is what the client waits for to know that the position is served.
+            # Send the first update at once. It confirms to the client that the position is served.
             delay_s = self._config.watermark_push_ms / 1000 if cursor.pushed else 0.0
             self._progress.note(cursor, delay_s)
 
@@ -195,7 +195,7 @@ class FetchStream:
         return join_entries(entries) if entries else None
 
     def _hold_back(self) -> bool:
-        """True while `min_bytes` is not reached and `max_wait_ms` is not over."""
+        """Return True while `min_bytes` is not reached and `max_wait_ms` has not passed."""
         settings = self._settings
         if settings is None or settings.min_bytes <= 1 or not self._pushes.ready:
             self._held_since_ms = None

@@ -21,7 +21,7 @@ _SIZE_BYTES = 4
 
 
 class SimKafkaPort:
-    """Belongs to one process, and listens on its host."""
+    """The Kafka listener of one process."""
 
     def __init__(self, network: Network, process: Process, routes: Iterable[DirectRoute]) -> None:
         self._network = network
