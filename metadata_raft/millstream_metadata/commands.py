@@ -1,13 +1,14 @@
 """``apply_entry`` applies one log entry to an image. Nothing else changes the metadata.
 
 Every node must get the same result, so no clock, randomness or configuration is used here. An entry
-is atomic: all its commands take effect, or none. ``apply_entry`` never raises; a refusal is a
-result. Two checks come before the commands:
+is atomic: all its commands take effect, or none. A rejection is a result, not an exception.
+Three checks come before a command is applied:
 
 - exactly once: a request id that was answered before gets the same answer again, and a request of
   an unknown or expired session is refused, never executed (invariant 1b);
 - one controller: an entry carries the controller epoch in which it was decided, and entries of a
-  former controller are refused (invariant 1a).
+  former controller are refused (invariant 1a);
+- the feature gate: the cluster's metadata version must include the command.
 """
 
 from collections.abc import Callable, Mapping
@@ -20,6 +21,11 @@ from millstream_metadata import commands_nodes, commands_partitions, commands_to
 from millstream_metadata.delta import Delta
 from millstream_metadata.image import Image, RequestSession
 from millstream_metadata.image_builder import ImageBuilder
+from millstream_metadata.metadata_version import (
+    COMMAND_VERSIONS,
+    NewerMetadataError,
+    check_supported,
+)
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as controller_pb
 from millstream_protocol.v1 import metadata_command_pb2 as pb
@@ -40,7 +46,8 @@ class Applied:
 
 
 def apply_entry(image: Image, data: bytes) -> Applied:
-    """Apply a serialised ``MetadataEntry``. Never raises."""
+    """Apply a serialised ``MetadataEntry``. Raises only NewerMetadataError, for a command or a
+    metadata version that this software does not support."""
     try:
         entry = pb.MetadataEntry.FromString(data)
         return _apply(image, entry)
@@ -110,8 +117,31 @@ def answered(image: Image, session_id: int, sequence: int) -> bytes | None:
 def _apply_command(builder: ImageBuilder, command: pb.MetadataCommand) -> None:
     kind = command.WhichOneof("kind")
     if kind is None:
-        raise ServiceError(Reason.UNSUPPORTED, "this version does not know this kind of command")
+        if command.ByteSize():
+            raise NewerMetadataError("an unknown metadata command")
+        raise ServiceError(Reason.UNSUPPORTED, "the command is empty")
+    # A raise is checked against the version that it enables.
+    enabled = max(builder.metadata_version, command.raise_metadata_version.version)
+    if COMMAND_VERSIONS[kind] > enabled:
+        raise ServiceError(
+            Reason.UNSUPPORTED,
+            f"{kind} needs metadata version {COMMAND_VERSIONS[kind]}, but the cluster is at "
+            f"version {builder.metadata_version}",
+        )
     _APPLY[kind](builder, getattr(command, kind))
+
+
+def _raise_metadata_version(builder: ImageBuilder, command: pb.RaiseMetadataVersion) -> None:
+    if command.version <= builder.metadata_version:
+        raise ServiceError(
+            Reason.VERSION_CONFLICT, f"the metadata version is already {builder.metadata_version}"
+        )
+    if command.expected_next_node_epoch != builder.next_node_epoch:
+        raise ServiceError(
+            Reason.VERSION_CONFLICT, "a node has registered since the raise was decided"
+        )
+    check_supported(command.version)
+    builder.metadata_version = command.version
 
 
 def _take_producer_id(builder: ImageBuilder, command: pb.TakeProducerId) -> None:
@@ -163,6 +193,7 @@ _APPLY: Mapping[str, Callable[[ImageBuilder, Any], None]] = {
     "take_producer_id": _take_producer_id,
     "open_session": _open_session,
     "expire_sessions": _expire_sessions,
+    "raise_metadata_version": _raise_metadata_version,
 }
 
 

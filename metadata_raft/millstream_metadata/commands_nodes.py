@@ -5,6 +5,7 @@ from dataclasses import replace
 from millstream_metadata import elections
 from millstream_metadata.image import NodeState
 from millstream_metadata.image_builder import ImageBuilder
+from millstream_metadata.metadata_version import FIRST_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import metadata_command_pb2 as pb
 
@@ -36,6 +37,11 @@ def apply_register_node(builder: ImageBuilder, command: pb.RegisterNode) -> None
     """Add or replace a registration, and update the node's partitions (invariant 7). Fails while
     another incarnation of the node is in its session."""
     _check_registration(command)
+    if (command.supported_metadata_version or FIRST_VERSION) < builder.metadata_version:
+        raise ServiceError(
+            Reason.VERSION_CONFLICT,
+            "the metadata version was raised after the registration was decided",
+        )
     before = builder.nodes.get(command.node_id)
     if before is not None and before.incarnation_id == command.incarnation_id:
         builder.number = before.epoch

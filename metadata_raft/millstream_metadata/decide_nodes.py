@@ -2,7 +2,9 @@
 
 from collections.abc import Sequence
 
+from millstream_metadata.decide_version import supported_version
 from millstream_metadata.image import Image, NodeState
+from millstream_metadata.metadata_version import FIRST_VERSION
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
@@ -32,6 +34,15 @@ def decide_registration(
             Reason.CLUSTER_MISMATCH,
             f"the node belongs to cluster {registration.cluster_id!r}, but this is cluster "
             f"{image.cluster_id!r}: its data folder or its metadata address is of another cluster",
+        )
+    supported = supported_version(registration.metadata_versions)
+    if supported < image.metadata_version:
+        # Every release exits with the message of CLUSTER_MISMATCH, but retries after most reasons.
+        raise ServiceError(
+            Reason.CLUSTER_MISMATCH,
+            f"the cluster is at metadata version {image.metadata_version}, but node "
+            f"{registration.node_id} runs a release that supports only version {supported}: "
+            "upgrade the node",
         )
     known = image.nodes.get(registration.node_id)
     if known is not None and known.incarnation_id == registration.incarnation_id:
@@ -66,6 +77,9 @@ def decide_registration(
                 previous_epoch=registration.previous_epoch if tells_all else 0,
                 clean_shutdown=registration.clean_shutdown and tells_all,
                 session_timeout_ms=session_timeout_ms,
+                supported_metadata_version=(
+                    supported if image.metadata_version > FIRST_VERSION else 0
+                ),
                 cut_logs=[
                     command_pb.PartitionId(topic_id=one.topic_id, partition=one.partition)
                     for one in (registration.cut_logs if tells_all else ())

@@ -13,6 +13,8 @@ from operator import attrgetter
 from typing import Any
 from zlib import crc32
 
+from millstream_metadata.metadata_version import FIRST_VERSION
+
 OFFSETS_TOPIC = "__consumer_offsets"
 FLUSH_FSYNC = "fsync"
 FLUSH_PAGE_CACHE = "page_cache"
@@ -278,8 +280,8 @@ class Image:
     version: int = 0
     # Empty until the first controller is elected.
     cluster_id: str = ""
-    # Feature level of commands and records in use.
-    metadata_version: int = 1
+    # The feature gate for commands and stored formats; see ``metadata_version.py``.
+    metadata_version: int = FIRST_VERSION
     # Node id of the elected controller, 0 if there was none yet, and its epoch (invariant 1a).
     controller_id: int = 0
     controller_epoch: int = 0

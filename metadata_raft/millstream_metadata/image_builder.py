@@ -35,6 +35,7 @@ class ImageBuilder:
         self.base = base
         self.version = base.version
         self.cluster_id = base.cluster_id
+        self.metadata_version = base.metadata_version
         self.controller_id = base.controller_id
         self.controller_epoch = base.controller_epoch
         self.next_node_epoch = base.next_node_epoch
@@ -192,6 +193,7 @@ class ImageBuilder:
             base,
             version=self.version,
             cluster_id=self.cluster_id,
+            metadata_version=self.metadata_version,
             controller_id=self.controller_id,
             controller_epoch=self.controller_epoch,
             next_node_epoch=self.next_node_epoch,

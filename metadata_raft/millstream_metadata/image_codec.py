@@ -24,8 +24,12 @@ from millstream_metadata.image import (
     TopicState,
     shape_of,
 )
+from millstream_metadata.metadata_version import FIRST_VERSION, check_supported
 from millstream_protocol.v1 import metadata_command_pb2 as pb
 
+# Starts every snapshot above metadata version 1. Releases up to 0.2.0 do not check the version, so
+# they must fail to parse such a snapshot, and no Protobuf message starts with a zero byte.
+_MARKER = b"\0"
 # Tags of length-delimited fields: field number << 3 | 2.
 _SNAPSHOT_TOPIC = bytes([12 << 3 | 2])
 _TOPIC_PARTITION = bytes([5 << 3 | 2])
@@ -58,18 +62,19 @@ def encode_image(image: Image) -> bytes:
         sessions=[_session_record(image.sessions[key]) for key in sorted(image.sessions)],
         reassignment_bytes_per_s=image.reassignment_bytes_per_s,
     )
-    pieces = [head.SerializeToString()]
+    pieces = [_MARKER if image.metadata_version > FIRST_VERSION else b"", head.SerializeToString()]
     for topic_id in sorted(image.topics):
         _append_field(pieces, _SNAPSHOT_TOPIC, image.topics[topic_id].encoded)
     return b"".join(pieces)
 
 
 def decode_image(data: bytes) -> Image:
-    """The image of ``encode_image``. Raises CorruptImageError."""
+    """The image of ``encode_image``. Raises CorruptImageError or NewerMetadataError."""
     try:
-        snapshot = pb.ImageSnapshot.FromString(data)
+        snapshot = pb.ImageSnapshot.FromString(data.removeprefix(_MARKER))
     except DecodeError as error:
         raise CorruptImageError(f"not a metadata snapshot: {error}") from None
+    check_supported(snapshot.metadata_version)
     shapes: dict[bytes, tuple[Any, ...]] = {}
     topics = {record.topic_id: _topic_of(record, shapes) for record in snapshot.topics}
     image = Image(

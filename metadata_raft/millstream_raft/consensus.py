@@ -19,6 +19,8 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Protocol
 
+from millstream_protocol.v1.metadata_command_pb2 import MetadataVersionReport
+
 #: Largest entry that may be proposed, bytes. Far below the size at which PySyncObj would send an
 #: entry as a pickle.
 ENTRY_BYTES_MAX = 1 << 20
@@ -144,6 +146,11 @@ class Consensus(Protocol):
     def term(self) -> int:
         """Current term; only grows."""
 
+    @property
+    def metadata_versions(self) -> Mapping[int, MetadataVersionReport]:
+        """The metadata versions that the other voters reported, by node id. It has only the voters
+        that are connected now."""
+
     def on_leadership(self, callback: LeadershipCallback) -> None:
         """Call ``callback(is_leader, term)`` on the event loop at every change of ``is_leader``,
         in order with the commit listener's calls."""
@@ -164,9 +171,12 @@ class Consensus(Protocol):
         one leads now; False if this node did not lead, or no other took over within an election
         time-out. Nothing may be proposed here afterwards."""
 
-    async def propose(self, entry: bytes, timeout_ms: int) -> bytes:
+    async def propose(self, entry: bytes, timeout_ms: int, *, marked: bool = False) -> bytes:
         """Commit an entry and return the result of ``apply``. Raises NotProposed or OutcomeUnknown.
-        Always ends within ``timeout_ms``."""
+        Always ends within ``timeout_ms``.
+
+        A voter of release 0.2.0 or older skips an entry that it does not understand. If the entry
+        is ``marked``, that voter exits instead."""
 
     async def barrier(self, timeout_ms: int) -> int:
         """Prove leadership by a majority round that begins after the call, and return the index

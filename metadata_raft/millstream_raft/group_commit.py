@@ -14,6 +14,10 @@ from google.protobuf.message import DecodeError
 from millstream_protocol.v1 import raft_storage_pb2 as storage
 from millstream_raft.consensus import ENTRY_BYTES_MAX, NotProposed
 
+# Starts a batch that has a marked proposal. No Protobuf message starts with a zero byte, so a voter
+# of release 0.2.0 or older fails to parse the batch, and exits.
+_MARKER = b"\0"
+
 
 class Stage(Enum):
     """The state of a proposal. It only moves down this list."""
@@ -29,10 +33,18 @@ class Stage(Enum):
 class Proposal:
     """A proposed entry, or a barrier if ``entry`` is None."""
 
-    __slots__ = ("entry", "stage", "waiter")
+    __slots__ = ("entry", "marked", "stage", "waiter")
 
-    def __init__(self, entry: bytes | None, waiter: "asyncio.Future[tuple[bytes, int]]") -> None:
+    def __init__(
+        self,
+        entry: bytes | None,
+        waiter: "asyncio.Future[tuple[bytes, int]]",
+        *,
+        marked: bool = False,
+    ) -> None:
         self.entry = entry
+        #: See ``Consensus.propose``.
+        self.marked = marked
         self.stage = Stage.WAITING
         #: Gets the result and the index. Used only on the event loop.
         self.waiter = waiter
@@ -116,13 +128,14 @@ class ProposalQueue:
 def encode_batch(batch: list[Proposal]) -> bytes:
     """Encode proposals as the content of one log entry. Barriers need no space."""
     entries = [proposal.entry for proposal in batch if proposal.entry is not None]
-    return storage.RaftEntryBatch(entries=entries).SerializeToString()
+    marker = _MARKER if any(proposal.marked for proposal in batch) else b""
+    return marker + storage.RaftEntryBatch(entries=entries).SerializeToString()
 
 
 def decode_batch(content: bytes) -> list[bytes]:
     """The proposed entries in the content of a log entry. Raises ValueError."""
     try:
-        return list(storage.RaftEntryBatch.FromString(content).entries)
+        return list(storage.RaftEntryBatch.FromString(content.removeprefix(_MARKER)).entries)
     except DecodeError as error:
         raise ValueError("not a batch of entries") from error
 

@@ -19,6 +19,7 @@ from collections.abc import Mapping
 import structlog
 
 from millstream_protocol.v1 import raft_pb2 as wire
+from millstream_protocol.v1.metadata_command_pb2 import MetadataVersionReport
 from millstream_raft.consensus import (
     CommitListener,
     ConsensusStatus,
@@ -82,10 +83,11 @@ class PySyncObjConsensus:
         fail_stop: FailStop = exit_process,
         config: RaftConfig | None = None,
         version: str = "",
+        metadata_versions: MetadataVersionReport | None = None,
         rules: frozenset[Rule] = ALL_RULES,
     ) -> None:
-        """``version`` is the Millstream version, which is sent to the other voters. ``start`` opens
-        the files and connections. Raises ValueError for an invalid configuration."""
+        """``version`` (of Millstream) and ``metadata_versions`` are sent to the other voters.
+        ``start`` opens the files and connections. Raises ValueError for a bad configuration."""
         self._config = config or RaftConfig()
         self._config.validate()
         if node_id not in voters:
@@ -101,6 +103,7 @@ class PySyncObjConsensus:
         self._rules = rules
         self._channel_factory = channel_factory
         self._version = version
+        self._metadata_versions = metadata_versions
         self._listener: CommitListener | None = None
         self._callbacks: list[LeadershipCallback] = []
         self._seen = LeadershipSeen(False, None, 0)
@@ -164,6 +167,16 @@ class PySyncObjConsensus:
         string if the voter did not send one."""
         return {**self._servicer.versions, self._node_id: self._version}
 
+    @property
+    def metadata_versions(self) -> Mapping[int, MetadataVersionReport]:
+        """The reports of the other voters that are connected in both directions, by node id."""
+        voters = self.status().voters
+        return {
+            peer: report
+            for peer, report in self._servicer.metadata_versions.items()
+            if peer in voters and voters[peer].connected
+        }
+
     async def start(self) -> None:
         """See ``Consensus``. The server given to ``register`` should be running already."""
         self._loop = asyncio.get_running_loop()
@@ -178,6 +191,7 @@ class PySyncObjConsensus:
                 from_node_id=self._node_id,
                 to_node_id=peer,
                 version=self._version,
+                metadata_versions=self._metadata_versions,
             )
             link = Link(peer, self._voters[peer], hello, self, self._config, self._channel_factory)
             self._links[peer] = link
@@ -209,9 +223,9 @@ class PySyncObjConsensus:
                     await self._led.wait()
         return self._seen.leader_id not in (None, self._node_id)
 
-    async def propose(self, entry: bytes, timeout_ms: int) -> bytes:
+    async def propose(self, entry: bytes, timeout_ms: int, *, marked: bool = False) -> bytes:
         """See ``Consensus``."""
-        result, _ = await self._make(entry, timeout_ms)
+        result, _ = await self._make(entry, timeout_ms, marked=marked)
         return result
 
     async def barrier(self, timeout_ms: int) -> int:
@@ -245,12 +259,14 @@ class PySyncObjConsensus:
 
     # Proposals, on the event loop.
 
-    async def _make(self, entry: bytes | None, timeout_ms: int) -> tuple[bytes, int]:
+    async def _make(
+        self, entry: bytes | None, timeout_ms: int, *, marked: bool = False
+    ) -> tuple[bytes, int]:
         if not self._running or self._loop is None:
             raise NotProposed("the node is not running")
         if not self._seen.is_leader:
             raise NotProposed("this node is not the leader", self._seen.leader_id)
-        proposal = Proposal(entry, self._loop.create_future())
+        proposal = Proposal(entry, self._loop.create_future(), marked=marked)
         if self._queue.add(proposal):
             self._thread.wake()
         self._pending.add(proposal)

@@ -18,6 +18,7 @@ import structlog
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import raft_pb2 as wire
 from millstream_protocol.v1 import raft_pb2_grpc
+from millstream_protocol.v1.metadata_command_pb2 import MetadataVersionReport
 from millstream_raft.raft_codec import MalformedMessage, decode, encode
 from millstream_raft.raft_config import RaftConfig
 from millstream_raft.raft_messages import AppendEntries, Envelope, InstallSnapshot
@@ -263,6 +264,8 @@ class RaftServicer:
         self._streams: set[asyncio.Task[Any]] = set()
         #: Version of Millstream on each voter, from the hello of its last connection.
         self.versions: dict[int, str] = {}
+        #: The report in the hello of each voter's newest stream, for as long as that is open.
+        self.metadata_versions: dict[int, MetadataVersionReport] = {}
         #: The number of each voter's newest stream. Older streams are aborted.
         self._stream_numbers = dict.fromkeys(peer_ids, 0)
 
@@ -299,6 +302,7 @@ class RaftServicer:
             if sender == 0:
                 sender = self._accept_hello(request, peer)
                 self._stream_numbers[sender] = number = self._stream_numbers[sender] + 1
+                self._keep_report(sender, request.hello, task)
                 await stream.send_initial_metadata((_ACCEPTED,))
                 self._check_running()
                 # From here on the stream only waits for messages, so ``stop`` may cancel it.
@@ -315,6 +319,16 @@ class RaftServicer:
             reason="connection lost or message too large",
         )
         return wire.SendMessagesResponse()
+
+    def _keep_report(self, sender: int, hello: wire.RaftHello, task: asyncio.Task[Any]) -> None:
+        number = self._stream_numbers[sender]
+        self.metadata_versions[sender] = hello.metadata_versions
+
+        def forget(_: object) -> None:
+            if self._stream_numbers[sender] == number:
+                del self.metadata_versions[sender]
+
+        task.add_done_callback(forget)
 
     def _accept_hello(self, request: wire.SendMessagesRequest, peer: Peer) -> int:
         if request.WhichOneof("kind") != "hello":

@@ -1,7 +1,9 @@
 """A quorum of one that commits at once, in memory, on the event loop."""
 
 import asyncio
+from collections.abc import Mapping
 
+from millstream_protocol.v1.metadata_command_pb2 import MetadataVersionReport
 from millstream_raft.consensus import (
     ENTRY_BYTES_MAX,
     CommitListener,
@@ -43,6 +45,10 @@ class InstantConsensus:
     @property
     def term(self) -> int:
         return self._term
+
+    @property
+    def metadata_versions(self) -> Mapping[int, MetadataVersionReport]:
+        return {}
 
     def on_leadership(self, callback: LeadershipCallback) -> None:
         self._callbacks.append(callback)
@@ -91,7 +97,7 @@ class InstantConsensus:
         """There is nobody else."""
         return False
 
-    async def propose(self, entry: bytes, timeout_ms: int) -> bytes:
+    async def propose(self, entry: bytes, timeout_ms: int, *, marked: bool = False) -> bytes:
         await asyncio.sleep(0)
         if not self.is_leader:
             raise NotProposed("not the leader", self._leader_id)

@@ -2,6 +2,7 @@
 
 from millstream_metadata.commands import Applied, apply_entry, encode_entry
 from millstream_metadata.image import EMPTY_IMAGE, Image
+from millstream_metadata.metadata_version import LATEST_VERSION
 from millstream_protocol.v1 import metadata_command_pb2 as pb
 
 CLUSTER_ID = "test-cluster"
@@ -35,6 +36,15 @@ def elected(image: Image = EMPTY_IMAGE, node_id: int = CONTROLLER) -> pb.Metadat
     return command(
         controller_elected=pb.ControllerElected(
             node_id=node_id, expected_epoch=image.controller_epoch, cluster_id=CLUSTER_ID
+        )
+    )
+
+
+def raise_version(image: Image, version: int = LATEST_VERSION) -> pb.MetadataCommand:
+    """A raise of the metadata version that was decided on this image."""
+    return command(
+        raise_metadata_version=pb.RaiseMetadataVersion(
+            version=version, expected_next_node_epoch=image.next_node_epoch
         )
     )
 

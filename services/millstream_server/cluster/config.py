@@ -22,6 +22,9 @@ class ClusterConfig:
     # Time without a heartbeat after which the controller may fence this node
     # (broker.session.timeout.ms).
     session_timeout_ms: int = 3_000
+    # Reported to the controller, which does not raise the metadata version above it
+    # (metadata.version.max); 0: no limit.
+    metadata_version_max: int = 0
     # Shortest and longest pause before a reconnect. The pause doubles in between, with jitter, so
     # that the nodes of a cluster do not all reconnect at the same time.
     reconnect_ms_min: int = 50

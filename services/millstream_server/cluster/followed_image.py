@@ -67,14 +67,15 @@ class FollowedImage:
         return self.image
 
     def take_snapshot(self, data: bytes) -> None:
-        """Replace the image by a serialised one unless that is older. Raises CorruptImageError."""
+        """Replace the image by a serialised one unless that is older. Raises CorruptImageError or
+        NewerMetadataError."""
         image = decode_image(data)
         if image.version > self.image.version:
             self._step(delta_between(self.image, image))
 
     def take_entries(self, response: pb.WatchImageResponse) -> None:
         """Apply the entries that end at ``response.version``, except those already applied. Raises
-        ImageGapError."""
+        ImageGapError or NewerMetadataError."""
         steps = [len(pb_command.MetadataEntry.FromString(one).commands) for one in response.entries]
         version = response.version - sum(steps)
         for entry, step in zip(response.entries, steps, strict=True):

@@ -15,8 +15,11 @@ import structlog
 from google.protobuf.message import DecodeError
 
 from millstream_metadata.image_codec import CorruptImageError
+from millstream_metadata.metadata_version import NewerMetadataError
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
+from millstream_raft.fail_stop import exit_process
+from millstream_raft.interfaces import FailStop
 from millstream_server.cluster.backoff import Backoff
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.followed_image import FollowedImage, ImageGapError
@@ -39,7 +42,10 @@ class ImageFollower:
         identity: NodeIdentity,
         config: ClusterConfig,
         random: random.Random,
+        fail_stop: FailStop = exit_process,
     ) -> None:
+        """``fail_stop`` stops the process if the metadata is too new for this software."""
+        self._fail_stop = fail_stop
         self._followed = followed
         self._channels = channels
         self._identity = identity
@@ -103,6 +109,8 @@ class ImageFollower:
         except TimeoutError:
             self._timeout_ms = min(2 * self._timeout_ms, self._config.call_timeout_ms)
             return ServiceError(Reason.TIMED_OUT, "the metadata node sends nothing")
+        except NewerMetadataError as error:
+            self._fail_stop(str(error))
         except (ImageGapError, CorruptImageError, DecodeError) as damage:
             return ServiceError(Reason.INTERNAL, str(damage))
         except asyncio.CancelledError:

@@ -13,6 +13,7 @@ from collections.abc import AsyncIterator, Callable
 import grpc
 import structlog
 
+from millstream_metadata.decide_version import own_report
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
@@ -287,4 +288,5 @@ class NodeSessionClient:
                 for topic_id, partition in self._registration.cut_logs
             ],
             session_timeout_ms=self._config.session_timeout_ms,
+            metadata_versions=own_report(self._config.metadata_version_max),
         )

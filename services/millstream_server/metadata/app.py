@@ -8,6 +8,7 @@ from typing import Protocol, runtime_checkable
 
 from prometheus_client import CollectorRegistry
 
+from millstream_metadata.decide_version import VersionLimit, own_report, version_limits
 from millstream_metadata.delta import Delta
 from millstream_metadata.state_machine import MetadataStateMachine
 from millstream_raft.consensus import Consensus, StateMachine
@@ -24,6 +25,7 @@ from millstream_server.metadata.node_liveness import NodeLiveness
 from millstream_server.metadata.partition_upkeep import PartitionUpkeep
 from millstream_server.metadata.replicated_image import ReplicatedImage
 from millstream_server.metadata.servicer import CONTROLLER_SERVICE, RAFT_SERVICE, ControllerServicer
+from millstream_server.metadata.version_upgrade import VersionUpgrade
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.network.channels import Dial, dial_plaintext
 from millstream_server.runtime.network.reconnect_probe import ReconnectProbe, TcpReconnectProbe
@@ -78,6 +80,7 @@ def quorum_on_disk(
             config=raft_config,
             channel_factory=lambda peer, address: dial(peer, address, CHANNEL_OPTIONS),
             version=identity.version,
+            metadata_versions=own_report(config.metadata_version_max),
             fail_stop=fail_stop,
         )
 
@@ -101,6 +104,7 @@ class MetadataApp:
         """Starts nothing. Raises ValueError for a bad configuration."""
         config.validate()
         identity.validate()
+        self._config = config
         self._machine = MetadataStateMachine()
         self.consensus = consensus(self._machine)
         self._watchers = ImageWatchers(
@@ -113,13 +117,23 @@ class MetadataApp:
         self.consensus.on_commit(replicated)
         self._metrics = MetadataMetrics(metrics)
         self.controller = Controller(
-            self.consensus, replicated, identity, config, clock, random, self._metrics
+            self.consensus,
+            replicated,
+            identity,
+            config,
+            clock,
+            random,
+            self._metrics,
+            self._version_limits,
         )
         self.liveness = NodeLiveness(
             self.controller, identity, config, clock, probe or TcpReconnectProbe(), self._metrics
         )
         self.upkeep = PartitionUpkeep(
             self.controller, replicated, config, self._metrics, self.liveness.refusing_disks
+        )
+        self._version_upgrade = VersionUpgrade(
+            self.controller, replicated, config.metadata_version_check_interval_ms
         )
         self._servicer = ControllerServicer(
             self.controller,
@@ -137,10 +151,18 @@ class MetadataApp:
             lambda: self._watchers.count,
             lambda: len(self.liveness.refusing_disks),
             lambda: self.controller.image,
+            self.controller.version_limits,
         )
 
     def _versions(self) -> Mapping[int, str]:
         return self.consensus.versions if isinstance(self.consensus, ServedConsensus) else {}
+
+    def _version_limits(self) -> list[VersionLimit]:
+        own = own_report(self._config.metadata_version_max)
+        voters = {**self.consensus.metadata_versions, self.consensus.node_id: own}
+        voter_ids = (node_id for node_id, _ in self._config.voters)
+        sessions = self.liveness.metadata_versions()
+        return version_limits(self.controller.image, voter_ids, voters, sessions)
 
     async def open(self) -> None:
         """Nothing to do before the port is served: the consensus loads its files in ``start``."""

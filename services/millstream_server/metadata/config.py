@@ -58,6 +58,10 @@ class MetadataConfig:
     # the cluster may move at a time: moving all at once would leave clients no network bandwidth.
     decommission_interval_ms: int = 1_000
     decommission_partitions_max: int = 50
+    # The controller does not raise the metadata version above this (metadata.version.max); 0: no
+    # limit. Until the cluster has the latest version, it checks the members at this interval.
+    metadata_version_max: int = 0
+    metadata_version_check_interval_ms: int = 500
     # Values for what requests leave unset.
     defaults: ClusterDefaults = field(default_factory=ClusterDefaults)
 

@@ -14,6 +14,7 @@ import structlog
 
 from millstream_metadata.commands import encode_entry
 from millstream_metadata.decide import decide
+from millstream_metadata.decide_version import VersionLimit, check_proposable
 from millstream_metadata.decision import Decision
 from millstream_metadata.delta import Delta
 from millstream_metadata.image import Image
@@ -48,7 +49,10 @@ class Controller:
         clock: Clock,
         random: random.Random,
         metrics: MetadataMetrics,
+        version_limits: Callable[[], list[VersionLimit]],
     ) -> None:
+        """``version_limits`` returns the members that hold the metadata version back."""
+        self._version_limits = version_limits
         self._consensus = consensus
         self._replicated = replicated
         self._identity = identity
@@ -75,6 +79,11 @@ class Controller:
     def is_active(self) -> bool:
         """True while this node believes that it is the active controller."""
         return self._epoch is not None
+
+    def version_limits(self) -> list[VersionLimit]:
+        """The members that hold the metadata version back. Empty unless this node is the active
+        controller, because only that node receives all reports."""
+        return self._version_limits() if self.is_active else []
 
     def on_activity(self, callback: ActivityCallback) -> None:
         """Call ``callback(True)`` when this node becomes the active controller and
@@ -123,15 +132,19 @@ class Controller:
     ) -> command_pb.MetadataEntryResult:
         """Commit commands in this controller's epoch; ``image`` has their effect on return.
 
-        Raises ServiceError with the reason of a refusal. After NOT_CONTROLLER and THROTTLED nothing
-        was changed; after QUORUM_UNAVAILABLE the outcome is unknown.
+        Raises ServiceError with the reason of a refusal. The reason is UNSUPPORTED if a command
+        needs a higher metadata version. After NOT_CONTROLLER and THROTTLED nothing was changed;
+        after QUORUM_UNAVAILABLE the outcome is unknown.
         """
         if self._epoch is None:
             raise self.not_controller()
+        check_proposable(self.image, commands, self.version_limits())
         entry = encode_entry(
             list(commands), controller_epoch=self._epoch, request_id=request_id, reply=reply
         )
-        result = await self._propose(entry)
+        # A voter that was rolled back to 0.2.0 after a raise must exit instead of skipping it.
+        marked = any(command.HasField("raise_metadata_version") for command in commands)
+        result = await self._propose(entry, marked=marked)
         if result.reason == Reason.NOT_CONTROLLER:
             raise self.not_controller()
         if result.reason:
@@ -211,10 +224,14 @@ class Controller:
             response.allocate_producer_id.producer_id += self._producer_id_base
         return response
 
-    async def _propose(self, entry: bytes) -> command_pb.MetadataEntryResult:
+    async def _propose(
+        self, entry: bytes, *, marked: bool = False
+    ) -> command_pb.MetadataEntryResult:
         begun_ms = self._clock.monotonic_ms()
         try:
-            data = await self._consensus.propose(entry, self._config.proposal_timeout_ms)
+            data = await self._consensus.propose(
+                entry, self._config.proposal_timeout_ms, marked=marked
+            )
         except NotProposed as error:
             if not self._consensus.is_leader:
                 raise self.not_controller() from None

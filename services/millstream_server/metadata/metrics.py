@@ -6,11 +6,13 @@ from prometheus_client import CollectorRegistry, Counter, Histogram
 from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
+from millstream_metadata.decide_version import VersionLimit
 from millstream_metadata.delta import ELECTION_KINDS
 from millstream_metadata.image import Image
 from millstream_raft.consensus import ConsensusStatus
 from millstream_server.metadata.node_metrics import NodeCollector
 from millstream_server.metadata.placement_metrics import PlacementCollector
+from millstream_server.metadata.version_metrics import VersionCollector
 
 _GROUP = "metadata"
 _COMMIT_BUCKETS_S = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5)
@@ -65,6 +67,7 @@ class MetadataMetrics:
         watchers: Callable[[], int],
         refusing_disks: Callable[[], int],
         image: Callable[[], Image],
+        version_limits: Callable[[], list[VersionLimit]],
     ) -> None:
         """Register the gauges, which read their values from these functions."""
         self._registry.register(
@@ -72,6 +75,7 @@ class MetadataMetrics:
         )
         self._registry.register(PlacementCollector(is_active, image))
         self._registry.register(NodeCollector(is_active, image, status))
+        self._registry.register(VersionCollector(image, version_limits))
 
 
 class _QuorumCollector(Collector):

@@ -21,6 +21,7 @@ from millstream_metadata.decide_nodes import (
 from millstream_metadata.image import NodeState
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
+from millstream_protocol.v1.metadata_command_pb2 import MetadataVersionReport
 from millstream_server.metadata.config import MetadataConfig
 from millstream_server.metadata.controller import Controller
 from millstream_server.metadata.idle_sessions import IdleSessions
@@ -52,9 +53,12 @@ class NodeSessionStream:
     """The open ``NodeSession`` stream of one node. ``ended`` resolves to the reason why it must
     end."""
 
-    def __init__(self, node_id: int, node_epoch: int) -> None:
+    def __init__(
+        self, node_id: int, node_epoch: int, metadata_versions: MetadataVersionReport
+    ) -> None:
         self.node_id = node_id
         self.node_epoch = node_epoch
+        self.metadata_versions = metadata_versions
         self.ended: asyncio.Future[ServiceError] = asyncio.get_running_loop().create_future()
         # For a node that wants to stop: the version since which it holds nothing, else None. Once
         # the node's own image has reached this version it may stop, and nothing waits for the end
@@ -119,6 +123,15 @@ class NodeLiveness:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
+    def metadata_versions(self) -> dict[int, MetadataVersionReport]:
+        """The reports of the nodes whose current registration has an open stream, by node id."""
+        image = self._controller.image
+        return {
+            node_id: stream.metadata_versions
+            for node_id, stream in self._streams.items()
+            if (node := image.node(node_id)) is not None and node.epoch == stream.node_epoch
+        }
+
     async def register(
         self, registration: pb.Registration
     ) -> tuple[NodeSessionStream, pb.Registered]:
@@ -138,7 +151,13 @@ class NodeLiveness:
             session_timeout_ms=self._timeout_ms(registration),
         )
         if commands:
-            await self._controller.commit(commands)
+            try:
+                await self._controller.commit(commands)
+            except ServiceError:
+                if self._controller.image.metadata_version == image.metadata_version:
+                    raise
+                # A raise of the metadata version overtook the registration, so decide again.
+                return await self.register(registration)
         else:
             await self._controller.read_barrier()
         node = self._controller.image.node(registration.node_id)
@@ -146,7 +165,7 @@ class NodeLiveness:
             raise ServiceError(Reason.STALE_NODE_EPOCH, "another incarnation has registered")
         timeout_ms = node.session_timeout_ms
         self.sessions.open(node.node_id, node.epoch, timeout_ms, self._clock.monotonic_ms())
-        stream = NodeSessionStream(node.node_id, node.epoch)
+        stream = NodeSessionStream(node.node_id, node.epoch, registration.metadata_versions)
         replaced, self._streams[node.node_id] = self._streams.get(node.node_id), stream
         if replaced is not None:
             replaced.end(

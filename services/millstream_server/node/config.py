@@ -320,6 +320,15 @@ class NodeConfig(BaseModel):
         ge=10,
         le=1_000_000,
     )
+    metadata_version_max: int = _key(
+        "metadata.version.max",
+        0,
+        "The controller does not raise the cluster's metadata version above this value, which "
+        "keeps a rollback possible. The lowest value of all nodes applies. It cannot lower the "
+        "version. 0: no limit.",
+        ge=0,
+        le=2**31 - 1,
+    )
     ready_timeout_ms: int = _key(
         "ready.timeout.ms",
         1_800_000,

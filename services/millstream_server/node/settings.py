@@ -60,6 +60,7 @@ def metadata_config(config: NodeConfig, voters: tuple[tuple[int, str], ...]) -> 
         heartbeat_interval_ms=config.broker_heartbeat_interval_ms,
         auto_leader_rebalance=config.auto_leader_rebalance_enable,
         leader_imbalance_check_interval_ms=config.leader_imbalance_check_interval_seconds * 1000,
+        metadata_version_max=config.metadata_version_max,
         defaults=ClusterDefaults(
             partition_count=config.num_partitions,
             replication_factor=config.default_replication_factor,
@@ -87,6 +88,7 @@ def cluster_config(config: NodeConfig) -> ClusterConfig:
     """Settings of the node's view of its cluster."""
     return ClusterConfig(
         session_timeout_ms=config.broker_session_timeout_ms,
+        metadata_version_max=config.metadata_version_max,
         topic_configs=topic_configs(config),
         node_settings=_node_settings(config),
         has_tls=config.has_tls,

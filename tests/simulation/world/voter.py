@@ -1,9 +1,12 @@
 """One voter of the simulated quorum: ``millstream_raft.consensus.Consensus`` on ``Quorum``."""
 
 import asyncio
+from collections.abc import Mapping
 from functools import partial
 from typing import Any
 
+from millstream_metadata.decide_version import own_report
+from millstream_protocol.v1.metadata_command_pb2 import MetadataVersionReport
 from millstream_raft.consensus import (
     ENTRY_BYTES_MAX,
     CommitListener,
@@ -19,6 +22,9 @@ from tests.simulation.world.quorum import Quorum
 
 _ROUND_S = (0.001, 0.01)
 _SNAPSHOT_EVERY = 40
+# The voters' metadata.version.max. A raise adds an entry, which would shift the schedules that the
+# mutants' seeds select. test_metadata_version.py simulates the raise.
+METADATA_VERSION_MAX = 1
 
 
 class ModelConsensus:
@@ -66,6 +72,15 @@ class ModelConsensus:
     def term(self) -> int:
         """See ``Consensus``."""
         return self._term
+
+    @property
+    def metadata_versions(self) -> Mapping[int, MetadataVersionReport]:
+        """See ``Consensus``. All simulated voters run the same release."""
+        return {
+            one: own_report(METADATA_VERSION_MAX)
+            for one in self._quorum.running
+            if one != self.node_id
+        }
 
     def on_leadership(self, callback: LeadershipCallback) -> None:
         """See ``Consensus``."""
@@ -161,7 +176,7 @@ class ModelConsensus:
 
     # Proposals
 
-    async def propose(self, entry: bytes, timeout_ms: int) -> bytes:
+    async def propose(self, entry: bytes, timeout_ms: int, *, marked: bool = False) -> bytes:
         """See ``Consensus``."""
         if len(entry) > ENTRY_BYTES_MAX:
             raise NotProposed("entry too large", self._leader_id)

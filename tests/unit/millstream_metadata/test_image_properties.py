@@ -10,6 +10,7 @@ from millstream_metadata.commands import apply_entry, encode_entry
 from millstream_metadata.delta import delta_between
 from millstream_metadata.image import EMPTY_IMAGE, Image, PartitionState
 from millstream_metadata.image_codec import decode_image, encode_image
+from millstream_metadata.metadata_version import NewerMetadataError
 from millstream_protocol.v1 import metadata_command_pb2 as pb
 from tests.fakes import metadata_images as images
 from tests.fakes.image_checks import check_image, check_step
@@ -109,6 +110,11 @@ COMMANDS = {
     ),
     "change_reassignment_throttle": built(
         pb.ChangeReassignmentThrottle, bytes_per_s=st.integers(0, 3)
+    ),
+    "raise_metadata_version": built(
+        pb.RaiseMetadataVersion,
+        version=st.integers(0, 2),
+        expected_next_node_epoch=st.integers(3, 5),
     ),
     "take_producer_id": built(pb.TakeProducerId),
     "open_session": built(pb.OpenSession),
@@ -350,8 +356,13 @@ def test_a_busy_cluster_keeps_the_invariants(steps: list[tuple[str, int, int, in
 
 @settings(max_examples=200, deadline=None)
 @given(st.binary(max_size=200))
-def test_no_bytes_make_apply_raise(data: bytes) -> None:
-    applied = apply_entry(EMPTY_IMAGE, data)
+def test_only_newer_metadata_makes_apply_raise(data: bytes) -> None:
+    try:
+        applied = apply_entry(EMPTY_IMAGE, data)
+    except NewerMetadataError:
+        commands = pb.MetadataEntry.FromString(data).commands
+        assert any(one.WhichOneof("kind") in (None, "raise_metadata_version") for one in commands)
+        return
     assert applied.image is EMPTY_IMAGE or applied.image.version > 0
 
 

@@ -1311,15 +1311,25 @@ class DescribeQuorumResponse(_message.Message):
     TERM_FIELD_NUMBER: _builtins.int
     COMMIT_INDEX_FIELD_NUMBER: _builtins.int
     NODES_FIELD_NUMBER: _builtins.int
+    METADATA_VERSION_FIELD_NUMBER: _builtins.int
+    METADATA_VERSION_HELD_BACK_BY_FIELD_NUMBER: _builtins.int
     leader_id: _builtins.int
     """Node id of the leader. Unset: none known."""
     term: _builtins.int
     """Raft term."""
     commit_index: _builtins.int
     """Index of the last committed entry."""
+    metadata_version: _builtins.int
+    """The cluster's metadata version, which enables new metadata commands and stored formats. Zero: the responding node runs
+    release 0.2.0 or older.
+    """
     @_builtins.property
     def nodes(self) -> _containers.RepeatedCompositeFieldContainer[Global___QuorumNode]:
         """The nodes."""
+
+    @_builtins.property
+    def metadata_version_held_back_by(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """One sentence for each node that keeps the controller from raising the metadata version. Only the active controller sets it."""
 
     def __init__(
         self,
@@ -1328,10 +1338,12 @@ class DescribeQuorumResponse(_message.Message):
         term: _builtins.int = ...,
         commit_index: _builtins.int = ...,
         nodes: _abc.Iterable[Global___QuorumNode] | None = ...,
+        metadata_version: _builtins.int = ...,
+        metadata_version_held_back_by: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_leader_id", b"_leader_id", "leader_id", b"leader_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_leader_id", b"_leader_id", "commit_index", b"commit_index", "leader_id", b"leader_id", "nodes", b"nodes", "term", b"term"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_leader_id", b"_leader_id", "commit_index", b"commit_index", "leader_id", b"leader_id", "metadata_version", b"metadata_version", "metadata_version_held_back_by", b"metadata_version_held_back_by", "nodes", b"nodes", "term", b"term"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__leader_id: _TypeAlias = _typing.Literal["leader_id"]  # noqa: Y015
     _WhichOneofArgType__leader_id: _TypeAlias = _typing.Literal["_leader_id", b"_leader_id"]  # noqa: Y015

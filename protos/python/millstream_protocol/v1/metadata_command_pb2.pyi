@@ -129,6 +129,7 @@ class MetadataCommand(_message.Message):
     UNREGISTER_NODE_FIELD_NUMBER: _builtins.int
     CHANGE_DECOMMISSIONING_FIELD_NUMBER: _builtins.int
     CHANGE_REASSIGNMENT_THROTTLE_FIELD_NUMBER: _builtins.int
+    RAISE_METADATA_VERSION_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def controller_elected(self) -> Global___ControllerElected:
         """See the message."""
@@ -217,6 +218,10 @@ class MetadataCommand(_message.Message):
     def change_reassignment_throttle(self) -> Global___ChangeReassignmentThrottle:
         """See the message."""
 
+    @_builtins.property
+    def raise_metadata_version(self) -> Global___RaiseMetadataVersion:
+        """See the message."""
+
     def __init__(
         self,
         *,
@@ -242,16 +247,71 @@ class MetadataCommand(_message.Message):
         unregister_node: Global___UnregisterNode | None = ...,
         change_decommissioning: Global___ChangeDecommissioning | None = ...,
         change_reassignment_throttle: Global___ChangeReassignmentThrottle | None = ...,
+        raise_metadata_version: Global___RaiseMetadataVersion | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["add_partitions", b"add_partitions", "add_topic", b"add_topic", "cancel_reassignment", b"cancel_reassignment", "change_decommissioning", b"change_decommissioning", "change_partition", b"change_partition", "change_reassignment_throttle", b"change_reassignment_throttle", "change_topic_configs", b"change_topic_configs", "controller_elected", b"controller_elected", "drain_node", b"drain_node", "elect_leader", b"elect_leader", "expire_sessions", b"expire_sessions", "fence_node", b"fence_node", "kind", b"kind", "note_recovered_log", b"note_recovered_log", "open_session", b"open_session", "reassign_partition", b"reassign_partition", "register_node", b"register_node", "remove_damaged_replica", b"remove_damaged_replica", "remove_topic", b"remove_topic", "take_log_directory_offline", b"take_log_directory_offline", "take_producer_id", b"take_producer_id", "unfence_node", b"unfence_node", "unregister_node", b"unregister_node"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["add_partitions", b"add_partitions", "add_topic", b"add_topic", "cancel_reassignment", b"cancel_reassignment", "change_decommissioning", b"change_decommissioning", "change_partition", b"change_partition", "change_reassignment_throttle", b"change_reassignment_throttle", "change_topic_configs", b"change_topic_configs", "controller_elected", b"controller_elected", "drain_node", b"drain_node", "elect_leader", b"elect_leader", "expire_sessions", b"expire_sessions", "fence_node", b"fence_node", "kind", b"kind", "note_recovered_log", b"note_recovered_log", "open_session", b"open_session", "raise_metadata_version", b"raise_metadata_version", "reassign_partition", b"reassign_partition", "register_node", b"register_node", "remove_damaged_replica", b"remove_damaged_replica", "remove_topic", b"remove_topic", "take_log_directory_offline", b"take_log_directory_offline", "take_producer_id", b"take_producer_id", "unfence_node", b"unfence_node", "unregister_node", b"unregister_node"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["add_partitions", b"add_partitions", "add_topic", b"add_topic", "cancel_reassignment", b"cancel_reassignment", "change_decommissioning", b"change_decommissioning", "change_partition", b"change_partition", "change_reassignment_throttle", b"change_reassignment_throttle", "change_topic_configs", b"change_topic_configs", "controller_elected", b"controller_elected", "drain_node", b"drain_node", "elect_leader", b"elect_leader", "expire_sessions", b"expire_sessions", "fence_node", b"fence_node", "kind", b"kind", "note_recovered_log", b"note_recovered_log", "open_session", b"open_session", "reassign_partition", b"reassign_partition", "register_node", b"register_node", "remove_damaged_replica", b"remove_damaged_replica", "remove_topic", b"remove_topic", "take_log_directory_offline", b"take_log_directory_offline", "take_producer_id", b"take_producer_id", "unfence_node", b"unfence_node", "unregister_node", b"unregister_node"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["add_partitions", b"add_partitions", "add_topic", b"add_topic", "cancel_reassignment", b"cancel_reassignment", "change_decommissioning", b"change_decommissioning", "change_partition", b"change_partition", "change_reassignment_throttle", b"change_reassignment_throttle", "change_topic_configs", b"change_topic_configs", "controller_elected", b"controller_elected", "drain_node", b"drain_node", "elect_leader", b"elect_leader", "expire_sessions", b"expire_sessions", "fence_node", b"fence_node", "kind", b"kind", "note_recovered_log", b"note_recovered_log", "open_session", b"open_session", "raise_metadata_version", b"raise_metadata_version", "reassign_partition", b"reassign_partition", "register_node", b"register_node", "remove_damaged_replica", b"remove_damaged_replica", "remove_topic", b"remove_topic", "take_log_directory_offline", b"take_log_directory_offline", "take_producer_id", b"take_producer_id", "unfence_node", b"unfence_node", "unregister_node", b"unregister_node"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["controller_elected", "register_node", "fence_node", "unfence_node", "drain_node", "take_log_directory_offline", "add_topic", "remove_topic", "add_partitions", "change_topic_configs", "change_partition", "take_producer_id", "open_session", "expire_sessions", "remove_damaged_replica", "note_recovered_log", "elect_leader", "reassign_partition", "cancel_reassignment", "unregister_node", "change_decommissioning", "change_reassignment_throttle"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["controller_elected", "register_node", "fence_node", "unfence_node", "drain_node", "take_log_directory_offline", "add_topic", "remove_topic", "add_partitions", "change_topic_configs", "change_partition", "take_producer_id", "open_session", "expire_sessions", "remove_damaged_replica", "note_recovered_log", "elect_leader", "reassign_partition", "cancel_reassignment", "unregister_node", "change_decommissioning", "change_reassignment_throttle", "raise_metadata_version"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
 Global___MetadataCommand: _TypeAlias = MetadataCommand  # noqa: Y015
+
+@_typing.final
+class RaiseMetadataVersion(_message.Message):
+    """Enables the commands and stored formats of a higher metadata version. Proposed only when all members support that version."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    VERSION_FIELD_NUMBER: _builtins.int
+    EXPECTED_NEXT_NODE_EPOCH_FIELD_NUMBER: _builtins.int
+    version: _builtins.int
+    """The new metadata version."""
+    expected_next_node_epoch: _builtins.int
+    """The image's `next_node_epoch` at the time of the decision. The command is rejected if a node has registered since then,
+    because that node may run an older release.
+    """
+    def __init__(
+        self,
+        *,
+        version: _builtins.int = ...,
+        expected_next_node_epoch: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["expected_next_node_epoch", b"expected_next_node_epoch", "version", b"version"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RaiseMetadataVersion: _TypeAlias = RaiseMetadataVersion  # noqa: Y015
+
+@_typing.final
+class MetadataVersionReport(_message.Message):
+    """The metadata versions that a node allows. Nodes send it to the controller, which never stores it."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SUPPORTED_FIELD_NUMBER: _builtins.int
+    CONFIGURED_MAX_FIELD_NUMBER: _builtins.int
+    supported: _builtins.int
+    """Highest version that the node's software supports. Zero means 1."""
+    configured_max: _builtins.int
+    """The node's `metadata.version.max` setting. Zero: no limit."""
+    def __init__(
+        self,
+        *,
+        supported: _builtins.int = ...,
+        configured_max: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["configured_max", b"configured_max", "supported", b"supported"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___MetadataVersionReport: _TypeAlias = MetadataVersionReport  # noqa: Y015
 
 @_typing.final
 class ControllerElected(_message.Message):
@@ -303,6 +363,7 @@ class RegisterNode(_message.Message):
     CUT_LOGS_FIELD_NUMBER: _builtins.int
     KAFKA_HOST_FIELD_NUMBER: _builtins.int
     KAFKA_PORT_FIELD_NUMBER: _builtins.int
+    SUPPORTED_METADATA_VERSION_FIELD_NUMBER: _builtins.int
     node_id: _builtins.int
     """Id of the node."""
     incarnation_id: _builtins.bytes
@@ -327,6 +388,8 @@ class RegisterNode(_message.Message):
     """Host that Kafka clients connect to."""
     kafka_port: _builtins.int
     """Port that Kafka clients connect to. Zero: the node has none."""
+    supported_metadata_version: _builtins.int
+    """Highest metadata version that the node supports. Unset while the cluster is at metadata version 1."""
     @_builtins.property
     def roles(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """What the node does: "broker", "coordinator"."""
@@ -352,10 +415,11 @@ class RegisterNode(_message.Message):
         cut_logs: _abc.Iterable[Global___PartitionId] | None = ...,
         kafka_host: _builtins.str = ...,
         kafka_port: _builtins.int = ...,
+        supported_metadata_version: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["clean_shutdown", b"clean_shutdown", "cut_logs", b"cut_logs", "directory_id", b"directory_id", "host", b"host", "incarnation_id", b"incarnation_id", "kafka_host", b"kafka_host", "kafka_port", b"kafka_port", "node_id", b"node_id", "port", b"port", "previous_epoch", b"previous_epoch", "rack", b"rack", "roles", b"roles", "session_timeout_ms", b"session_timeout_ms", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["clean_shutdown", b"clean_shutdown", "cut_logs", b"cut_logs", "directory_id", b"directory_id", "host", b"host", "incarnation_id", b"incarnation_id", "kafka_host", b"kafka_host", "kafka_port", b"kafka_port", "node_id", b"node_id", "port", b"port", "previous_epoch", b"previous_epoch", "rack", b"rack", "roles", b"roles", "session_timeout_ms", b"session_timeout_ms", "supported_metadata_version", b"supported_metadata_version", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -7,6 +7,7 @@ from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
+from millstream_protocol.v1 import metadata_command_pb2 as _metadata_command_pb2
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -77,6 +78,7 @@ class RaftHello(_message.Message):
     FROM_NODE_ID_FIELD_NUMBER: _builtins.int
     TO_NODE_ID_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
+    METADATA_VERSIONS_FIELD_NUMBER: _builtins.int
     cluster_id: _builtins.str
     """Id of the cluster that the caller's folder belongs to."""
     from_node_id: _builtins.int
@@ -85,6 +87,10 @@ class RaftHello(_message.Message):
     """Node id that the caller believes to speak to."""
     version: _builtins.str
     """Version of the caller's software. Empty: not told."""
+    @_builtins.property
+    def metadata_versions(self) -> _metadata_command_pb2.MetadataVersionReport:
+        """The metadata versions that the caller allows. Unset: only version 1."""
+
     def __init__(
         self,
         *,
@@ -92,10 +98,11 @@ class RaftHello(_message.Message):
         from_node_id: _builtins.int = ...,
         to_node_id: _builtins.int = ...,
         version: _builtins.str = ...,
+        metadata_versions: _metadata_command_pb2.MetadataVersionReport | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["metadata_versions", b"metadata_versions"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "from_node_id", b"from_node_id", "to_node_id", b"to_node_id", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "from_node_id", b"from_node_id", "metadata_versions", b"metadata_versions", "to_node_id", b"to_node_id", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -4,11 +4,16 @@ import asyncio
 import contextlib
 import random
 from collections.abc import AsyncIterator, Sequence
+from dataclasses import replace
+from typing import NoReturn
 
 from millstream.v1 import metadata_service_pb2 as public
 from millstream_metadata.image import Image
+from millstream_metadata.metadata_version import LATEST_VERSION
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
+from millstream_raft.fail_stop import exit_process
+from millstream_raft.interfaces import FailStop
 from millstream_server.cluster.config import ClusterConfig
 from millstream_server.cluster.followed_image import FollowedImage
 from millstream_server.cluster.image_follower import ImageFollower
@@ -34,7 +39,7 @@ def history(length: int) -> list[Image]:
 
 @contextlib.asynccontextmanager
 async def following(
-    servers: Sequence[ImageServer],
+    servers: Sequence[ImageServer], fail_stop: FailStop = exit_process
 ) -> AsyncIterator[tuple[FollowedImage, ImageFollower]]:
     """A follower that starts with the first server."""
     channels = MetadataChannels(list(enumerate([one.address for one in servers], 1)))
@@ -45,6 +50,7 @@ async def following(
         identity(50, servers[0].port, {"broker"}, b"i" * 16),
         ClusterConfig(reconnect_ms_min=5, image_age_ms_max=LIMIT_MS),
         random.Random(1),
+        fail_stop,
     )
     task = asyncio.create_task(follower.run())
     try:
@@ -151,3 +157,17 @@ async def test_a_session_survives_the_isolation_of_the_node_that_was_followed() 
             assert not image.nodes[1].fenced
         finally:
             await view.stop()
+
+
+async def test_a_node_stops_if_the_metadata_version_is_too_new_for_it() -> None:
+    reason: asyncio.Future[str] = asyncio.get_running_loop().create_future()
+
+    def stop(why: str) -> NoReturn:
+        reason.set_result(why)
+        raise asyncio.CancelledError
+
+    async with image_servers(1) as (server,):
+        server.image = replace(images.image_with(1), metadata_version=LATEST_VERSION + 1)
+        async with following((server,), stop) as (followed, _):
+            assert "upgrade this node" in await asyncio.wait_for(reason, 60)
+            assert followed.image.version == 0

@@ -10,6 +10,8 @@ import pytest
 from prometheus_client import CollectorRegistry
 
 from millstream.v1 import metadata_service_pb2 as public
+from millstream_metadata.decide_version import VersionLimit
+from millstream_metadata.metadata_version import LATEST_VERSION
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_raft.directory import format_node
 from millstream_raft.raft_config import RaftConfig
@@ -50,12 +52,12 @@ class Quorum:
     def _path(self, node_id: int) -> str:
         return str(self._folder / str(node_id))
 
-    async def start(self, node_id: int) -> None:
+    async def start(self, node_id: int, metadata_version_max: int = 0) -> None:
         server = self._servers.get(node_id)
         if server is None:
             server = self._servers[node_id] = make_server()
             server.add_insecure_port(f"127.0.0.1:{self._ports[node_id]}")
-        config = MetadataConfig(voters=self.voters)
+        config = MetadataConfig(voters=self.voters, metadata_version_max=metadata_version_max)
         own = identity(node_id, self._ports[node_id], {"metadata"}, bytes([node_id]) * 16)
         chance = random.Random(node_id)
         app = MetadataApp(
@@ -206,3 +208,27 @@ async def test_all_metadata_survives_a_restart(quorum: Quorum) -> None:
         assert image.topics[topic_id].partitions[0].leader_id == 50
     finally:
         await view.stop()
+
+
+async def test_the_metadata_version_waits_for_every_voter(tmp_path: Path) -> None:
+    quorum = Quorum(tmp_path, 3)
+
+    def limits() -> list[VersionLimit]:
+        return [one for app in quorum.apps.values() for one in app.controller.version_limits()]
+
+    def versions() -> set[int]:
+        return {app.controller.image.metadata_version for app in quorum.apps.values()}
+
+    try:
+        await asyncio.gather(quorum.start(1), quorum.start(2))
+        await until(lambda: limits() == [VersionLimit(3, 1, "disconnected")])
+        await quorum.start(3, metadata_version_max=1)
+        await until(lambda: limits() == [VersionLimit(3, 1, "setting")])
+        await quorum.stop(3)
+        await until(lambda: limits() == [VersionLimit(3, 1, "disconnected")])
+        assert versions() == {1}
+        await quorum.start(3)
+        await until(lambda: versions() == {LATEST_VERSION})
+    finally:
+        for node_id in list(quorum.apps):
+            await quorum.stop(node_id)

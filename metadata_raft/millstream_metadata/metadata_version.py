@@ -1,0 +1,60 @@
+"""The metadata version: the feature gate for metadata commands and stored formats (KIP-778).
+
+``image.metadata_version`` names the newest commands and formats that the cluster may use. It never
+decreases. ``decide_version.py`` decides when the controller raises it.
+
+- Version 1 (releases 0.1.0 and 0.2.0) is the initial version.
+- Version 2 (release 0.3.0) adds ``RaiseMetadataVersion``, the supported version in
+  ``RegisterNode``, and a marker that keeps older releases from reading snapshots and the Raft log.
+"""
+
+from collections.abc import Mapping
+
+#: A node that reports no version supports only this one.
+FIRST_VERSION = 1
+#: The highest version that this software supports.
+LATEST_VERSION = 2
+
+#: The metadata version that introduced each field of ``MetadataCommand.kind``.
+COMMAND_VERSIONS: Mapping[str, int] = {
+    "controller_elected": 1,
+    "register_node": 1,
+    "fence_node": 1,
+    "unfence_node": 1,
+    "drain_node": 1,
+    "unregister_node": 1,
+    "take_log_directory_offline": 1,
+    "add_topic": 1,
+    "remove_topic": 1,
+    "add_partitions": 1,
+    "change_topic_configs": 1,
+    "change_partition": 1,
+    "remove_damaged_replica": 1,
+    "note_recovered_log": 1,
+    "elect_leader": 1,
+    "reassign_partition": 1,
+    "cancel_reassignment": 1,
+    "change_decommissioning": 1,
+    "change_reassignment_throttle": 1,
+    "take_producer_id": 1,
+    "open_session": 1,
+    "expire_sessions": 1,
+    "raise_metadata_version": 2,
+}
+
+
+class NewerMetadataError(Exception):
+    """The cluster uses metadata that this software does not support. The node must stop: if it
+    skipped that metadata, its image would diverge from the images of the other nodes."""
+
+    def __init__(self, found: str) -> None:
+        super().__init__(
+            f"the cluster uses {found}, but this release of Millstream supports only metadata "
+            f"versions up to {LATEST_VERSION}: upgrade this node"
+        )
+
+
+def check_supported(version: int) -> None:
+    """Raise NewerMetadataError if this software does not support the version."""
+    if version > LATEST_VERSION:
+        raise NewerMetadataError(f"metadata version {version}")

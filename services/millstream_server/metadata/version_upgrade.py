@@ -1,0 +1,59 @@
+"""Raises the cluster's metadata version once all members support a higher one."""
+
+import asyncio
+
+import structlog
+
+from millstream_metadata.decide_version import VersionLimit, decide_raise
+from millstream_metadata.delta import Delta
+from millstream_metadata.metadata_version import LATEST_VERSION
+from millstream_protocol.errors import ServiceError
+from millstream_server.metadata.controller import Controller
+from millstream_server.metadata.replicated_image import ReplicatedImage
+
+_log = structlog.get_logger()
+
+
+class VersionUpgrade:
+    """Checks the members' reports while this node is the active controller, until the cluster has
+    the latest version."""
+
+    def __init__(
+        self, controller: Controller, replicated: ReplicatedImage, interval_ms: int
+    ) -> None:
+        self._controller = controller
+        self._interval_ms = interval_ms
+        self._task: asyncio.Task[None] | None = None
+        controller.on_activity(self._activity_changed)
+        replicated.subscribe(self._image_changed)
+
+    def _activity_changed(self, active: bool) -> None:
+        if self._task is not None:
+            self._task.cancel()
+        self._task = asyncio.get_running_loop().create_task(self._run()) if active else None
+
+    async def _run(self) -> None:
+        controller = self._controller
+        logged: list[VersionLimit] = []
+        while controller.image.metadata_version < LATEST_VERSION:
+            try:
+                if await controller.decide_and_commit(
+                    lambda image: decide_raise(image, controller.version_limits())
+                ):
+                    continue
+            except ServiceError as error:
+                _log.info("raising the metadata version failed, retrying", reason=str(error))
+            limits = controller.version_limits()
+            if limits and limits != logged:
+                _log.info(
+                    "metadata version is held back",
+                    metadata_version=controller.image.metadata_version,
+                    reason="; ".join(map(str, limits)),
+                )
+            logged = limits
+            await asyncio.sleep(self._interval_ms / 1000)
+
+    def _image_changed(self, delta: Delta) -> None:
+        before, after = delta.previous.metadata_version, delta.image.metadata_version
+        if after != before and self._controller.is_active:
+            _log.info("metadata version raised", metadata_version=after, previous=before)

@@ -1,0 +1,160 @@
+"""The feature gate: when the metadata version rises, and what waits for it."""
+
+from dataclasses import replace
+
+import pytest
+from google.protobuf.message import DecodeError
+from hypothesis import given
+from hypothesis import strategies as st
+
+from millstream_metadata.decide_nodes import Commands, decide_registration
+from millstream_metadata.decide_version import (
+    VersionLimit,
+    check_proposable,
+    decide_raise,
+    own_report,
+    version_limits,
+)
+from millstream_metadata.image import Image
+from millstream_metadata.image_codec import decode_image, encode_image
+from millstream_metadata.metadata_version import (
+    COMMAND_VERSIONS,
+    LATEST_VERSION,
+    NewerMetadataError,
+)
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1 import controller_service_pb2 as controller_pb
+from millstream_protocol.v1 import metadata_command_pb2 as pb
+from tests.fakes import metadata_images as images
+
+OLD, NEW, HELD = pb.MetadataVersionReport(), own_report(0), own_report(1)
+TAKE_PRODUCER_ID = images.command(take_producer_id=pb.TakeProducerId())
+
+
+def raised(image: Image) -> Image:
+    return images.after(image, images.raise_version(image))
+
+
+def registration(image: Image, report: pb.MetadataVersionReport) -> Commands:
+    request = controller_pb.Registration(
+        cluster_id=images.CLUSTER_ID,
+        node_id=7,
+        incarnation_id=b"i" * 16,
+        roles=[3],
+        metadata_versions=report,
+    )
+    return decide_registration(image, request, predecessor_is_dead=False, session_timeout_ms=3000)
+
+
+def test_every_command_has_a_metadata_version() -> None:
+    assert set(COMMAND_VERSIONS) == set(pb.MetadataCommand.DESCRIPTOR.fields_by_name)
+    assert max(COMMAND_VERSIONS.values()) <= LATEST_VERSION
+
+
+def test_only_the_commands_of_release_0_2_0_have_version_1() -> None:
+    fields = pb.MetadataCommand.DESCRIPTOR.fields
+    assert {one.number for one in fields if COMMAND_VERSIONS[one.name] == 1} == set(range(1, 23))
+
+
+REPORTS = st.dictionaries(
+    st.integers(1, 4), st.sampled_from([OLD, HELD, NEW, NEW, NEW, own_report(9)]), min_size=3
+)
+
+
+@given(st.sets(st.integers(1, 4), min_size=1), st.sets(st.integers(1, 4)), REPORTS, REPORTS)
+def test_the_version_rises_exactly_when_every_member_allows_it(
+    voter_ids: set[int],
+    node_ids: set[int],
+    voters: dict[int, pb.MetadataVersionReport],
+    sessions: dict[int, pb.MetadataVersionReport],
+) -> None:
+    image = images.image_with(*node_ids)
+    blocking = {one for one in voter_ids if voters.get(one, OLD) in (OLD, HELD)}
+    blocking |= {one for one in node_ids if sessions.get(one, OLD) in (OLD, HELD)}
+    limits = version_limits(image, voter_ids, voters, sessions)
+    assert {limit.node_id for limit in limits} == blocking
+    commands = decide_raise(image, limits)
+    if blocking:
+        assert not commands
+        with pytest.raises(ServiceError):
+            check_proposable(image, [images.raise_version(image)], limits)
+    else:
+        check_proposable(image, commands, limits)
+        assert images.after(image, *commands).metadata_version == LATEST_VERSION
+
+
+def test_a_rejected_command_names_each_node_that_holds_the_version_back() -> None:
+    image = images.image_with(1, 2, 3)
+    image = images.after(image, images.fence(image, 3))
+    limits = version_limits(image, [8, 9], {8: NEW, 9: HELD}, {1: NEW, 2: OLD})
+    with pytest.raises(ServiceError) as caught:
+        check_proposable(image, [images.raise_version(image, 2)], limits)
+    assert caught.value.reason == Reason.UNSUPPORTED
+    assert caught.value.message == (
+        "raise_metadata_version needs metadata version 2, but the cluster is at version 1: "
+        "node 2 runs a release that supports only version 1; "
+        "node 3 is not connected to the controller; node 9 has metadata.version.max=1"
+    )
+
+
+def test_a_command_above_the_clusters_version_is_neither_proposed_nor_applied(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setitem(COMMAND_VERSIONS, "take_producer_id", 2)
+    image = images.image_with(1)
+    for limits in ([], [VersionLimit(1, 1, "software")]):
+        with pytest.raises(ServiceError, match="take_producer_id needs metadata version 2"):
+            check_proposable(image, [TAKE_PRODUCER_ID], limits)
+    applied = images.apply(image, TAKE_PRODUCER_ID)
+    assert (applied.result.reason, applied.image) == ("UNSUPPORTED", image)
+    check_proposable(raised(image), [TAKE_PRODUCER_ID], [])
+    images.after(raised(image), TAKE_PRODUCER_ID)
+
+
+def test_the_version_never_decreases() -> None:
+    image = raised(images.image_with(1))
+    assert not decide_raise(image, version_limits(image, [9], {9: HELD}, {}))
+    assert images.apply(image, images.raise_version(image, 1)).result.reason == "VERSION_CONFLICT"
+
+
+def test_a_raise_is_rejected_if_a_node_registered_after_the_decision() -> None:
+    image = images.image_with(1)
+    late = images.apply(images.after(image, *registration(image, OLD)), images.raise_version(image))
+    assert (late.result.reason, late.image.metadata_version) == ("VERSION_CONFLICT", 1)
+
+
+def test_a_registration_is_rejected_if_the_version_rose_after_the_decision() -> None:
+    image = images.image_with(1)
+    late = images.apply(raised(image), *registration(image, OLD))
+    assert (late.result.reason, late.image.node(7)) == ("VERSION_CONFLICT", None)
+
+
+def test_only_nodes_that_support_the_clusters_version_can_register() -> None:
+    image = raised(images.image_with(1))
+    with pytest.raises(ServiceError, match="supports only version 1: upgrade the node"):
+        registration(image, OLD)
+    for report in (NEW, HELD):
+        assert images.after(image, *registration(image, report)).node(7) is not None
+
+
+def test_a_report_adds_nothing_to_the_log_at_version_1() -> None:
+    image = images.image_with(1)
+    assert registration(image, NEW) == registration(image, OLD)
+
+
+def test_release_0_2_0_can_parse_snapshots_only_at_version_1() -> None:
+    image = images.image_with(1)
+    assert pb.ImageSnapshot.FromString(encode_image(image)).metadata_version == 1
+    with pytest.raises(DecodeError):
+        pb.ImageSnapshot.FromString(encode_image(raised(image)))
+    assert decode_image(encode_image(raised(image))) == raised(image)
+
+
+def test_newer_metadata_raises_instead_of_being_skipped() -> None:
+    image = images.image_with(1)
+    with pytest.raises(NewerMetadataError, match="unknown metadata command"):
+        images.apply(image, pb.MetadataCommand.FromString(b"\xfa\x3e\x00"))  # field 1007
+    with pytest.raises(NewerMetadataError, match="upgrade this node"):
+        images.apply(image, images.raise_version(image, LATEST_VERSION + 1))
+    with pytest.raises(NewerMetadataError, match="upgrade this node"):
+        decode_image(encode_image(replace(image, metadata_version=LATEST_VERSION + 1)))
