@@ -48,7 +48,14 @@ async def describe_quorum(operation: Operation) -> QuorumDescription:
         for node in response.nodes
     )
     leader_id = response.leader_id if response.HasField("leader_id") else None
-    return QuorumDescription(leader_id, response.term, response.commit_index, nodes)
+    return QuorumDescription(
+        leader_id,
+        response.term,
+        response.commit_index,
+        nodes,
+        response.metadata_version,
+        tuple(response.metadata_version_held_back_by),
+    )
 
 
 async def describe_brokers(operation: Operation) -> list[BrokerInfo]:

@@ -112,12 +112,18 @@ class QuorumNodeInfo:
 
 @dataclass(frozen=True, slots=True)
 class QuorumDescription:
-    """The metadata quorum. ``leader_id`` is None while there is no leader."""
+    """The metadata quorum. ``leader_id`` is None while there is no leader.
+
+    ``metadata_version`` is 0 if the responding node runs release 0.2.0 or older.
+    ``metadata_version_held_back_by`` has one sentence for each node that prevents a higher version.
+    """
 
     leader_id: int | None
     term: int
     commit_index: int
     nodes: tuple[QuorumNodeInfo, ...]
+    metadata_version: int = 0
+    metadata_version_held_back_by: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

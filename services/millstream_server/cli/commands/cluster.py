@@ -31,6 +31,7 @@ _QUORUM_COLUMNS = (
     Column("lag", "lag", right=True),
     Column("version", "version"),
 )
+_HELD_BACK_COLUMNS = (Column("metadata version is held back because", "cause"),)
 _FINDING_COLUMNS = (Column("severity", "severity"), Column("finding", "text"))
 _WAIT_PERIOD_S = 0.5
 
@@ -41,7 +42,7 @@ def describe(invocation: Invocation) -> None:
         document = gateway.describe_cluster(admin)
         document["nodes"] = gateway.with_versions(admin, document["nodes"])
     rows = [_node_row(node, document) for node in document["nodes"]]
-    title = f"Cluster {document['clusterId']}, metadata version {document['version']}"
+    title = f"Cluster {document['clusterId']}, image version {document['version']}"
     invocation.output.show(document, Table(_NODE_COLUMNS, rows, title))
 
 
@@ -90,7 +91,7 @@ def _show(invocation: Invocation, assessment: Assessment) -> None:
 
 
 def describe_quorum(invocation: Invocation) -> None:
-    """Show the Raft leader, the term and the lag of each voter."""
+    """Show the Raft leader, the lag of each voter and the cluster's metadata version."""
     with invocation.admin() as admin:
         document = gateway.describe_quorum(admin)
     leader = document.get("leaderId")
@@ -100,6 +101,10 @@ def describe_quorum(invocation: Invocation) -> None:
     ]
     title = (
         f"Leader {'none' if leader is None else leader}, term {document['term']}, "
-        f"committed up to {document['commitIndex']}"
+        f"committed up to {document['commitIndex']}, "
+        f"metadata version {document['metadataVersion'] or 'unknown'}"
     )
-    invocation.output.show(document, Table(_QUORUM_COLUMNS, rows, title))
+    tables = [Table(_QUORUM_COLUMNS, rows, title)]
+    if causes := document["metadataVersionHeldBackBy"]:
+        tables.append(Table(_HELD_BACK_COLUMNS, [{"cause": cause} for cause in causes]))
+    invocation.output.show(document, *tables)
