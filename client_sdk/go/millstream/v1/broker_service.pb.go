@@ -23,17 +23,18 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// What must have happened before a produce is acknowledged.
+// When the broker acknowledges a produce request.
 type Acks int32
 
 const (
-	// As `ACKS_ALL`.
+	// The same as `ACKS_ALL`.
 	Acks_ACKS_UNSPECIFIED Acks = 0
-	// Nothing; the broker sends no answer.
+	// The broker sends no response.
 	Acks_ACKS_NONE Acks = 1
-	// The leader appended it (in fsync mode: and synced it). Records can be lost when the leader fails.
+	// After the leader has appended the records, and synced them if flush.mode is fsync. Records can be lost if the leader fails.
 	Acks_ACKS_LEADER Acks = 2
-	// Every in-sync replica, at least min.insync.replicas of them, has it as durably as flush.mode says.
+	// After every replica in the ISR has stored the records as flush.mode requires. The ISR must have at least min.insync.replicas
+	// members.
 	Acks_ACKS_ALL Acks = 3
 )
 
@@ -80,11 +81,11 @@ func (Acks) EnumDescriptor() ([]byte, []int) {
 	return file_millstream_v1_broker_service_proto_rawDescGZIP(), []int{0}
 }
 
-// What an acknowledged record has survived already.
+// How durably an acknowledged record is stored.
 type Durability int32
 
 const (
-	// Nothing is promised.
+	// No guarantee.
 	Durability_DURABILITY_UNSPECIFIED Durability = 0
 	// In the page cache of the leader.
 	Durability_DURABILITY_LEADER_MEMORY Durability = 1
@@ -144,11 +145,11 @@ func (Durability) EnumDescriptor() ([]byte, []int) {
 // Batches for any number of partitions led by this broker.
 type ProduceRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Chosen by the client, unique among its unanswered requests on the stream.
+	// Chosen by the client, and unique among its in-flight requests on the stream.
 	CorrelationId uint64 `protobuf:"varint,1,opt,name=correlation_id,json=correlationId,proto3" json:"correlation_id,omitempty"`
-	// When to answer.
+	// When to acknowledge the request.
 	Acks Acks `protobuf:"varint,2,opt,name=acks,proto3,enum=millstream.v1.Acks" json:"acks,omitempty"`
-	// How long to wait for replication before answering TIMED_OUT, milliseconds. Zero: the broker's default.
+	// How long to wait for replication before failing with TIMED_OUT, in milliseconds. Zero: the broker's default.
 	TimeoutMs uint32 `protobuf:"varint,3,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
 	// The batches by partition. A partition appears at most once.
 	Partitions    []*ProducePartition `protobuf:"bytes,4,rep,name=partitions,proto3" json:"partitions,omitempty"`
@@ -219,15 +220,15 @@ type ProducePartition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Id of the topic, 16 bytes.
 	TopicId []byte `protobuf:"bytes,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	// Number of the partition.
+	// Partition number.
 	Partition uint32 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
-	// Leader epoch that the client believes in; a mismatch is refused. Unset: not checked.
+	// The current leader epoch as known to the client. The broker rejects the batches if it differs. Unset: not checked.
 	LeaderEpoch *uint32 `protobuf:"varint,3,opt,name=leader_epoch,json=leaderEpoch,proto3,oneof" json:"leader_epoch,omitempty"`
-	// Append only if the log ends at this offset. Not supported yet: refused with UNSUPPORTED.
+	// Append only if the log end offset has this value. Not supported yet: rejected with UNSUPPORTED.
 	ExpectedOffset *uint64 `protobuf:"varint,4,opt,name=expected_offset,json=expectedOffset,proto3,oneof" json:"expected_offset,omitempty"`
-	// Append only if the partition has seen no larger token. Not supported yet: refused with UNSUPPORTED.
+	// Append only if the partition has not seen a larger token. Not supported yet: rejected with UNSUPPORTED.
 	FencingToken *uint64 `protobuf:"varint,5,opt,name=fencing_token,json=fencingToken,proto3,oneof" json:"fencing_token,omitempty"`
-	// The batches, appended as a whole or not at all. Broker fields must be zero.
+	// The batches, which are appended atomically. The fields that brokers write must be zero.
 	Batches       []*RecordBatch `protobuf:"bytes,15,rep,name=batches,proto3" json:"batches,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -305,10 +306,10 @@ func (x *ProducePartition) GetBatches() []*RecordBatch {
 	return nil
 }
 
-// Answers to any subset of the partitions of several requests.
+// Results for any subset of the partitions of in-flight requests.
 type ProduceResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One result per answered (request, partition).
+	// One result for each completed pair of request and partition.
 	Results       []*ProduceResult `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -351,34 +352,34 @@ func (x *ProduceResponse) GetResults() []*ProduceResult {
 	return nil
 }
 
-// The fate of the batches for one partition of one request.
+// The result for one partition of one request.
 type ProduceResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Correlation id of the request.
 	CorrelationId uint64 `protobuf:"varint,1,opt,name=correlation_id,json=correlationId,proto3" json:"correlation_id,omitempty"`
 	// Id of the topic.
 	TopicId []byte `protobuf:"bytes,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	// Number of the partition.
+	// Partition number.
 	Partition uint32 `protobuf:"varint,3,opt,name=partition,proto3" json:"partition,omitempty"`
-	// Unset: the batches were appended as `acks` asks.
+	// Unset: the batches were appended as `acks` requires.
 	Error ErrorReason `protobuf:"varint,4,opt,name=error,proto3,enum=millstream.v1.ErrorReason" json:"error,omitempty"`
-	// What happened, for people. Empty on success.
+	// Human-readable error message. Empty on success.
 	Message string `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`
 	// Offset of the first record of the first batch. Unset on failure and for DUPLICATE_SEQUENCE.
 	BaseOffset *uint64 `protobuf:"varint,6,opt,name=base_offset,json=baseOffset,proto3,oneof" json:"base_offset,omitempty"`
 	// Time of the append, milliseconds since 1970 UTC. Unset on failure.
 	AppendTimestampMs *uint64 `protobuf:"varint,7,opt,name=append_timestamp_ms,json=appendTimestampMs,proto3,oneof" json:"append_timestamp_ms,omitempty"`
-	// First offset of the log. Unset on failure.
+	// Log start offset. Unset on failure.
 	LogStartOffset *uint64 `protobuf:"varint,8,opt,name=log_start_offset,json=logStartOffset,proto3,oneof" json:"log_start_offset,omitempty"`
-	// What the records have survived already.
+	// How durably the records are stored.
 	Durability Durability `protobuf:"varint,9,opt,name=durability,proto3,enum=millstream.v1.Durability" json:"durability,omitempty"`
-	// Epoch under which the append was acknowledged; on NOT_LEADER, the newest epoch known.
+	// Leader epoch in which the append was acknowledged. On NOT_LEADER: the newest epoch that the broker knows.
 	LeaderEpoch uint32 `protobuf:"varint,10,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
 	// On THROTTLED: wait this long before a retry, milliseconds.
 	RetryAfterMs uint32 `protobuf:"varint,11,opt,name=retry_after_ms,json=retryAfterMs,proto3" json:"retry_after_ms,omitempty"`
-	// On failure: true if the batches may have been appended all the same.
+	// On failure: true if the batches may have been appended nevertheless.
 	Indeterminate bool `protobuf:"varint,12,opt,name=indeterminate,proto3" json:"indeterminate,omitempty"`
-	// Whether to try again. Unset without an error.
+	// Whether to retry. Unset on success.
 	Retry         RetryAdvice `protobuf:"varint,13,opt,name=retry,proto3,enum=millstream.v1.RetryAdvice" json:"retry,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -505,17 +506,18 @@ func (x *ProduceResult) GetRetry() RetryAdvice {
 	return RetryAdvice_RETRY_ADVICE_UNSPECIFIED
 }
 
-// Changes to what the stream reads, and credit for it.
+// Changes the partitions that the stream reads, and grants credit.
 type FetchRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Settings; read from the first message of the stream only.
 	Settings *FetchSettings `protobuf:"bytes,1,opt,name=settings,proto3" json:"settings,omitempty"`
-	// Partitions to read from a position: added, or moved if the stream reads them already.
+	// Partitions to add to the stream, each with its position. If the stream already reads a partition, this seeks it.
 	Positions []*FetchPosition `protobuf:"bytes,2,rep,name=positions,proto3" json:"positions,omitempty"`
-	// Partitions to read no more.
+	// Partitions to remove from the stream.
 	Removals []*FetchRemoval `protobuf:"bytes,3,rep,name=removals,proto3" json:"removals,omitempty"`
-	// Bytes that the broker may push beyond what was granted before, counted as `FetchedPartition.batches` is encoded: each
-	// batch with its tag and length. Give back everything consumed or dropped, or a batch larger than the rest never comes.
+	// Additional bytes that the broker may push. They are counted as `FetchedPartition.batches` is encoded: each batch with its tag
+	// and length. Return the credit for every batch that you consume or drop. Otherwise a batch larger than the remaining credit
+	// never arrives.
 	CreditBytes   uint64 `protobuf:"varint,4,opt,name=credit_bytes,json=creditBytes,proto3" json:"credit_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -582,14 +584,14 @@ func (x *FetchRequest) GetCreditBytes() uint64 {
 // Settings of a fetch stream.
 type FetchSettings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Largest run of batches of one partition in one message, bytes. Zero: the broker's default.
+	// Maximum size of one partition's batches in one message, in bytes. Zero: the broker's default.
 	MaxPartitionBytes uint32 `protobuf:"varint,1,opt,name=max_partition_bytes,json=maxPartitionBytes,proto3" json:"max_partition_bytes,omitempty"`
-	// Hold a push back until this many bytes are readable, at most for `max_wait_ms`. Zero: push at once.
+	// Delay a push until this many bytes are readable, but for at most `max_wait_ms`. Zero: push immediately.
 	MinBytes uint32 `protobuf:"varint,2,opt,name=min_bytes,json=minBytes,proto3" json:"min_bytes,omitempty"`
 	// Longest delay caused by `min_bytes`, milliseconds.
 	MaxWaitMs uint32 `protobuf:"varint,3,opt,name=max_wait_ms,json=maxWaitMs,proto3" json:"max_wait_ms,omitempty"`
-	// Rack of the client. If the leader is in another one, it tells the client of a nearer replica: see
-	// `FetchedPartition.nearest_replica_id`. Empty: unknown.
+	// Rack of the client. If the leader is in another rack, it names a closer replica in `FetchedPartition.nearest_replica_id`.
+	// Empty: unknown.
 	Rack          string `protobuf:"bytes,4,opt,name=rack,proto3" json:"rack,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -658,17 +660,17 @@ type FetchPosition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Id of the topic, 16 bytes.
 	TopicId []byte `protobuf:"bytes,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	// Number of the partition.
+	// Partition number.
 	Partition uint32 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
 	// Chosen by the client, echoed by every push that this position causes. A client drops pushes with an older token.
 	Token uint64 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`
-	// Offset of the first record wanted.
+	// Offset of the first record to read.
 	Offset uint64 `protobuf:"varint,4,opt,name=offset,proto3" json:"offset,omitempty"`
 	// Leader epoch of the last record read before `offset`; lets the broker detect a truncated log. Unset: not checked.
 	LastEpoch *uint32 `protobuf:"varint,5,opt,name=last_epoch,json=lastEpoch,proto3,oneof" json:"last_epoch,omitempty"`
-	// Leader epoch that the client believes in. Unset: not checked.
+	// The current leader epoch as known to the client. Unset: not checked.
 	LeaderEpoch *uint32 `protobuf:"varint,6,opt,name=leader_epoch,json=leaderEpoch,proto3,oneof" json:"leader_epoch,omitempty"`
-	// Push nothing at or beyond this offset. Unset: no stop.
+	// The broker pushes no records at or beyond this offset. Unset: no limit.
 	StopOffset    *uint64 `protobuf:"varint,7,opt,name=stop_offset,json=stopOffset,proto3,oneof" json:"stop_offset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -753,12 +755,12 @@ func (x *FetchPosition) GetStopOffset() uint64 {
 	return 0
 }
 
-// A partition to read no more.
+// A partition to remove from the stream.
 type FetchRemoval struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Id of the topic, 16 bytes.
 	TopicId []byte `protobuf:"bytes,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	// Number of the partition.
+	// Partition number.
 	Partition     uint32 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -811,7 +813,7 @@ func (x *FetchRemoval) GetPartition() uint32 {
 // Records of some partitions.
 type FetchResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One entry per partition that has something to say.
+	// One entry for each partition that has records, progress or an error.
 	Partitions    []*FetchedPartition `protobuf:"bytes,1,rep,name=partitions,proto3" json:"partitions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -854,41 +856,42 @@ func (x *FetchResponse) GetPartitions() []*FetchedPartition {
 	return nil
 }
 
-// Records, progress or an error of one partition. After an error the stream reads the partition no more until it is added
+// Records, progress or an error for one partition. After an error, the stream stops reading the partition until the client adds it
 // again.
 type FetchedPartition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Id of the topic.
 	TopicId []byte `protobuf:"bytes,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	// Number of the partition.
+	// Partition number.
 	Partition uint32 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
 	// Token of the position that caused this push.
 	Token uint64 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`
 	// Why reading stopped. Unset: no error.
 	Error ErrorReason `protobuf:"varint,4,opt,name=error,proto3,enum=millstream.v1.ErrorReason" json:"error,omitempty"`
-	// What happened, for people. Empty without an error.
+	// Human-readable error message. Empty on success.
 	Message string `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`
-	// Offset below which records may be read.
+	// High watermark: records below this offset are readable.
 	HighWatermark uint64 `protobuf:"varint,6,opt,name=high_watermark,json=highWatermark,proto3" json:"high_watermark,omitempty"`
-	// First offset of the log.
+	// Log start offset.
 	LogStartOffset uint64 `protobuf:"varint,7,opt,name=log_start_offset,json=logStartOffset,proto3" json:"log_start_offset,omitempty"`
-	// Leader epoch of the broker that answers.
+	// Current leader epoch on the responding broker.
 	LeaderEpoch uint32 `protobuf:"varint,8,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
 	// On LOG_TRUNCATED: end offset of the reader's `last_epoch` in this log.
 	TruncatedOffset *uint64 `protobuf:"varint,9,opt,name=truncated_offset,json=truncatedOffset,proto3,oneof" json:"truncated_offset,omitempty"`
 	// True if the timestamps of this entry's records are the append times of their batches (message.timestamp.type=LogAppendTime
 	// when they were appended). It can differ between entries of one partition.
 	LogAppendTime bool `protobuf:"varint,10,opt,name=log_append_time,json=logAppendTime,proto3" json:"log_append_time,omitempty"`
-	// Whether to try again. Unset without an error.
+	// Whether to retry. Unset on success.
 	Retry RetryAdvice `protobuf:"varint,11,opt,name=retry,proto3,enum=millstream.v1.RetryAdvice" json:"retry,omitempty"`
-	// What this push took of the credit, bytes: grant as much once its batches are consumed or dropped. Zero: nothing; or, if there
-	// are batches, the broker is of a version that did not say it, and took what `FetchRequest.credit_bytes` defines.
+	// The credit that this push used, in bytes. Grant the same amount after you consume or drop its batches. If it is zero although
+	// there are batches, the broker predates this field, and used the amount that `FetchRequest.credit_bytes` defines.
 	CostBytes uint32 `protobuf:"varint,13,opt,name=cost_bytes,json=costBytes,proto3" json:"cost_bytes,omitempty"`
-	// Node id of an in-sync replica in the rack of `FetchSettings.rack`, told by the leader with the first push of a position. Records
-	// may be read there as well, on a stream of its own; come back to the leader if it refuses. Unset: there is none.
+	// Node id of an in-sync replica in the rack given by `FetchSettings.rack`. The leader sets it in the first push for a position.
+	// The client may fetch from that replica on a separate stream, and must return to the leader if the replica rejects the fetch.
+	// Unset: there is no such replica.
 	NearestReplicaId *uint32 `protobuf:"varint,12,opt,name=nearest_replica_id,json=nearestReplicaId,proto3,oneof" json:"nearest_replica_id,omitempty"`
-	// The batches, in offset order. The first may begin before the offset asked for: skip records below it. Control batches are
-	// among them: skip those whole, and go on after their last offset.
+	// The batches, in offset order. The first batch may start before the requested offset, so skip the records below that offset.
+	// Skip control batches entirely, and continue after their last offset.
 	Batches       []*RecordBatch `protobuf:"bytes,15,rep,name=batches,proto3" json:"batches,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1027,26 +1030,27 @@ type PublishRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the topic.
 	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	// Number of the partition. Unset: records with a key go by `Topic.key_partitioner`; those without one, or with an empty one, go
-	// to one partition together, chosen at random for each call. That is how librdkafka and our SDKs spread them.
+	// Partition number. Unset: records with a key are partitioned by `Topic.key_partitioner`, and records with a null or empty key
+	// all go to one partition, which is chosen at random for each call. librdkafka and Millstream's SDKs distribute records in the
+	// same way.
 	Partition *uint32 `protobuf:"varint,2,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
 	// The records, in order; at most 20,000.
 	Records []*PublishRecord `protobuf:"bytes,3,rep,name=records,proto3" json:"records,omitempty"`
-	// When to answer.
+	// When to acknowledge the request.
 	Acks Acks `protobuf:"varint,4,opt,name=acks,proto3,enum=millstream.v1.Acks" json:"acks,omitempty"`
 	// How long to wait for replication, milliseconds. Zero: the broker's default.
 	TimeoutMs uint32 `protobuf:"varint,5,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
-	// Id of an idempotent producer, from `MetadataService.AllocateProducerId`. Needs `partition` and acks all.
+	// Id of an idempotent producer, from `MetadataService.AllocateProducerId`. Requires `partition` and acks all.
 	ProducerId uint64 `protobuf:"varint,6,opt,name=producer_id,json=producerId,proto3" json:"producer_id,omitempty"`
 	// Epoch of that id.
 	ProducerEpoch uint32 `protobuf:"varint,7,opt,name=producer_epoch,json=producerEpoch,proto3" json:"producer_epoch,omitempty"`
 	// Sequence number of the first record.
 	BaseSequence uint32 `protobuf:"varint,8,opt,name=base_sequence,json=baseSequence,proto3" json:"base_sequence,omitempty"`
-	// Set when a broker forwards the call to the leader: then it is not forwarded again.
+	// Set by a broker that forwards the call to the leader. The leader does not forward it again.
 	Forwarded bool `protobuf:"varint,9,opt,name=forwarded,proto3" json:"forwarded,omitempty"`
-	// Append only if the log of `partition` ends at this offset. Not supported yet: refused with UNSUPPORTED.
+	// Append only if the log end offset of `partition` has this value. Not supported yet: rejected with UNSUPPORTED.
 	ExpectedOffset *uint64 `protobuf:"varint,10,opt,name=expected_offset,json=expectedOffset,proto3,oneof" json:"expected_offset,omitempty"`
-	// Append only if the partition has seen no larger token. Not supported yet: refused with UNSUPPORTED.
+	// Append only if the partition has not seen a larger token. Not supported yet: rejected with UNSUPPORTED.
 	FencingToken  *uint64 `protobuf:"varint,11,opt,name=fencing_token,json=fencingToken,proto3,oneof" json:"fencing_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1314,12 +1318,12 @@ func (*PublishRecord_Value) isPublishRecord_ValueForm() {}
 
 func (*PublishRecord_ValueText) isPublishRecord_ValueForm() {}
 
-// Where the records went.
+// The partitions and offsets of the appended records.
 type PublishResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One entry per record, in the order of the request.
 	Records []*PublishedRecord `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
-	// What the records have survived already: the least of any partition.
+	// How durably the records are stored: the lowest level of any partition.
 	Durability    Durability `protobuf:"varint,2,opt,name=durability,proto3,enum=millstream.v1.Durability" json:"durability,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1369,12 +1373,12 @@ func (x *PublishResponse) GetDurability() Durability {
 	return Durability_DURABILITY_UNSPECIFIED
 }
 
-// Where one record went.
+// The partition and offset of one appended record.
 type PublishedRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Number of the partition.
+	// Partition number.
 	Partition uint32 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
-	// Offset of the record. Unset when a repeated append's offset is no longer known.
+	// Offset of the record. Unset if the request was a duplicate whose offset is no longer known.
 	Offset *uint64 `protobuf:"varint,2,opt,name=offset,proto3,oneof" json:"offset,omitempty"`
 	// Timestamp of the record, milliseconds since 1970 UTC.
 	TimestampMs   int64 `protobuf:"varint,3,opt,name=timestamp_ms,json=timestampMs,proto3" json:"timestamp_ms,omitempty"`
@@ -1433,31 +1437,32 @@ func (x *PublishedRecord) GetTimestampMs() int64 {
 	return 0
 }
 
-// What to read, from where, to where.
+// The topic, the partitions and the range of records to read.
 type SubscribeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the topic.
 	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	// Numbers of the partitions. Empty: all.
+	// Partition numbers. Empty: all partitions.
 	Partitions []uint32 `protobuf:"varint,2,rep,packed,name=partitions,proto3" json:"partitions,omitempty"`
 	// Where to start. Unset: at the latest offset.
 	Start *Position `protobuf:"bytes,3,opt,name=start,proto3" json:"start,omitempty"`
-	// Where to stop (exclusive). Unset: never. `latest` means the end as it is when the call starts. With a time the call goes on until
-	// there is a record that is as new.
+	// Where to stop (exclusive). Unset: never. `latest` means the end at the start of the call. With a timestamp, the call continues
+	// until there is a record with that timestamp or a later one.
 	Stop *Position `protobuf:"bytes,4,opt,name=stop,proto3" json:"stop,omitempty"`
-	// Stop after this many records in all. Zero: no limit.
+	// Stop after this many records in total. Zero: no limit.
 	MaxRecords uint64 `protobuf:"varint,5,opt,name=max_records,json=maxRecords,proto3" json:"max_records,omitempty"`
-	// Answer keys and values that are valid UTF-8 as text.
+	// Return keys and values as text if they are valid UTF-8.
 	Text bool `protobuf:"varint,6,opt,name=text,proto3" json:"text,omitempty"`
-	// Set when a broker forwards the call to the leader: then it is not forwarded again.
+	// Set by a broker that forwards the call to the leader. The leader does not forward it again.
 	Forwarded bool `protobuf:"varint,7,opt,name=forwarded,proto3" json:"forwarded,omitempty"`
-	// Answer this many records, the newest of all partitions together by their timestamps, and end. Needs neither start nor stop; at
-	// most 10,000. Zero: see `start`.
+	// Return this many records, the newest by timestamp across all partitions, and then end the stream. At most 10,000. It needs
+	// neither `start` nor `stop`. Zero: use `start`.
 	Newest uint32 `protobuf:"varint,8,opt,name=newest,proto3" json:"newest,omitempty"`
-	// Id that the topic must have, 16 bytes: one that was made again under its name is refused as UNKNOWN_TOPIC. Empty: not checked.
+	// Expected id of the topic, 16 bytes. If the topic was recreated with the same name, the call fails with UNKNOWN_TOPIC. Empty:
+	// not checked.
 	TopicId []byte `protobuf:"bytes,9,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	// Leader epoch of the last record read before `start`: a log that no longer has that record, after an unclean election, is refused
-	// as LOG_TRUNCATED. Needs one partition, and an offset as `start`. Unset: not checked.
+	// Leader epoch of the last record read before `start`. If the log no longer has that record after an unclean election, the call
+	// fails with LOG_TRUNCATED. Requires a single partition, and an offset as `start`. Unset: not checked.
 	LastEpoch *uint32 `protobuf:"varint,10,opt,name=last_epoch,json=lastEpoch,proto3,oneof" json:"last_epoch,omitempty"`
 	// Also send messages with `SubscribeResponse.gap`. Brokers up to version 0.2.0 ignore this.
 	ReportGaps    bool `protobuf:"varint,1000,opt,name=report_gaps,json=reportGaps,proto3" json:"report_gaps,omitempty"`
@@ -1701,18 +1706,18 @@ type Position_Earliest struct {
 }
 
 type Position_Latest struct {
-	// The end of what may be read.
+	// The end of the readable records.
 	Latest bool `protobuf:"varint,4,opt,name=latest,proto3,oneof"`
 }
 
 type Position_Last struct {
-	// So many records before the end, or the first of the log if it has fewer.
+	// This many records before the end, or the first record if the log has fewer.
 	Last uint64 `protobuf:"varint,5,opt,name=last,proto3,oneof"`
 }
 
 type Position_Time struct {
-	// As `timestamp_ms`, but written for people: `2026-01-31T12:00`, `yesterday 14:00`, `-2h` (ago). UTC, unless a zone follows, such
-	// as `+01:00` or `Europe/Berlin`.
+	// Like `timestamp_ms`, but human-readable: `2026-01-31T12:00`, `yesterday 14:00` or `-2h` (two hours ago). The time is UTC
+	// unless a zone follows, such as `+01:00` or `Europe/Berlin`.
 	Time string `protobuf:"bytes,6,opt,name=time,proto3,oneof"`
 }
 
@@ -1783,11 +1788,11 @@ func (x *SubscribeResponse) GetGap() *SubscribedGap {
 	return nil
 }
 
-// Offsets after the last record sent of a partition that hold no record, for example after compaction. A consumer that has
-// processed that record may commit the end of the gap, so that its lag reaches zero.
+// A range of offsets without records that follows the last record sent for a partition, for example after compaction. A consumer
+// that has processed that record may commit the end of the gap, so that its lag reaches zero.
 type SubscribedGap struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Number of the partition.
+	// Partition number.
 	Partition uint32 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
 	// First offset after the gap.
 	NextOffset uint64 `protobuf:"varint,2,opt,name=next_offset,json=nextOffset,proto3" json:"next_offset,omitempty"`
@@ -1851,7 +1856,7 @@ func (x *SubscribedGap) GetLeaderEpoch() uint32 {
 // A decoded record.
 type SubscribedRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Number of the partition.
+	// Partition number.
 	Partition uint32 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
 	// Offset of the record.
 	Offset uint64 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
@@ -1873,7 +1878,7 @@ type SubscribedRecord struct {
 	ValueForm isSubscribedRecord_ValueForm `protobuf_oneof:"value_form"`
 	// Headers, in order.
 	Headers []*Header `protobuf:"bytes,8,rep,name=headers,proto3" json:"headers,omitempty"`
-	// Leader epoch under which the record was appended.
+	// Leader epoch in which the record was appended.
 	LeaderEpoch   uint32 `protobuf:"varint,9,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2035,7 +2040,7 @@ type ListOffsetsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// What to look up, for each partition.
 	Queries []*OffsetQuery `protobuf:"bytes,1,rep,name=queries,proto3" json:"queries,omitempty"`
-	// Set when a broker forwards the call to the leader: then it is not forwarded again.
+	// Set by a broker that forwards the call to the leader. The leader does not forward it again.
 	Forwarded     bool `protobuf:"varint,2,opt,name=forwarded,proto3" json:"forwarded,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2092,7 +2097,7 @@ type OffsetQuery struct {
 	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	// Id of the topic, 16 bytes.
 	TopicId []byte `protobuf:"bytes,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	// Number of the partition.
+	// Partition number.
 	Partition uint32 `protobuf:"varint,3,opt,name=partition,proto3" json:"partition,omitempty"`
 	// What to look up.
 	Position      *Position `protobuf:"bytes,4,opt,name=position,proto3" json:"position,omitempty"`
@@ -2158,10 +2163,10 @@ func (x *OffsetQuery) GetPosition() *Position {
 	return nil
 }
 
-// Answers in the order of the queries.
+// Results in the order of the queries.
 type ListOffsetsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One answer per query.
+	// One result per query.
 	Answers       []*OffsetAnswer `protobuf:"bytes,1,rep,name=answers,proto3" json:"answers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2204,26 +2209,26 @@ func (x *ListOffsetsResponse) GetAnswers() []*OffsetAnswer {
 	return nil
 }
 
-// An offset, or why it is not known.
+// An offset, or the error of its lookup.
 type OffsetAnswer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the topic.
 	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	// Id of the topic.
 	TopicId []byte `protobuf:"bytes,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	// Number of the partition.
+	// Partition number.
 	Partition uint32 `protobuf:"varint,3,opt,name=partition,proto3" json:"partition,omitempty"`
-	// Why the look-up failed. Unset: no error.
+	// Why the lookup failed. Unset: no error.
 	Error ErrorReason `protobuf:"varint,4,opt,name=error,proto3,enum=millstream.v1.ErrorReason" json:"error,omitempty"`
-	// What happened, for people. Empty without an error.
+	// Human-readable error message. Empty on success.
 	Message string `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`
-	// The offset. Unset on failure, and when no record is as new as the time asked for.
+	// The offset. Unset on failure, and if no record has the requested timestamp or a later one.
 	Offset *uint64 `protobuf:"varint,6,opt,name=offset,proto3,oneof" json:"offset,omitempty"`
-	// Timestamp of that record, for look-ups by time, milliseconds since 1970 UTC.
+	// For lookups by timestamp: the timestamp of that record, in milliseconds since 1970 UTC.
 	TimestampMs *int64 `protobuf:"varint,7,opt,name=timestamp_ms,json=timestampMs,proto3,oneof" json:"timestamp_ms,omitempty"`
-	// Leader epoch of the broker that answers.
+	// Current leader epoch on the responding broker.
 	LeaderEpoch uint32 `protobuf:"varint,8,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
-	// Whether to try again. Unset without an error.
+	// Whether to retry. Unset on success.
 	Retry         RetryAdvice `protobuf:"varint,9,opt,name=retry,proto3,enum=millstream.v1.RetryAdvice" json:"retry,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2322,12 +2327,12 @@ func (x *OffsetAnswer) GetRetry() RetryAdvice {
 	return RetryAdvice_RETRY_ADVICE_UNSPECIFIED
 }
 
-// Logs whose start is to move.
+// The partitions whose log start offsets to advance.
 type DeleteRecordsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The partitions and their new starts.
+	// The partitions and their new log start offsets.
 	Deletions []*RecordDeletion `protobuf:"bytes,1,rep,name=deletions,proto3" json:"deletions,omitempty"`
-	// Set when a broker forwards the call to the leader: then it is not forwarded again.
+	// Set by a broker that forwards the call to the leader. The leader does not forward it again.
 	Forwarded     bool `protobuf:"varint,2,opt,name=forwarded,proto3" json:"forwarded,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2377,14 +2382,14 @@ func (x *DeleteRecordsRequest) GetForwarded() bool {
 	return false
 }
 
-// One log whose start is to move.
+// One partition whose log start offset to advance.
 type RecordDeletion struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the topic.
 	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	// Number of the partition.
+	// Partition number.
 	Partition uint32 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
-	// The new first offset. Unset: the high watermark.
+	// The new log start offset. Unset: the high watermark.
 	BeforeOffset  *uint64 `protobuf:"varint,3,opt,name=before_offset,json=beforeOffset,proto3,oneof" json:"before_offset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2441,7 +2446,7 @@ func (x *RecordDeletion) GetBeforeOffset() uint64 {
 	return 0
 }
 
-// Answers in the order of the deletions.
+// Results in the order of the deletions.
 type DeleteRecordsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One result per deletion.
@@ -2487,20 +2492,20 @@ func (x *DeleteRecordsResponse) GetResults() []*RecordDeletionResult {
 	return nil
 }
 
-// The start of a log after a deletion.
+// The result of one deletion.
 type RecordDeletionResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the topic.
 	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	// Number of the partition.
+	// Partition number.
 	Partition uint32 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
 	// Why the deletion failed. Unset: no error.
 	Error ErrorReason `protobuf:"varint,3,opt,name=error,proto3,enum=millstream.v1.ErrorReason" json:"error,omitempty"`
-	// What happened, for people. Empty without an error.
+	// Human-readable error message. Empty on success.
 	Message string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
-	// First offset of the log now.
+	// Log start offset after the deletion.
 	LogStartOffset uint64 `protobuf:"varint,5,opt,name=log_start_offset,json=logStartOffset,proto3" json:"log_start_offset,omitempty"`
-	// Whether to try again. Unset without an error.
+	// Whether to retry. Unset on success.
 	Retry         RetryAdvice `protobuf:"varint,6,opt,name=retry,proto3,enum=millstream.v1.RetryAdvice" json:"retry,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2578,7 +2583,7 @@ func (x *RecordDeletionResult) GetRetry() RetryAdvice {
 	return RetryAdvice_RETRY_ADVICE_UNSPECIFIED
 }
 
-// Asks for the log directory of the broker called.
+// Requests the log directory of the broker that receives the call.
 type DescribeLogDirsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Names of the topics to list. Empty: all.
@@ -2627,7 +2632,7 @@ func (x *DescribeLogDirsRequest) GetTopics() []string {
 // The broker's log directories.
 type DescribeLogDirsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Id of the broker that answers.
+	// Id of the responding broker.
 	NodeId uint32 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// The log directories.
 	LogDirs       []*LogDir `protobuf:"bytes,2,rep,name=log_dirs,json=logDirs,proto3" json:"log_dirs,omitempty"`
@@ -2690,9 +2695,9 @@ type LogDir struct {
 	FreeBytes uint64 `protobuf:"varint,3,opt,name=free_bytes,json=freeBytes,proto3" json:"free_bytes,omitempty"`
 	// Why the directory is offline. Empty: it is online.
 	OfflineReason string `protobuf:"bytes,4,opt,name=offline_reason,json=offlineReason,proto3" json:"offline_reason,omitempty"`
-	// The logs in it.
+	// The logs in the directory.
 	Partitions []*LogDirPartition `protobuf:"bytes,5,rep,name=partitions,proto3" json:"partitions,omitempty"`
-	// Why appends are refused although it is online: its disk has no room. Empty: they are taken.
+	// Why the directory rejects appends although it is online, for example because its disk is full. Empty: it accepts appends.
 	Refusal       string `protobuf:"bytes,6,opt,name=refusal,proto3" json:"refusal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2777,17 +2782,17 @@ type LogDirPartition struct {
 	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	// Id of the topic.
 	TopicId []byte `protobuf:"bytes,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	// Number of the partition.
+	// Partition number.
 	Partition uint32 `protobuf:"varint,3,opt,name=partition,proto3" json:"partition,omitempty"`
 	// Bytes of all segments.
 	SizeBytes uint64 `protobuf:"varint,4,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
 	// Number of segments.
 	SegmentCount uint32 `protobuf:"varint,5,opt,name=segment_count,json=segmentCount,proto3" json:"segment_count,omitempty"`
-	// First offset.
+	// Log start offset.
 	LogStartOffset uint64 `protobuf:"varint,6,opt,name=log_start_offset,json=logStartOffset,proto3" json:"log_start_offset,omitempty"`
-	// Offset after the last record.
+	// Log end offset: the offset after the last record.
 	LogEndOffset uint64 `protobuf:"varint,7,opt,name=log_end_offset,json=logEndOffset,proto3" json:"log_end_offset,omitempty"`
-	// Offset after the last record known to be on this disk.
+	// Offset after the last record that is known to be synced to this disk.
 	SyncedEndOffset uint64 `protobuf:"varint,8,opt,name=synced_end_offset,json=syncedEndOffset,proto3" json:"synced_end_offset,omitempty"`
 	// Why the log is offline. Empty: it is online.
 	OfflineReason string `protobuf:"bytes,9,opt,name=offline_reason,json=offlineReason,proto3" json:"offline_reason,omitempty"`

@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: millstream/v1/errors.proto
 
-// Reasons why a request, or one partition of it, failed.
+// The reasons why a request, or one partition of a request, failed.
 
 package millstreamv1
 
@@ -23,117 +23,116 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// The whole table of errors. A failed call carries the name without its prefix as `google.rpc.ErrorInfo.reason` (domain
-// `millstream.dev`); a partial failure carries the number beside the partition concerned.
+// All error reasons. A failed call has the name without its prefix in `google.rpc.ErrorInfo.reason` (domain `millstream.dev`). A
+// partial failure has the number in the result of the affected partition.
 //
 // "Definite" means that nothing was changed. "Indeterminate" means that the change may have happened or may still happen.
 //
-// `ErrorInfo.metadata` of a failed call has these keys:
-//   - `retry`: what to do about it: the name of a `RetryAdvice` without its prefix, such as `LATER`. Always there, but for servers
-//     older than this enum.
-//   - `indeterminate`: `true` if the change may have happened or may still happen. Absent: nothing was changed.
-//   - `retry_after_ms`: wait this long before a retry, milliseconds. Absent: the client chooses.
-//   - `topic`, `partition`: what the failure is about, if it is about one.
+// The `ErrorInfo.metadata` of a failed call has these keys:
+// - `retry`: the name of a `RetryAdvice` without its prefix, such as `LATER`. Only servers that predate that enum omit it.
+// - `indeterminate`: `true` if the change may have happened or may still happen. Absent: nothing was changed.
+// - `retry_after_ms`: how long to wait before a retry, in milliseconds. Absent: the client chooses.
+// - `topic`, `partition`: the affected topic and partition, if any.
 //
-// Later versions may add reasons and keys. A client that does not know a reason goes by `retry` and `indeterminate`.
+// Later versions may add reasons and keys. A client that does not know a reason should rely on `retry` and `indeterminate`.
 type ErrorReason int32
 
 const (
 	// No error.
 	ErrorReason_ERROR_REASON_UNSPECIFIED ErrorReason = 0
-	// A bug or an unforeseen condition on the server; indeterminate.
+	// A bug or an unexpected condition on the server; indeterminate.
 	ErrorReason_ERROR_REASON_INTERNAL ErrorReason = 1
 	// The request is malformed; definite, not retriable. The message names the field.
 	ErrorReason_ERROR_REASON_INVALID_REQUEST ErrorReason = 2
 	// No topic has this name or id; definite, retriable after a metadata refresh.
 	ErrorReason_ERROR_REASON_UNKNOWN_TOPIC ErrorReason = 3
-	// The topic has no partition of this number; definite, retriable after a metadata refresh.
+	// The topic has no partition with this number; definite, retriable after a metadata refresh.
 	ErrorReason_ERROR_REASON_UNKNOWN_PARTITION ErrorReason = 4
-	// A topic of this name exists already; definite.
+	// A topic with this name already exists; definite.
 	ErrorReason_ERROR_REASON_TOPIC_ALREADY_EXISTS ErrorReason = 5
 	// The topic name is empty, longer than 249 characters, "." or "..", or has characters outside [a-zA-Z0-9._-]; definite.
 	ErrorReason_ERROR_REASON_INVALID_TOPIC_NAME ErrorReason = 6
-	// The number of partitions is out of range, or would shrink; definite.
+	// The number of partitions is out of range, or would decrease; definite.
 	ErrorReason_ERROR_REASON_INVALID_PARTITION_COUNT ErrorReason = 7
 	// The replication factor is out of range or exceeds the number of usable brokers; definite.
 	ErrorReason_ERROR_REASON_INVALID_REPLICATION_FACTOR ErrorReason = 8
-	// A configuration key is unknown or its value is not allowed; definite. The message names the nearest known key.
+	// A setting is unknown or its value is not allowed; definite. The message suggests the most similar known setting.
 	ErrorReason_ERROR_REASON_INVALID_CONFIG ErrorReason = 9
-	// This broker does not lead the partition. Definite when refused before the append, indeterminate when leadership was lost
-	// while waiting for replication (the result then says so in its message); retriable after a metadata refresh.
+	// This broker is not the partition's leader; retriable after a metadata refresh. Definite if the request was rejected before the
+	// append. Indeterminate if the broker lost the leadership while it waited for replication, in which case the message says so.
 	ErrorReason_ERROR_REASON_NOT_LEADER ErrorReason = 10
-	// The partition has no leader at present; definite, retriable.
+	// The partition currently has no leader; definite, retriable.
 	ErrorReason_ERROR_REASON_LEADER_NOT_AVAILABLE ErrorReason = 11
-	// The request was made under an older leader epoch; definite, retriable after a metadata refresh.
+	// The request has an older leader epoch than the broker; definite, retriable after a metadata refresh.
 	ErrorReason_ERROR_REASON_FENCED_LEADER_EPOCH ErrorReason = 12
-	// The request names a leader epoch that this broker has not heard of yet; definite, retriable.
+	// The request has a newer leader epoch than the broker; definite, retriable.
 	ErrorReason_ERROR_REASON_UNKNOWN_LEADER_EPOCH ErrorReason = 13
-	// Fewer in-sync replicas than min.insync.replicas; refused before the append; definite, retriable.
+	// The ISR is smaller than min.insync.replicas, so the request was rejected before the append; definite, retriable.
 	ErrorReason_ERROR_REASON_NOT_ENOUGH_REPLICAS ErrorReason = 14
-	// The in-sync set shrank below min.insync.replicas after the append; indeterminate, retriable.
+	// The ISR shrank below min.insync.replicas after the append; indeterminate, retriable.
 	ErrorReason_ERROR_REASON_NOT_ENOUGH_REPLICAS_AFTER_APPEND ErrorReason = 15
 	// The record exceeds max.message.bytes; definite.
 	ErrorReason_ERROR_REASON_RECORD_TOO_LARGE ErrorReason = 16
-	// The request exceeds the server's limit; definite. A message of more than 32 MiB is refused by gRPC itself: the call, or the
-	// whole stream, ends with RESOURCE_EXHAUSTED and without details.
+	// The request exceeds the server's size limit; definite. gRPC itself rejects a message larger than 32 MiB: the call, or the whole
+	// stream, then fails with RESOURCE_EXHAUSTED and without error details.
 	ErrorReason_ERROR_REASON_REQUEST_TOO_LARGE ErrorReason = 17
-	// A checksum does not match, or the batch is not in canonical form, or its counts contradict its payload; definite.
+	// A checksum does not match, the batch is not in canonical form, or its counts contradict its payload; definite.
 	ErrorReason_ERROR_REASON_CORRUPT_BATCH ErrorReason = 18
-	// The codec is unknown or not available here; definite.
+	// The compression codec is unknown or not available on this node; definite.
 	ErrorReason_ERROR_REASON_UNSUPPORTED_CODEC ErrorReason = 19
-	// The offset lies outside the log; definite.
+	// The offset is outside the log; definite.
 	ErrorReason_ERROR_REASON_OFFSET_OUT_OF_RANGE ErrorReason = 20
-	// The offset is ahead of what may be read yet; definite, retriable.
+	// The offset is not readable yet; definite, retriable.
 	ErrorReason_ERROR_REASON_OFFSET_NOT_AVAILABLE ErrorReason = 21
-	// The log was truncated below the reader's position: what it read there is gone; definite.
+	// The log was truncated below the consumer's position, so records that the consumer has read no longer exist; definite.
 	ErrorReason_ERROR_REASON_LOG_TRUNCATED ErrorReason = 22
-	// A sequence number is neither a repeat nor the next one; definite.
+	// The sequence number is neither a duplicate nor the next expected one; definite.
 	ErrorReason_ERROR_REASON_OUT_OF_ORDER_SEQUENCE ErrorReason = 23
-	// The batch was appended before, too long ago for its offset to be known; a success without an offset.
+	// The batch was already appended, but too long ago for its offset to be known. Treat this as a success without an offset.
 	ErrorReason_ERROR_REASON_DUPLICATE_SEQUENCE ErrorReason = 24
-	// The partition knows nothing of this producer id and the sequence is not zero; definite.
+	// The partition has no state for this producer id, and the sequence number is not zero; definite.
 	ErrorReason_ERROR_REASON_UNKNOWN_PRODUCER ErrorReason = 25
 	// A newer epoch of this producer id exists; definite, fatal for the producer.
 	ErrorReason_ERROR_REASON_INVALID_PRODUCER_EPOCH ErrorReason = 26
-	// A limit of the server is reached; definite, retriable after the delay given.
+	// The server has reached one of its limits; definite, retriable after the given delay.
 	ErrorReason_ERROR_REASON_THROTTLED ErrorReason = 27
-	// The deadline passed; indeterminate unless the message says otherwise, retriable.
+	// The deadline expired; indeterminate unless the message says otherwise, retriable.
 	ErrorReason_ERROR_REASON_TIMED_OUT ErrorReason = 28
-	// The node is starting or stopping; definite, retriable elsewhere.
+	// The node is starting or stopping; definite, retriable on another node.
 	ErrorReason_ERROR_REASON_NODE_SHUTTING_DOWN ErrorReason = 29
-	// The disk refused a write or a sync; indeterminate.
+	// A disk write or sync failed; indeterminate.
 	ErrorReason_ERROR_REASON_STORAGE_ERROR ErrorReason = 30
-	// No space is left on the disk; definite, retriable after space was made.
+	// The disk is full; definite, retriable once there is free space.
 	ErrorReason_ERROR_REASON_DISK_FULL ErrorReason = 31
-	// The log is damaged below its synced end and no other copy exists; definite until an operator acts.
+	// The log is corrupt below its synced end offset, and no other replica exists; definite until an operator intervenes.
 	ErrorReason_ERROR_REASON_LOG_DAMAGED ErrorReason = 32
-	// This metadata node is not the active controller; definite, retriable at the leader.
+	// This metadata node is not the active controller; definite, retriable on the active controller.
 	ErrorReason_ERROR_REASON_NOT_CONTROLLER ErrorReason = 33
 	// The metadata quorum could not be reached in time; indeterminate for writes, retriable with the same request id.
 	ErrorReason_ERROR_REASON_QUORUM_UNAVAILABLE ErrorReason = 34
-	// The request session is unknown or expired; the request was not executed; definite.
+	// The request session is unknown or has expired, so the request was not executed; definite.
 	ErrorReason_ERROR_REASON_UNKNOWN_SESSION ErrorReason = 35
 	// The object changed since it was read; definite, retriable.
 	ErrorReason_ERROR_REASON_VERSION_CONFLICT ErrorReason = 36
-	// A newer incarnation of this node has registered, or its session ended; definite.
+	// A newer incarnation of this node has registered, or the node's session has expired; definite.
 	ErrorReason_ERROR_REASON_STALE_NODE_EPOCH ErrorReason = 37
 	// Another live node uses this id; definite.
 	ErrorReason_ERROR_REASON_NODE_ID_IN_USE ErrorReason = 38
-	// The node belongs to another cluster; definite.
+	// The node belongs to another cluster, or does not support the cluster's metadata version; definite.
 	ErrorReason_ERROR_REASON_CLUSTER_MISMATCH ErrorReason = 39
 	// This coordinator does not own the group's shard; definite, retriable after looking up the coordinator again.
 	ErrorReason_ERROR_REASON_NOT_COORDINATOR ErrorReason = 40
 	// The shard is being loaded, or no coordinator owns it yet; definite, retriable.
 	ErrorReason_ERROR_REASON_COORDINATOR_LOADING ErrorReason = 41
-	// The member id is unknown or its session ended: join again; definite.
+	// The member id is unknown or its session has expired, so the member must rejoin; definite.
 	ErrorReason_ERROR_REASON_UNKNOWN_MEMBER ErrorReason = 42
-	// The member's epoch is not the one that the coordinator knows: join again; definite.
+	// The member's epoch differs from the coordinator's, so the member must rejoin; definite.
 	ErrorReason_ERROR_REASON_FENCED_MEMBER_EPOCH ErrorReason = 43
-	// A commit or heartbeat carries an older member epoch; definite, retriable with the current one.
+	// A commit or heartbeat has an older member epoch; definite, retriable with the current epoch.
 	ErrorReason_ERROR_REASON_STALE_MEMBER_EPOCH ErrorReason = 44
-	// Another member holds this group.instance.id and took it over; definite, fatal for the member.
+	// Another member has taken over this group.instance.id; definite, fatal for the member.
 	ErrorReason_ERROR_REASON_FENCED_INSTANCE ErrorReason = 45
-	// Another live member holds this group.instance.id; definite, retriable after it left.
+	// Another live member uses this group.instance.id; definite, retriable after that member has left.
 	ErrorReason_ERROR_REASON_UNRELEASED_INSTANCE ErrorReason = 46
 	// The group id is empty or longer than 32,767 bytes; definite.
 	ErrorReason_ERROR_REASON_INVALID_GROUP_ID ErrorReason = 47
@@ -141,35 +140,36 @@ const (
 	ErrorReason_ERROR_REASON_UNKNOWN_GROUP ErrorReason = 48
 	// The group has members; definite.
 	ErrorReason_ERROR_REASON_GROUP_NOT_EMPTY ErrorReason = 49
-	// The group has as many members as it may have; definite.
+	// The group has reached its maximum number of members; definite.
 	ErrorReason_ERROR_REASON_GROUP_FULL ErrorReason = 50
-	// No committed offset exists and none may be chosen (auto.offset.reset=none); raised by clients.
+	// There is no committed offset, and auto.offset.reset is none; raised by clients.
 	ErrorReason_ERROR_REASON_NO_COMMITTED_OFFSET ErrorReason = 51
 	// The feature is not supported by this version; definite.
 	ErrorReason_ERROR_REASON_UNSUPPORTED ErrorReason = 52
-	// The caller may not do this; definite.
+	// The caller is not authorized to do this; definite.
 	ErrorReason_ERROR_REASON_PERMISSION_DENIED ErrorReason = 53
 	// The node could not be reached; indeterminate for writes, retriable; raised by clients and proxies.
 	ErrorReason_ERROR_REASON_UNAVAILABLE ErrorReason = 54
-	// The offsets topic or another internal topic may be written by its owner only; definite.
+	// Clients cannot write to `__consumer_offsets` or any other internal topic; definite.
 	ErrorReason_ERROR_REASON_INTERNAL_TOPIC ErrorReason = 55
-	// No assignor of this name is known; definite.
+	// No assignor has this name; definite.
 	ErrorReason_ERROR_REASON_UNSUPPORTED_ASSIGNOR ErrorReason = 56
-	// The offset to commit lies beyond the end of the log or before a committed one, or the group was reset since; definite.
+	// The offset to commit is beyond the end of the log or before a committed offset, or the group's offsets have been reset in the
+	// meantime; definite.
 	ErrorReason_ERROR_REASON_INVALID_COMMIT_OFFSET ErrorReason = 57
-	// No node is registered under this id; definite.
+	// No node is registered with this id; definite.
 	ErrorReason_ERROR_REASON_UNKNOWN_NODE ErrorReason = 58
-	// The node is in its session, has replicas or owns shards; definite.
+	// The node has an active session, holds replicas or owns shards; definite.
 	ErrorReason_ERROR_REASON_NODE_IN_USE ErrorReason = 59
-	// The partition is led as the election wants it, or by a replica that holds everything; definite.
+	// The partition already has the requested leader, or a leader that has all records; definite.
 	ErrorReason_ERROR_REASON_ELECTION_NOT_NEEDED ErrorReason = 60
-	// No replica that may be elected is available; definite, retriable.
+	// No eligible replica is available; definite, retriable.
 	ErrorReason_ERROR_REASON_ELIGIBLE_LEADERS_NOT_AVAILABLE ErrorReason = 61
 	// The partition is not being reassigned; definite.
 	ErrorReason_ERROR_REASON_NO_REASSIGNMENT_IN_PROGRESS ErrorReason = 62
-	// The replicas are none, repeated, unknown or leaving the cluster; definite.
+	// The list of replicas is empty, has duplicates, or names a broker that is unknown or being decommissioned; definite.
 	ErrorReason_ERROR_REASON_INVALID_REPLICA_ASSIGNMENT ErrorReason = 63
-	// The caller did not prove who it is; definite. Brokers with TLS let nobody connect without a certificate, so this comes from
+	// The caller is not authenticated; definite. Brokers with TLS reject connections without a certificate, so this error comes from
 	// proxies in front of them.
 	ErrorReason_ERROR_REASON_UNAUTHENTICATED ErrorReason = 64
 )
@@ -339,21 +339,22 @@ func (ErrorReason) EnumDescriptor() ([]byte, []int) {
 	return file_millstream_v1_errors_proto_rawDescGZIP(), []int{0}
 }
 
-// What to do about a failure, for clients that do not want a table of reasons.
+// How to handle a failure, for clients that do not keep a table of reasons.
 //
-// An indeterminate write that is repeated may take effect twice, unless the server can tell that it is the same: by a producer's
-// sequence or a `RequestId`. With one of these repeat it whatever the advice is, since only then its fate is known.
+// A retry of an indeterminate write may take effect twice, unless the server can detect the duplicate by a producer's sequence
+// number or a `RequestId`. If the write has one of these, retry it regardless of the advice, because only the retry reveals its
+// outcome.
 type RetryAdvice int32
 
 const (
-	// Nothing failed, or the server is older than this enum: go by the reason.
+	// Nothing failed, or the server predates this enum. In the second case, rely on the reason.
 	RetryAdvice_RETRY_ADVICE_UNSPECIFIED RetryAdvice = 0
-	// The same request would fail again; something has to be changed first.
+	// The same request would fail again.
 	RetryAdvice_RETRY_ADVICE_NEVER RetryAdvice = 1
-	// The same request may succeed after a pause.
+	// The same request may succeed after a backoff.
 	RetryAdvice_RETRY_ADVICE_LATER RetryAdvice = 2
-	// The same request may succeed once the client has looked up again who serves it: the partition's leader in the metadata, the
-	// group's coordinator by `MetadataService.FindCoordinator`. Put a limit to it: a misspelt topic stays unknown.
+	// The same request may succeed after the client has looked up the partition's leader in the metadata, or the group's coordinator
+	// with `MetadataService.FindCoordinator`. Limit these retries, because a misspelled topic stays unknown.
 	RetryAdvice_RETRY_ADVICE_AFTER_REFRESH RetryAdvice = 3
 )
 

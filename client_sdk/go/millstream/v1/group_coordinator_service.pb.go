@@ -27,7 +27,7 @@ const (
 type AssignmentReason int32
 
 const (
-	// Not known.
+	// Unknown.
 	AssignmentReason_ASSIGNMENT_REASON_UNSPECIFIED AssignmentReason = 0
 	// A member joined.
 	AssignmentReason_ASSIGNMENT_REASON_MEMBER_JOINED AssignmentReason = 1
@@ -35,13 +35,13 @@ const (
 	AssignmentReason_ASSIGNMENT_REASON_MEMBER_LEFT AssignmentReason = 2
 	// A member's session timed out.
 	AssignmentReason_ASSIGNMENT_REASON_MEMBER_FENCED AssignmentReason = 3
-	// A member subscribed to other topics.
+	// A member changed its subscription.
 	AssignmentReason_ASSIGNMENT_REASON_SUBSCRIPTION_CHANGED AssignmentReason = 4
-	// A topic was created, deleted or grown.
+	// A topic was created or deleted, or got more partitions.
 	AssignmentReason_ASSIGNMENT_REASON_TOPICS_CHANGED AssignmentReason = 5
-	// A partition became free that this member was waiting for.
+	// Another member released a partition that this member was waiting for.
 	AssignmentReason_ASSIGNMENT_REASON_PARTITION_RELEASED AssignmentReason = 6
-	// The member came back, or its coordinator changed; nothing else did.
+	// The member reconnected or its coordinator changed. The assignment itself is unchanged.
 	AssignmentReason_ASSIGNMENT_REASON_RECONNECTED AssignmentReason = 7
 	// A member left or was removed because its application did not poll within `max.poll.interval.ms`.
 	AssignmentReason_ASSIGNMENT_REASON_POLL_INTERVAL_EXCEEDED AssignmentReason = 8
@@ -104,11 +104,11 @@ func (AssignmentReason) EnumDescriptor() ([]byte, []int) {
 type GroupState int32
 
 const (
-	// Not known.
+	// Unknown.
 	GroupState_GROUP_STATE_UNSPECIFIED GroupState = 0
-	// No members; there may be offsets.
+	// The group has no members, but may have committed offsets.
 	GroupState_GROUP_STATE_EMPTY GroupState = 1
-	// A new target assignment is being made.
+	// The coordinator is computing a new target assignment.
 	GroupState_GROUP_STATE_ASSIGNING GroupState = 2
 	// Members are moving to the target assignment.
 	GroupState_GROUP_STATE_RECONCILING GroupState = 3
@@ -161,10 +161,10 @@ func (GroupState) EnumDescriptor() ([]byte, []int) {
 	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{1}
 }
 
-// A message of a member.
+// A message from a member.
 type SessionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Chosen by the member; echoed by the answer to this message.
+	// Chosen by the member, and echoed in the response to this message.
 	CorrelationId uint64 `protobuf:"varint,1,opt,name=correlation_id,json=correlationId,proto3" json:"correlation_id,omitempty"`
 	// The message.
 	//
@@ -264,12 +264,12 @@ type isSessionRequest_Kind interface {
 }
 
 type SessionRequest_Join struct {
-	// Joins, or comes back after a broken stream.
+	// Joins the group, or reconnects after a broken stream.
 	Join *Join `protobuf:"bytes,2,opt,name=join,proto3,oneof"`
 }
 
 type SessionRequest_Heartbeat struct {
-	// Keeps the session alive and reports what the member owns.
+	// Keeps the session alive, and reports the partitions that the member owns.
 	Heartbeat *Heartbeat `protobuf:"bytes,3,opt,name=heartbeat,proto3,oneof"`
 }
 
@@ -291,10 +291,10 @@ func (*SessionRequest_Commit) isSessionRequest_Kind() {}
 
 func (*SessionRequest_Leave) isSessionRequest_Kind() {}
 
-// A message of the coordinator.
+// A message from the coordinator.
 type SessionResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Correlation id of the message answered; zero for a push.
+	// Correlation id of the request; zero for a push.
 	CorrelationId uint64 `protobuf:"varint,1,opt,name=correlation_id,json=correlationId,proto3" json:"correlation_id,omitempty"`
 	// The message.
 	//
@@ -404,27 +404,27 @@ type isSessionResponse_Kind interface {
 }
 
 type SessionResponse_Joined struct {
-	// Answers a join.
+	// The response to a join.
 	Joined *Joined `protobuf:"bytes,2,opt,name=joined,proto3,oneof"`
 }
 
 type SessionResponse_HeartbeatAck struct {
-	// Answers a heartbeat.
+	// The response to a heartbeat.
 	HeartbeatAck *HeartbeatAck `protobuf:"bytes,3,opt,name=heartbeat_ack,json=heartbeatAck,proto3,oneof"`
 }
 
 type SessionResponse_Assignment struct {
-	// Tells the member what it should own from now on.
+	// The member's new assignment.
 	Assignment *Assignment `protobuf:"bytes,4,opt,name=assignment,proto3,oneof"`
 }
 
 type SessionResponse_CommitResult struct {
-	// Answers a commit.
+	// The response to a commit.
 	CommitResult *SessionCommitResult `protobuf:"bytes,5,opt,name=commit_result,json=commitResult,proto3,oneof"`
 }
 
 type SessionResponse_Left struct {
-	// Answers a leave; the last message of the stream.
+	// The response to a leave. It is the last message of the stream.
 	Left *Left `protobuf:"bytes,6,opt,name=left,proto3,oneof"`
 }
 
@@ -443,27 +443,27 @@ type Join struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Id of the group.
 	GroupId string `protobuf:"bytes,1,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
-	// Id that this member had before. Empty: a new member.
+	// The member's previous id. Empty: a new member.
 	MemberId string `protobuf:"bytes,2,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
-	// Epoch that the member had before; zero for a new member.
+	// The member's previous epoch; zero for a new member.
 	MemberEpoch uint32 `protobuf:"varint,3,opt,name=member_epoch,json=memberEpoch,proto3" json:"member_epoch,omitempty"`
 	// Id that stays the same across restarts (static membership). Empty: dynamic member.
 	InstanceId string `protobuf:"bytes,4,opt,name=instance_id,json=instanceId,proto3" json:"instance_id,omitempty"`
-	// Name of the client, for people.
+	// Human-readable name of the client.
 	ClientId string `protobuf:"bytes,5,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`
 	// Rack of the client. Empty: unknown.
 	Rack string `protobuf:"bytes,6,opt,name=rack,proto3" json:"rack,omitempty"`
 	// Names of the topics subscribed to.
 	Topics []string `protobuf:"bytes,7,rep,name=topics,proto3" json:"topics,omitempty"`
-	// Regular expression (RE2 syntax, matched against the whole name) of topics subscribed to as well. Empty: none.
+	// Regular expression for additional topics to subscribe to. It has RE2 syntax, and must match the whole name. Empty: none.
 	TopicPattern string `protobuf:"bytes,8,opt,name=topic_pattern,json=topicPattern,proto3" json:"topic_pattern,omitempty"`
 	// Name of the assignor: "uniform" (default when empty) or "range".
 	Assignor string `protobuf:"bytes,9,opt,name=assignor,proto3" json:"assignor,omitempty"`
-	// How long the member may stay silent, milliseconds. Zero: the coordinator's default.
+	// Session timeout, in milliseconds. Zero: the coordinator's default.
 	SessionTimeoutMs uint32 `protobuf:"varint,10,opt,name=session_timeout_ms,json=sessionTimeoutMs,proto3" json:"session_timeout_ms,omitempty"`
-	// How long the member may take to give up a partition, milliseconds. Zero: the coordinator's default.
+	// How long the member may take to release a revoked partition, in milliseconds. Zero: the coordinator's default.
 	RebalanceTimeoutMs uint32 `protobuf:"varint,11,opt,name=rebalance_timeout_ms,json=rebalanceTimeoutMs,proto3" json:"rebalance_timeout_ms,omitempty"`
-	// What the member owns still, when it comes back.
+	// The partitions that the member still owns when it reconnects.
 	Owned         []*TopicPartitions `protobuf:"bytes,12,rep,name=owned,proto3" json:"owned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -590,7 +590,7 @@ type TopicPartitions struct {
 	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	// Id of the topic, 16 bytes.
 	TopicId []byte `protobuf:"bytes,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	// Numbers of the partitions.
+	// Partition numbers.
 	Partitions    []uint32 `protobuf:"varint,3,rep,packed,name=partitions,proto3" json:"partitions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -647,17 +647,17 @@ func (x *TopicPartitions) GetPartitions() []uint32 {
 	return nil
 }
 
-// Answers a join.
+// The response to a join.
 type Joined struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Id of the member from now on.
+	// The member's id.
 	MemberId string `protobuf:"bytes,1,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
 	// Epoch of the member.
 	MemberEpoch uint32 `protobuf:"varint,2,opt,name=member_epoch,json=memberEpoch,proto3" json:"member_epoch,omitempty"`
 	// How often to send a heartbeat, milliseconds.
 	HeartbeatIntervalMs uint32 `protobuf:"varint,3,opt,name=heartbeat_interval_ms,json=heartbeatIntervalMs,proto3" json:"heartbeat_interval_ms,omitempty"`
-	// How long the member may stay silent, milliseconds. It must stop using its partitions when this time has passed, by its
-	// own monotonic clock, since it sent the last heartbeat that was answered.
+	// Session timeout, in milliseconds. The member must stop using its partitions when this time has passed since it sent the last
+	// heartbeat that received a response. It measures the time on its own monotonic clock.
 	SessionTimeoutMs uint32 `protobuf:"varint,4,opt,name=session_timeout_ms,json=sessionTimeoutMs,proto3" json:"session_timeout_ms,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
@@ -721,19 +721,20 @@ func (x *Joined) GetSessionTimeoutMs() uint32 {
 	return 0
 }
 
-// Keeps the session alive. Sent every `heartbeat_interval_ms`, and at once when what the member owns has changed: others
-// may wait for what it gave up, and it is told nothing new before it has shown that it took what it was given.
+// Keeps the session alive. The member sends it every `heartbeat_interval_ms`, and immediately when its owned partitions change.
+// Other members may be waiting for a partition that it released, and it receives no new assignment until it has acknowledged the
+// previous one.
 type Heartbeat struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Id of the member.
 	MemberId string `protobuf:"bytes,1,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
 	// Epoch of the member.
 	MemberEpoch uint32 `protobuf:"varint,2,opt,name=member_epoch,json=memberEpoch,proto3" json:"member_epoch,omitempty"`
-	// Everything that the member owns now. A partition once left out may be granted to another member.
+	// All partitions that the member currently owns. Once a partition is omitted, the coordinator may assign it to another member.
 	Owned []*TopicPartitions `protobuf:"bytes,3,rep,name=owned,proto3" json:"owned,omitempty"`
-	// Names of the topics subscribed to, when they changed. Empty: unchanged.
+	// Names of the subscribed topics, if they changed. Empty: unchanged.
 	Topics []string `protobuf:"bytes,4,rep,name=topics,proto3" json:"topics,omitempty"`
-	// Pattern of topics subscribed to, when it changed. Unset: unchanged.
+	// The subscription pattern, if it changed. Unset: unchanged.
 	TopicPattern  *string `protobuf:"bytes,5,opt,name=topic_pattern,json=topicPattern,proto3,oneof" json:"topic_pattern,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -804,7 +805,7 @@ func (x *Heartbeat) GetTopicPattern() string {
 	return ""
 }
 
-// Answers a heartbeat.
+// The response to a heartbeat.
 type HeartbeatAck struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Epoch of the member.
@@ -850,15 +851,15 @@ func (x *HeartbeatAck) GetMemberEpoch() uint32 {
 	return 0
 }
 
-// What the member should own: partitions that it owns and that are missing here are to be given up (commit, then leave them
-// out of the next heartbeat); all others may be used at once.
+// The partitions that the member should own. The member may use them immediately. Any other partition that it owns is revoked: the
+// member commits its offset, and then omits it from the next heartbeat.
 type Assignment struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Epoch of the member once it owns exactly this; it goes into heartbeats and commits from now on.
+	// The member's epoch once it owns exactly these partitions. The member sends it in all further heartbeats and commits.
 	MemberEpoch uint32 `protobuf:"varint,1,opt,name=member_epoch,json=memberEpoch,proto3" json:"member_epoch,omitempty"`
 	// The partitions.
 	Partitions []*TopicPartitions `protobuf:"bytes,2,rep,name=partitions,proto3" json:"partitions,omitempty"`
-	// Partitions that will be granted when their owners let go.
+	// Partitions that the member will receive when their current owners release them.
 	Pending []*TopicPartitions `protobuf:"bytes,3,rep,name=pending,proto3" json:"pending,omitempty"`
 	// Why the assignment changed.
 	Reason AssignmentReason `protobuf:"varint,4,opt,name=reason,proto3,enum=millstream.v1.AssignmentReason" json:"reason,omitempty"`
@@ -997,7 +998,7 @@ func (x *SessionCommit) GetOffsets() []*OffsetCommit {
 	return nil
 }
 
-// Answers a commit.
+// The response to a commit.
 type SessionCommitResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One result per offset, in order.
@@ -1048,7 +1049,7 @@ type Leave struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Id of the member.
 	MemberId string `protobuf:"bytes,1,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
-	// True for a static member that will come back: its partitions stay reserved until its session times out.
+	// True for a static member that will return. Its partitions stay reserved until its session times out.
 	Temporary bool `protobuf:"varint,2,opt,name=temporary,proto3" json:"temporary,omitempty"`
 	// True if the member leaves because its application did not poll within `max.poll.interval.ms`. The group's history records it.
 	PollIntervalExceeded bool `protobuf:"varint,1000,opt,name=poll_interval_exceeded,json=pollIntervalExceeded,proto3" json:"poll_interval_exceeded,omitempty"`
@@ -1144,12 +1145,12 @@ func (*Left) Descriptor() ([]byte, []int) {
 	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{11}
 }
 
-// A run of offsets.
+// A range of offsets.
 type OffsetRange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// First offset.
 	Begin uint64 `protobuf:"varint,1,opt,name=begin,proto3" json:"begin,omitempty"`
-	// Offset after the last.
+	// Offset after the last one in the range.
 	End           uint64 `protobuf:"varint,2,opt,name=end,proto3" json:"end,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1206,18 +1207,19 @@ type OffsetCommit struct {
 	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	// Id of the topic, 16 bytes.
 	TopicId []byte `protobuf:"bytes,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	// Number of the partition.
+	// Partition number.
 	Partition uint32 `protobuf:"varint,3,opt,name=partition,proto3" json:"partition,omitempty"`
-	// Offset of the next record to process: everything before it is done.
+	// Offset of the next record to process. All earlier records have been processed.
 	Offset uint64 `protobuf:"varint,4,opt,name=offset,proto3" json:"offset,omitempty"`
 	// Leader epoch of the last record processed. Unset: not known.
 	LeaderEpoch *uint32 `protobuf:"varint,5,opt,name=leader_epoch,json=leaderEpoch,proto3,oneof" json:"leader_epoch,omitempty"`
-	// Anything, for the application; at most 4096 characters.
+	// Arbitrary application metadata, at most 4096 characters.
 	Metadata string `protobuf:"bytes,6,opt,name=metadata,proto3" json:"metadata,omitempty"`
-	// Offsets beyond `offset` that are done as well, disjoint and ascending. Kept beside it, for clients that use them.
+	// Ranges beyond `offset` that have also been processed, disjoint and ascending. They are stored for clients that use them.
 	Ranges []*OffsetRange `protobuf:"bytes,7,rep,name=ranges,proto3" json:"ranges,omitempty"`
-	// The `generation` that `FetchOffsets` told when the client began to read, 0 if there was no offset. The commit is refused if the group
-	// was reset since: it may be a late repeat, which would undo the reset. Unset: not checked. For groups without members.
+	// For groups without members: the `generation` that `FetchOffsets` returned when the client started to read, or 0 if there was no
+	// offset. The commit is rejected if the offset has been reset since then, because a late retry would undo the reset. Unset: not
+	// checked.
 	Generation    *uint32 `protobuf:"varint,1000,opt,name=generation,proto3,oneof" json:"generation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1309,22 +1311,22 @@ func (x *OffsetCommit) GetGeneration() uint32 {
 	return 0
 }
 
-// The fate of an offset to commit.
+// The result of committing one offset.
 type OffsetCommitResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the topic.
 	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	// Id of the topic.
 	TopicId []byte `protobuf:"bytes,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	// Number of the partition.
+	// Partition number.
 	Partition uint32 `protobuf:"varint,3,opt,name=partition,proto3" json:"partition,omitempty"`
 	// Why the commit failed. Unset: it is stored.
 	Error ErrorReason `protobuf:"varint,4,opt,name=error,proto3,enum=millstream.v1.ErrorReason" json:"error,omitempty"`
-	// What happened, for people. Empty on success.
+	// Human-readable error message. Empty on success.
 	Message string `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`
-	// Whether to try again. Unset without an error.
+	// Whether to retry. Unset on success.
 	Retry RetryAdvice `protobuf:"varint,6,opt,name=retry,proto3,enum=millstream.v1.RetryAdvice" json:"retry,omitempty"`
-	// Where a reset `to` a position moved the group. Unset on failure, and for offsets that the caller named.
+	// For a reset `to` a position: the resulting offset. Unset on failure, and if the caller gave the offset.
 	Offset        *uint64 `protobuf:"varint,7,opt,name=offset,proto3,oneof" json:"offset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1409,12 +1411,12 @@ func (x *OffsetCommitResult) GetOffset() uint64 {
 	return 0
 }
 
-// Asks for committed offsets.
+// Requests committed offsets.
 type FetchOffsetsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Id of the group.
 	GroupId string `protobuf:"bytes,1,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
-	// The partitions wanted. Empty: all that the group has committed.
+	// The partitions to read. Empty: all partitions with a committed offset.
 	Partitions    []*TopicPartitions `protobuf:"bytes,2,rep,name=partitions,proto3" json:"partitions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1467,7 +1469,7 @@ func (x *FetchOffsetsRequest) GetPartitions() []*TopicPartitions {
 // Committed offsets.
 type FetchOffsetsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The offsets; a partition without a committed offset is left out.
+	// The offsets. Partitions without a committed offset are omitted.
 	Offsets       []*CommittedOffset `protobuf:"bytes,1,rep,name=offsets,proto3" json:"offsets,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1517,19 +1519,19 @@ type CommittedOffset struct {
 	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	// Id of the topic.
 	TopicId []byte `protobuf:"bytes,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	// Number of the partition.
+	// Partition number.
 	Partition uint32 `protobuf:"varint,3,opt,name=partition,proto3" json:"partition,omitempty"`
 	// Offset of the next record to process.
 	Offset uint64 `protobuf:"varint,4,opt,name=offset,proto3" json:"offset,omitempty"`
 	// Leader epoch of the last record processed. Unset: not known.
 	LeaderEpoch *uint32 `protobuf:"varint,5,opt,name=leader_epoch,json=leaderEpoch,proto3,oneof" json:"leader_epoch,omitempty"`
-	// What the application stored.
+	// The application's metadata.
 	Metadata string `protobuf:"bytes,6,opt,name=metadata,proto3" json:"metadata,omitempty"`
 	// Time of the commit, milliseconds since 1970 UTC.
 	CommitTimestampMs int64 `protobuf:"varint,7,opt,name=commit_timestamp_ms,json=commitTimestampMs,proto3" json:"commit_timestamp_ms,omitempty"`
-	// Counts the explicit resets of this offset.
+	// Number of explicit resets of this offset.
 	Generation uint32 `protobuf:"varint,8,opt,name=generation,proto3" json:"generation,omitempty"`
-	// Offsets beyond `offset` that are done as well.
+	// Ranges beyond `offset` that have also been processed.
 	Ranges        []*OffsetRange `protobuf:"bytes,9,rep,name=ranges,proto3" json:"ranges,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1683,7 +1685,7 @@ func (x *CommitOffsetsRequest) GetOffsets() []*OffsetCommit {
 	return nil
 }
 
-// The fate of the offsets.
+// The results of the commit.
 type CommitOffsetsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One result per offset, in order.
@@ -1729,16 +1731,17 @@ func (x *CommitOffsetsResponse) GetResults() []*OffsetCommitResult {
 	return nil
 }
 
-// Offsets to move.
+// Offsets to reset.
 type ResetOffsetsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Id of the group.
 	GroupId string `protobuf:"bytes,1,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
 	// The new offsets.
 	Offsets []*OffsetCommit `protobuf:"bytes,2,rep,name=offsets,proto3" json:"offsets,omitempty"`
-	// Instead of `offsets`: where to move to, in every partition of `topics`. Nothing is moved unless all these offsets are known.
+	// Instead of `offsets`: the position to reset to, in every partition of `topics`. Nothing is reset unless all of these offsets
+	// can be looked up.
 	To *Position `protobuf:"bytes,3,opt,name=to,proto3" json:"to,omitempty"`
-	// Names of the topics to move `to` there. Empty: all partitions in which the group has committed offsets.
+	// Names of the topics that `to` applies to. Empty: all partitions in which the group has committed offsets.
 	Topics        []string `protobuf:"bytes,4,rep,name=topics,proto3" json:"topics,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1802,7 +1805,7 @@ func (x *ResetOffsetsRequest) GetTopics() []string {
 	return nil
 }
 
-// The fate of the offsets.
+// The results of the reset.
 type ResetOffsetsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One result per offset, in order.
@@ -1848,7 +1851,7 @@ func (x *ResetOffsetsResponse) GetResults() []*OffsetCommitResult {
 	return nil
 }
 
-// Offsets to forget.
+// Offsets to delete.
 type DeleteOffsetsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Id of the group.
@@ -1903,7 +1906,7 @@ func (x *DeleteOffsetsRequest) GetPartitions() []*TopicPartitions {
 	return nil
 }
 
-// The offsets are forgotten.
+// The offsets are deleted.
 type DeleteOffsetsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1940,14 +1943,14 @@ func (*DeleteOffsetsResponse) Descriptor() ([]byte, []int) {
 	return file_millstream_v1_group_coordinator_service_proto_rawDescGZIP(), []int{23}
 }
 
-// Asks for groups.
+// Requests a page of groups.
 type ListGroupsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// States wanted. Empty: all.
+	// States to list. Empty: all states.
 	States []GroupState `protobuf:"varint,1,rep,packed,name=states,proto3,enum=millstream.v1.GroupState" json:"states,omitempty"`
-	// Most groups to answer. Zero: all.
+	// Maximum number of groups to return. Zero: all.
 	PageSize uint32 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
-	// From the previous answer. Empty: the first page.
+	// The `next_page_token` of the previous response. Empty: the first page.
 	PageToken     string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2009,7 +2012,7 @@ type ListGroupsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The groups.
 	Groups []*GroupSummary `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
-	// Asks for the next page. Empty: there is none.
+	// Token for the next page. Empty: this is the last page.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2123,7 +2126,7 @@ func (x *GroupSummary) GetMemberCount() uint32 {
 	return 0
 }
 
-// Asks for a group.
+// Requests a description of a group.
 type DescribeGroupRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Id of the group.
@@ -2184,7 +2187,7 @@ type DescribeGroupResponse struct {
 	Members []*GroupMember `protobuf:"bytes,5,rep,name=members,proto3" json:"members,omitempty"`
 	// Number of the shard.
 	Shard uint32 `protobuf:"varint,6,opt,name=shard,proto3" json:"shard,omitempty"`
-	// Why the partitions were shared anew, oldest first: the newest 50 changes since the coordinator took the group over.
+	// The causes of the last 50 rebalances since this coordinator loaded the group, oldest first.
 	History       []*GroupChange `protobuf:"bytes,7,rep,name=history,proto3" json:"history,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2269,20 +2272,20 @@ func (x *DescribeGroupResponse) GetHistory() []*GroupChange {
 	return nil
 }
 
-// Why a group shared its partitions anew.
+// The cause of one rebalance.
 type GroupChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// When, milliseconds since 1970 UTC.
+	// Time of the change, in milliseconds since 1970 UTC.
 	TimestampMs int64 `protobuf:"varint,1,opt,name=timestamp_ms,json=timestampMs,proto3" json:"timestamp_ms,omitempty"`
-	// Why.
+	// The type of the change.
 	Reason AssignmentReason `protobuf:"varint,2,opt,name=reason,proto3,enum=millstream.v1.AssignmentReason" json:"reason,omitempty"`
-	// Epoch of the group from then on. Changes within a moment share one.
+	// Group epoch after the change. Changes in quick succession share one epoch.
 	GroupEpoch uint32 `protobuf:"varint,3,opt,name=group_epoch,json=groupEpoch,proto3" json:"group_epoch,omitempty"`
-	// The member that came, changed or went. Empty if it was none.
+	// Id of the member that joined, changed or left. Empty if no member caused the change.
 	MemberId string `protobuf:"bytes,4,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
-	// Name of its client.
+	// Client id of that member.
 	ClientId string `protobuf:"bytes,5,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`
-	// Names of the topics that were created, deleted or grown, at most 20.
+	// Names of the topics that were created or deleted, or got more partitions; at most 20.
 	Topics        []string `protobuf:"bytes,6,rep,name=topics,proto3" json:"topics,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2365,7 +2368,7 @@ type GroupMember struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Id.
 	MemberId string `protobuf:"bytes,1,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
-	// Id across restarts. Empty: dynamic member.
+	// The group.instance.id of a static member. Empty: dynamic member.
 	InstanceId string `protobuf:"bytes,2,opt,name=instance_id,json=instanceId,proto3" json:"instance_id,omitempty"`
 	// Name of the client.
 	ClientId string `protobuf:"bytes,3,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`
@@ -2373,9 +2376,9 @@ type GroupMember struct {
 	ClientHost string `protobuf:"bytes,4,opt,name=client_host,json=clientHost,proto3" json:"client_host,omitempty"`
 	// Epoch.
 	MemberEpoch uint32 `protobuf:"varint,5,opt,name=member_epoch,json=memberEpoch,proto3" json:"member_epoch,omitempty"`
-	// What the member owns.
+	// The partitions that the member currently owns.
 	Owned []*TopicPartitions `protobuf:"bytes,6,rep,name=owned,proto3" json:"owned,omitempty"`
-	// What the member should own.
+	// The member's target assignment.
 	Target []*TopicPartitions `protobuf:"bytes,7,rep,name=target,proto3" json:"target,omitempty"`
 	// Topics subscribed to.
 	Topics        []string `protobuf:"bytes,8,rep,name=topics,proto3" json:"topics,omitempty"`
@@ -2469,7 +2472,7 @@ func (x *GroupMember) GetTopics() []string {
 	return nil
 }
 
-// Asks to delete a group.
+// The group to delete.
 type DeleteGroupRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Id of the group.

@@ -35,34 +35,36 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Consumer groups. Each group belongs to one shard, and that to one coordinator. Every broker and every coordinator accepts every
-// call and passes it on to the owner, streams of members too; it waits some seconds for an owner that is only just taking over.
+// Consumer groups. Each group belongs to one shard, and each shard to one coordinator. Every broker and coordinator accepts every
+// call, including the members' streams, and forwards it to the owner. During a failover it waits a few seconds for the new owner.
 //
-// A client with many members saves the hop: it asks `MetadataService.FindCoordinator` for the owner, and sends the metadata
-// `millstream-direct: 1` with its calls. Then a node that is not the owner answers NOT_COORDINATOR, and COORDINATOR_LOADING while
-// the shard is being taken over: look for the owner again.
+// A client with many members can avoid this hop. It finds the owner with `MetadataService.FindCoordinator`, and sends the metadata
+// `millstream-direct: 1` with its calls. A node that is not the owner then returns NOT_COORDINATOR, or COORDINATOR_LOADING during a
+// failover. In both cases, look up the owner again.
 type GroupCoordinatorServiceClient interface {
-	// A member's session. The first message is `join`; from then on the member sends heartbeats, also to acknowledge
-	// revocations, and the coordinator pushes assignments. A broken stream ends nothing: the member stays until its session
-	// time-out, and may come back with `join` and its member id. The stream ends with UNKNOWN_MEMBER, FENCED_MEMBER_EPOCH,
-	// FENCED_INSTANCE, UNRELEASED_INSTANCE, GROUP_FULL, INVALID_GROUP_ID or UNSUPPORTED_ASSIGNOR when the member has to act.
+	// A member's session. The first message is `join`. After that, the member sends heartbeats, which also acknowledge revocations,
+	// and the coordinator pushes assignments. A broken stream does not end the session: the member stays in the group until its
+	// session timeout, and may reconnect with `join` and its member id. If the member has to act, the stream fails with
+	// UNKNOWN_MEMBER, FENCED_MEMBER_EPOCH, FENCED_INSTANCE, UNRELEASED_INSTANCE, GROUP_FULL, INVALID_GROUP_ID or
+	// UNSUPPORTED_ASSIGNOR.
 	//
-	// A commit whose answer did not come, because the stream broke, may be stored or not. Repeat it as the first commit of the next
-	// stream, before any later one: the same offset stored twice does no harm, and an older one never comes after a newer one. For
-	// the same reason a member has one commit under way at a time.
+	// If the stream breaks before the response to a commit arrives, the commit may or may not be stored. Retry it as the first commit
+	// on the next stream. Storing the same offset twice is harmless, and this order ensures that an older offset never overwrites a
+	// newer one. For the same reason, a member must have only one commit in flight.
 	Session(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[SessionRequest, SessionResponse], error)
-	// Reads committed offsets. In a partition without one, the reader chooses where to start. A partition that was added after the group
-	// subscribed has offset 0, so that none of its records is skipped. Until the group commits for the first time, that offset is
-	// provisional: it is returned only if the request names the partition, and it is dropped if the group does not commit.
+	// Reads committed offsets. In a partition without a committed offset, the consumer chooses where to start. A partition that was
+	// added after the group subscribed has offset 0, so that none of its records is skipped. Until the group commits for the first
+	// time, that offset is provisional: it is returned only if the request names the partition, and it is dropped if the group does
+	// not commit.
 	FetchOffsets(ctx context.Context, in *FetchOffsetsRequest, opts ...grpc.CallOption) (*FetchOffsetsResponse, error)
-	// Commits offsets for a group without members, as consumers with assigned partitions do. Fails with GROUP_NOT_EMPTY.
+	// Commits offsets for a group without members, as consumers with manually assigned partitions do. Fails with GROUP_NOT_EMPTY.
 	CommitOffsets(ctx context.Context, in *CommitOffsetsRequest, opts ...grpc.CallOption) (*CommitOffsetsResponse, error)
-	// Moves committed offsets, forward or back, to offsets or to a position such as `earliest`, and steps their generation. Fails with
-	// GROUP_NOT_EMPTY.
+	// Resets committed offsets, forward or backward, to given offsets or to a position such as `earliest`, and increments their
+	// generation. Fails with GROUP_NOT_EMPTY.
 	ResetOffsets(ctx context.Context, in *ResetOffsetsRequest, opts ...grpc.CallOption) (*ResetOffsetsResponse, error)
-	// Forgets committed offsets. Fails with GROUP_NOT_EMPTY if a member subscribes to the topic.
+	// Deletes committed offsets. Fails with GROUP_NOT_EMPTY if a member subscribes to the topic.
 	DeleteOffsets(ctx context.Context, in *DeleteOffsetsRequest, opts ...grpc.CallOption) (*DeleteOffsetsResponse, error)
-	// Lists all groups; with `millstream-direct`, those of the shards that this very coordinator owns.
+	// Lists all groups. With `millstream-direct`, lists only the groups in the shards that this coordinator owns.
 	ListGroups(ctx context.Context, in *ListGroupsRequest, opts ...grpc.CallOption) (*ListGroupsResponse, error)
 	// Describes a group. Fails with UNKNOWN_GROUP.
 	DescribeGroup(ctx context.Context, in *DescribeGroupRequest, opts ...grpc.CallOption) (*DescribeGroupResponse, error)
@@ -165,34 +167,36 @@ func (c *groupCoordinatorServiceClient) DeleteGroup(ctx context.Context, in *Del
 // All implementations must embed UnimplementedGroupCoordinatorServiceServer
 // for forward compatibility.
 //
-// Consumer groups. Each group belongs to one shard, and that to one coordinator. Every broker and every coordinator accepts every
-// call and passes it on to the owner, streams of members too; it waits some seconds for an owner that is only just taking over.
+// Consumer groups. Each group belongs to one shard, and each shard to one coordinator. Every broker and coordinator accepts every
+// call, including the members' streams, and forwards it to the owner. During a failover it waits a few seconds for the new owner.
 //
-// A client with many members saves the hop: it asks `MetadataService.FindCoordinator` for the owner, and sends the metadata
-// `millstream-direct: 1` with its calls. Then a node that is not the owner answers NOT_COORDINATOR, and COORDINATOR_LOADING while
-// the shard is being taken over: look for the owner again.
+// A client with many members can avoid this hop. It finds the owner with `MetadataService.FindCoordinator`, and sends the metadata
+// `millstream-direct: 1` with its calls. A node that is not the owner then returns NOT_COORDINATOR, or COORDINATOR_LOADING during a
+// failover. In both cases, look up the owner again.
 type GroupCoordinatorServiceServer interface {
-	// A member's session. The first message is `join`; from then on the member sends heartbeats, also to acknowledge
-	// revocations, and the coordinator pushes assignments. A broken stream ends nothing: the member stays until its session
-	// time-out, and may come back with `join` and its member id. The stream ends with UNKNOWN_MEMBER, FENCED_MEMBER_EPOCH,
-	// FENCED_INSTANCE, UNRELEASED_INSTANCE, GROUP_FULL, INVALID_GROUP_ID or UNSUPPORTED_ASSIGNOR when the member has to act.
+	// A member's session. The first message is `join`. After that, the member sends heartbeats, which also acknowledge revocations,
+	// and the coordinator pushes assignments. A broken stream does not end the session: the member stays in the group until its
+	// session timeout, and may reconnect with `join` and its member id. If the member has to act, the stream fails with
+	// UNKNOWN_MEMBER, FENCED_MEMBER_EPOCH, FENCED_INSTANCE, UNRELEASED_INSTANCE, GROUP_FULL, INVALID_GROUP_ID or
+	// UNSUPPORTED_ASSIGNOR.
 	//
-	// A commit whose answer did not come, because the stream broke, may be stored or not. Repeat it as the first commit of the next
-	// stream, before any later one: the same offset stored twice does no harm, and an older one never comes after a newer one. For
-	// the same reason a member has one commit under way at a time.
+	// If the stream breaks before the response to a commit arrives, the commit may or may not be stored. Retry it as the first commit
+	// on the next stream. Storing the same offset twice is harmless, and this order ensures that an older offset never overwrites a
+	// newer one. For the same reason, a member must have only one commit in flight.
 	Session(grpc.BidiStreamingServer[SessionRequest, SessionResponse]) error
-	// Reads committed offsets. In a partition without one, the reader chooses where to start. A partition that was added after the group
-	// subscribed has offset 0, so that none of its records is skipped. Until the group commits for the first time, that offset is
-	// provisional: it is returned only if the request names the partition, and it is dropped if the group does not commit.
+	// Reads committed offsets. In a partition without a committed offset, the consumer chooses where to start. A partition that was
+	// added after the group subscribed has offset 0, so that none of its records is skipped. Until the group commits for the first
+	// time, that offset is provisional: it is returned only if the request names the partition, and it is dropped if the group does
+	// not commit.
 	FetchOffsets(context.Context, *FetchOffsetsRequest) (*FetchOffsetsResponse, error)
-	// Commits offsets for a group without members, as consumers with assigned partitions do. Fails with GROUP_NOT_EMPTY.
+	// Commits offsets for a group without members, as consumers with manually assigned partitions do. Fails with GROUP_NOT_EMPTY.
 	CommitOffsets(context.Context, *CommitOffsetsRequest) (*CommitOffsetsResponse, error)
-	// Moves committed offsets, forward or back, to offsets or to a position such as `earliest`, and steps their generation. Fails with
-	// GROUP_NOT_EMPTY.
+	// Resets committed offsets, forward or backward, to given offsets or to a position such as `earliest`, and increments their
+	// generation. Fails with GROUP_NOT_EMPTY.
 	ResetOffsets(context.Context, *ResetOffsetsRequest) (*ResetOffsetsResponse, error)
-	// Forgets committed offsets. Fails with GROUP_NOT_EMPTY if a member subscribes to the topic.
+	// Deletes committed offsets. Fails with GROUP_NOT_EMPTY if a member subscribes to the topic.
 	DeleteOffsets(context.Context, *DeleteOffsetsRequest) (*DeleteOffsetsResponse, error)
-	// Lists all groups; with `millstream-direct`, those of the shards that this very coordinator owns.
+	// Lists all groups. With `millstream-direct`, lists only the groups in the shards that this coordinator owns.
 	ListGroups(context.Context, *ListGroupsRequest) (*ListGroupsResponse, error)
 	// Describes a group. Fails with UNKNOWN_GROUP.
 	DescribeGroup(context.Context, *DescribeGroupRequest) (*DescribeGroupResponse, error)

@@ -23,15 +23,15 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// What a process does in the cluster.
+// The role of a node in the cluster.
 type NodeRole int32
 
 const (
-	// Not known.
+	// Unknown.
 	NodeRole_NODE_ROLE_UNSPECIFIED NodeRole = 0
-	// Holds partitions.
+	// Stores partitions.
 	NodeRole_NODE_ROLE_BROKER NodeRole = 1
-	// Is one of the metadata quorum.
+	// Is a voter in the metadata quorum.
 	NodeRole_NODE_ROLE_METADATA NodeRole = 2
 	// Coordinates consumer groups.
 	NodeRole_NODE_ROLE_COORDINATOR NodeRole = 3
@@ -80,14 +80,15 @@ func (NodeRole) EnumDescriptor() ([]byte, []int) {
 	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{0}
 }
 
-// How the key of a record chooses its partition. All who write to a topic do the same, or the records of one key lose their order.
+// How a record's key determines its partition. All producers of a topic must use the same partitioner, or records with the same key
+// lose their order.
 type KeyPartitioner int32
 
 const (
-	// The server is of a version that did not say it: `KEY_PARTITIONER_CRC32`.
+	// The server predates this field. Use `KEY_PARTITIONER_CRC32`.
 	KeyPartitioner_KEY_PARTITIONER_UNSPECIFIED KeyPartitioner = 0
-	// CRC-32 of the key's bytes (as in zlib and Ethernet: that of "123456789" is 0xCBF43926), an unsigned number, modulo the number
-	// of partitions. Without a key, or with an empty one, any partition will do; stay with one until a batch is full.
+	// The unsigned CRC-32 of the key's bytes, modulo the number of partitions. It is the CRC-32 of zlib and Ethernet: "123456789"
+	// gives 0xCBF43926. A record with a null or empty key may go to any partition; keep to one partition until a batch is full.
 	KeyPartitioner_KEY_PARTITIONER_CRC32 KeyPartitioner = 1
 )
 
@@ -134,7 +135,7 @@ func (KeyPartitioner) EnumDescriptor() ([]byte, []int) {
 type ConfigSource int32
 
 const (
-	// Not known.
+	// Unknown.
 	ConfigSource_CONFIG_SOURCE_UNSPECIFIED ConfigSource = 0
 	// Set on the topic.
 	ConfigSource_CONFIG_SOURCE_TOPIC ConfigSource = 1
@@ -187,15 +188,15 @@ func (ConfigSource) EnumDescriptor() ([]byte, []int) {
 	return file_millstream_v1_metadata_service_proto_rawDescGZIP(), []int{2}
 }
 
-// Which leader an election wants.
+// The type of a leader election.
 type ElectionKind int32
 
 const (
-	// Refused.
+	// Invalid: the request is rejected.
 	ElectionKind_ELECTION_KIND_UNSPECIFIED ElectionKind = 0
-	// The first replica, if it is in sync.
+	// Elect the first replica, if it is in the ISR.
 	ElectionKind_ELECTION_KIND_PREFERRED ElectionKind = 1
-	// Any replica of a partition that has no leader, although acknowledged records may be lost.
+	// Elect any replica of a partition that has no leader. Acknowledged records may be lost.
 	ElectionKind_ELECTION_KIND_UNCLEAN ElectionKind = 2
 )
 
@@ -295,10 +296,10 @@ func (x *RequestId) GetSequence() uint64 {
 	return 0
 }
 
-// How fresh a read must be. Unset: whatever the broker has.
+// The required consistency of a read. Unset: the broker's current image, which may be stale.
 type ReadConsistency struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The demand.
+	// The requirement.
 	//
 	// Types that are valid to be assigned to Demand:
 	//
@@ -369,12 +370,13 @@ type isReadConsistency_Demand interface {
 }
 
 type ReadConsistency_MinVersion struct {
-	// At least this version; waits for it, and fails with TIMED_OUT at the call's deadline.
+	// Wait for at least this version of the image. Fails with TIMED_OUT at the call's deadline.
 	MinVersion uint64 `protobuf:"varint,1,opt,name=min_version,json=minVersion,proto3,oneof"`
 }
 
 type ReadConsistency_Linearizable struct {
-	// Everything acknowledged before the read began: a barrier through the quorum. False is as unset.
+	// Include every write that was acknowledged before the read started. This takes a round trip to the quorum. False is the same
+	// as unset.
 	Linearizable bool `protobuf:"varint,2,opt,name=linearizable,proto3,oneof"`
 }
 
@@ -382,12 +384,12 @@ func (*ReadConsistency_MinVersion) isReadConsistency_Demand() {}
 
 func (*ReadConsistency_Linearizable) isReadConsistency_Demand() {}
 
-// A process of the cluster.
+// A node of the cluster.
 type Node struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Id, unique in the cluster.
 	NodeId uint32 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// What the process does.
+	// The node's roles.
 	Roles []NodeRole `protobuf:"varint,2,rep,packed,name=roles,proto3,enum=millstream.v1.NodeRole" json:"roles,omitempty"`
 	// Host that clients connect to.
 	Host string `protobuf:"bytes,3,opt,name=host,proto3" json:"host,omitempty"`
@@ -395,15 +397,15 @@ type Node struct {
 	Port uint32 `protobuf:"varint,4,opt,name=port,proto3" json:"port,omitempty"`
 	// Rack or zone. Empty: unknown.
 	Rack string `protobuf:"bytes,5,opt,name=rack,proto3" json:"rack,omitempty"`
-	// Registration counter; grows with every start of the process. Zero for metadata nodes.
+	// Node epoch. It increases with every start of the process. Zero for metadata nodes.
 	Epoch uint64 `protobuf:"varint,6,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// True when the session is over: the node leads nothing.
+	// True if the node has no active session. A fenced node leads no partition.
 	Fenced bool `protobuf:"varint,7,opt,name=fenced,proto3" json:"fenced,omitempty"`
 	// Version of the software.
 	Version string `protobuf:"bytes,8,opt,name=version,proto3" json:"version,omitempty"`
-	// True while the node wants to stop or was drained: it leads nothing.
+	// True while the node is shutting down or is drained. It then leads no partition.
 	ShuttingDown bool `protobuf:"varint,9,opt,name=shutting_down,json=shuttingDown,proto3" json:"shutting_down,omitempty"`
-	// True once the broker is to lose all its replicas.
+	// True if the broker is being decommissioned.
 	Decommissioning bool `protobuf:"varint,10,opt,name=decommissioning,proto3" json:"decommissioning,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -509,16 +511,16 @@ func (x *Node) GetDecommissioning() bool {
 	return false
 }
 
-// What a broker holds.
+// The numbers of leaders and replicas on a broker.
 type BrokerLoad struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Node id.
 	NodeId uint32 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// Partitions that it leads.
+	// Number of partitions that the broker leads.
 	LeaderCount uint32 `protobuf:"varint,2,opt,name=leader_count,json=leaderCount,proto3" json:"leader_count,omitempty"`
-	// Partitions of which it has a replica.
+	// Number of replicas on the broker.
 	ReplicaCount uint32 `protobuf:"varint,3,opt,name=replica_count,json=replicaCount,proto3" json:"replica_count,omitempty"`
-	// Replicas that are not in sync.
+	// Number of the broker's replicas that are not in the ISR.
 	OutOfSyncCount uint32 `protobuf:"varint,4,opt,name=out_of_sync_count,json=outOfSyncCount,proto3" json:"out_of_sync_count,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -582,38 +584,39 @@ func (x *BrokerLoad) GetOutOfSyncCount() uint32 {
 	return 0
 }
 
-// A partition as clients need it.
+// The state of a partition.
 type Partition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Number, from 0.
+	// Partition number, starting at 0.
 	Partition uint32 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
-	// Node id of the leader. Unset: no leader at present.
+	// Node id of the leader. Unset: the partition currently has no leader.
 	LeaderId *uint32 `protobuf:"varint,2,opt,name=leader_id,json=leaderId,proto3,oneof" json:"leader_id,omitempty"`
-	// Counts the changes of leader.
+	// Leader epoch. It increases with every change of leader.
 	LeaderEpoch uint32 `protobuf:"varint,3,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
-	// Counts all changes of the partition.
+	// Partition epoch. It increases with every change to the partition.
 	PartitionEpoch uint32 `protobuf:"varint,4,opt,name=partition_epoch,json=partitionEpoch,proto3" json:"partition_epoch,omitempty"`
-	// Node ids that hold the partition; the first is the preferred leader.
+	// Node ids of the replicas. The first is the preferred leader.
 	ReplicaIds []uint32 `protobuf:"varint,5,rep,packed,name=replica_ids,json=replicaIds,proto3" json:"replica_ids,omitempty"`
-	// Node ids of the in-sync replicas. Left out of watches.
+	// Node ids of the in-sync replicas (ISR). Watches omit this field and all of the following fields.
 	InSyncReplicaIds []uint32 `protobuf:"varint,6,rep,packed,name=in_sync_replica_ids,json=inSyncReplicaIds,proto3" json:"in_sync_replica_ids,omitempty"`
-	// Node ids that may be elected although not in sync. Left out of watches.
+	// Node ids of the eligible leader replicas (ELR), which may be elected although they are not in the ISR.
 	EligibleLeaderReplicaIds []uint32 `protobuf:"varint,7,rep,packed,name=eligible_leader_replica_ids,json=eligibleLeaderReplicaIds,proto3" json:"eligible_leader_replica_ids,omitempty"`
-	// In-sync replicas without which acks=all is refused. Left out of watches, as everything below.
+	// The effective min.insync.replicas. Requests with acks=all are rejected if the ISR is smaller.
 	MinInSyncReplicas uint32 `protobuf:"varint,8,opt,name=min_in_sync_replicas,json=minInSyncReplicas,proto3" json:"min_in_sync_replicas,omitempty"`
-	// True while a replica is not in sync; those that a reassignment adds do not count.
+	// True while a replica is not in the ISR. Replicas that a reassignment adds do not count.
 	UnderReplicated bool `protobuf:"varint,9,opt,name=under_replicated,json=underReplicated,proto3" json:"under_replicated,omitempty"`
-	// True while acks=all is refused.
+	// True while the ISR is smaller than min.insync.replicas.
 	UnderMinInSyncReplicas bool `protobuf:"varint,10,opt,name=under_min_in_sync_replicas,json=underMinInSyncReplicas,proto3" json:"under_min_in_sync_replicas,omitempty"`
-	// Node ids of which one is elected once all told how far their logs reach: all replicas stopped without warning.
+	// Node ids of the last known ELR, after all replicas shut down uncleanly. The controller elects one of them once all of them have
+	// reported their log end offsets.
 	LastKnownEligibleLeaderIds []uint32 `protobuf:"varint,11,rep,packed,name=last_known_eligible_leader_ids,json=lastKnownEligibleLeaderIds,proto3" json:"last_known_eligible_leader_ids,omitempty"`
 	// True after an election that may have lost records, until the new leader first updates the ISR.
 	Recovering bool `protobuf:"varint,12,opt,name=recovering,proto3" json:"recovering,omitempty"`
-	// Node ids whose logs are damaged.
+	// Node ids of the replicas whose logs are corrupt.
 	DamagedReplicaIds []uint32 `protobuf:"varint,13,rep,packed,name=damaged_replica_ids,json=damagedReplicaIds,proto3" json:"damaged_replica_ids,omitempty"`
-	// Node ids that a reassignment adds.
+	// Node ids of the replicas that a reassignment adds.
 	AddingReplicaIds []uint32 `protobuf:"varint,14,rep,packed,name=adding_replica_ids,json=addingReplicaIds,proto3" json:"adding_replica_ids,omitempty"`
-	// Node ids that leave when the reassignment is finished.
+	// Node ids of the replicas that are removed when the reassignment completes.
 	RemovingReplicaIds []uint32 `protobuf:"varint,15,rep,packed,name=removing_replica_ids,json=removingReplicaIds,proto3" json:"removing_replica_ids,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
@@ -759,13 +762,13 @@ type Topic struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Id, 16 bytes; a topic created again under the same name has another one.
+	// Id, 16 bytes. A topic that is recreated with the same name gets a new id.
 	TopicId []byte `protobuf:"bytes,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	// Partitions, by number.
 	Partitions []*Partition `protobuf:"bytes,3,rep,name=partitions,proto3" json:"partitions,omitempty"`
-	// True for topics that the system keeps for itself, such as `__consumer_offsets`.
+	// True for internal topics, such as `__consumer_offsets`.
 	Internal bool `protobuf:"varint,4,opt,name=internal,proto3" json:"internal,omitempty"`
-	// Configuration that was set on the topic.
+	// The settings that were set explicitly on the topic.
 	Configs map[string]string `protobuf:"bytes,5,rep,name=configs,proto3" json:"configs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// How keys are spread over the partitions. A client that does not know the value must not choose partitions by key.
 	KeyPartitioner KeyPartitioner `protobuf:"varint,6,opt,name=key_partitioner,json=keyPartitioner,proto3,enum=millstream.v1.KeyPartitioner" json:"key_partitioner,omitempty"`
@@ -848,12 +851,12 @@ func (x *Topic) GetKeyPartitioner() KeyPartitioner {
 // What to watch.
 type WatchClusterRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Names of the topics wanted; a name that does not exist yet is reported when it appears. Empty: see `all_topics`.
+	// Names of the topics to watch. A topic that does not exist yet is reported when it is created. Empty: see `all_topics`.
 	Topics []string `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
 	// Watch all topics.
 	AllTopics bool `protobuf:"varint,2,opt,name=all_topics,json=allTopics,proto3" json:"all_topics,omitempty"`
-	// Be told what this node knows even while it is out of touch with the rest of the cluster, and its news may be old. Without it
-	// such a node answers UNAVAILABLE, also in the middle of a watch: another one may know more. For clients that tried all.
+	// Accept metadata from a node that is disconnected from the rest of the cluster, although it may be stale. Without this flag,
+	// such a node fails the watch with UNAVAILABLE, even after it has started. Set it only after you have tried all nodes.
 	AcceptOutOfTouch bool `protobuf:"varint,3,opt,name=accept_out_of_touch,json=acceptOutOfTouch,proto3" json:"accept_out_of_touch,omitempty"`
 	// `WatchClusterResponse.history` of the message with the highest version that the client has received. Empty: none yet.
 	History       []byte `protobuf:"bytes,1000,opt,name=history,proto3" json:"history,omitempty"`
@@ -919,30 +922,30 @@ func (x *WatchClusterRequest) GetHistory() []byte {
 	return nil
 }
 
-// A change. The first message holds everything, later ones what changed.
+// The metadata. The first message has the complete state, and later messages have only changes.
 type WatchClusterResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Version of the metadata after this message.
+	// Version of the image after this message.
 	Version uint64 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
-	// True for the first message: forget what was known.
+	// True for the first message. The client must discard its previous state.
 	Complete bool `protobuf:"varint,2,opt,name=complete,proto3" json:"complete,omitempty"`
 	// Id of the cluster.
 	ClusterId string `protobuf:"bytes,3,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	// Nodes added or changed.
 	Nodes []*Node `protobuf:"bytes,4,rep,name=nodes,proto3" json:"nodes,omitempty"`
-	// Node ids that are gone.
+	// Ids of the nodes that were removed.
 	RemovedNodeIds []uint32 `protobuf:"varint,5,rep,packed,name=removed_node_ids,json=removedNodeIds,proto3" json:"removed_node_ids,omitempty"`
-	// Topics added or changed, whole.
+	// The complete state of the topics that were added or changed.
 	Topics []*Topic `protobuf:"bytes,6,rep,name=topics,proto3" json:"topics,omitempty"`
-	// Ids of the topics that are gone.
+	// Ids of the topics that were deleted.
 	RemovedTopicIds [][]byte `protobuf:"bytes,7,rep,name=removed_topic_ids,json=removedTopicIds,proto3" json:"removed_topic_ids,omitempty"`
 	// Names from the filter that do not exist at this version; sent with the first message.
 	MissingTopics []string `protobuf:"bytes,8,rep,name=missing_topics,json=missingTopics,proto3" json:"missing_topics,omitempty"`
 	// An opaque token for the cluster's history up to this version, to be sent with the next watch. Empty: keep the previous one.
 	History []byte `protobuf:"bytes,9,opt,name=history,proto3" json:"history,omitempty"`
-	// True in the first message if the cluster was restored from a backup or emptied since the request's `history`. Versions, epochs
-	// and offsets that the client knows are void: it takes this message whatever its version, and does not commit or read on from its
-	// old positions. Without this flag, a lower version only means that the node lags.
+	// True in the first message if the cluster was restored from a backup or emptied since the request's `history`. All versions,
+	// epochs and offsets that the client knows are then invalid. The client must accept this message regardless of its version, and
+	// must not commit or continue reading from its old positions. Without this flag, a lower version only means that the node lags.
 	Diverged      bool `protobuf:"varint,10,opt,name=diverged,proto3" json:"diverged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1048,12 +1051,12 @@ func (x *WatchClusterResponse) GetDiverged() bool {
 	return false
 }
 
-// Asks for the cluster.
+// Requests a description of the cluster.
 type DescribeClusterRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// How fresh the answer must be.
+	// Required consistency of the read.
 	Consistency *ReadConsistency `protobuf:"bytes,1,opt,name=consistency,proto3" json:"consistency,omitempty"`
-	// Also count what each broker holds.
+	// Also count the leaders and replicas on each broker.
 	IncludeLoads  bool `protobuf:"varint,2,opt,name=include_loads,json=includeLoads,proto3" json:"include_loads,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1108,15 +1111,15 @@ type DescribeClusterResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Id of the cluster.
 	ClusterId string `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	// Version of the metadata.
+	// Version of the image (the cluster's metadata) that this response reflects.
 	Version uint64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
 	// Node id of the active controller. Unset: none known.
 	ControllerId *uint32 `protobuf:"varint,3,opt,name=controller_id,json=controllerId,proto3,oneof" json:"controller_id,omitempty"`
-	// Counts the changes of controller.
+	// Controller epoch. It increases with every controller election.
 	ControllerEpoch uint64 `protobuf:"varint,4,opt,name=controller_epoch,json=controllerEpoch,proto3" json:"controller_epoch,omitempty"`
 	// All nodes.
 	Nodes []*Node `protobuf:"bytes,5,rep,name=nodes,proto3" json:"nodes,omitempty"`
-	// What each broker holds, by node id; only if asked for.
+	// The load of each broker, sorted by node id. Set only with `include_loads`.
 	Loads         []*BrokerLoad `protobuf:"bytes,6,rep,name=loads,proto3" json:"loads,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1194,14 +1197,14 @@ func (x *DescribeClusterResponse) GetLoads() []*BrokerLoad {
 	return nil
 }
 
-// Asks for topics.
+// Requests a page of topics.
 type ListTopicsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// How fresh the answer must be.
+	// Required consistency of the read.
 	Consistency *ReadConsistency `protobuf:"bytes,1,opt,name=consistency,proto3" json:"consistency,omitempty"`
-	// Most topics to answer. Zero: 1000.
+	// Maximum number of topics to return. Zero: 1000.
 	PageSize uint32 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
-	// From the previous answer. Empty: the first page.
+	// The `next_page_token` of the previous response. Empty: the first page.
 	PageToken string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	// Also list internal topics.
 	IncludeInternal bool `protobuf:"varint,4,opt,name=include_internal,json=includeInternal,proto3" json:"include_internal,omitempty"`
@@ -1270,11 +1273,11 @@ func (x *ListTopicsRequest) GetIncludeInternal() bool {
 // A page of topics.
 type ListTopicsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Topics by name, whole.
+	// The topics with their partitions, sorted by name.
 	Topics []*Topic `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
-	// Asks for the next page. Empty: there is none.
+	// Token for the next page. Empty: this is the last page.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
-	// Version of the metadata.
+	// Version of the image (the cluster's metadata) that this response reflects.
 	Version       uint64 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1331,17 +1334,16 @@ func (x *ListTopicsResponse) GetVersion() uint64 {
 	return 0
 }
 
-// Asks for topics by name or id.
+// Requests topics by name or id.
 type DescribeTopicsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Names of topics.
 	Names []string `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
 	// Ids of topics.
 	TopicIds [][]byte `protobuf:"bytes,2,rep,name=topic_ids,json=topicIds,proto3" json:"topic_ids,omitempty"`
-	// How fresh the answer must be.
+	// Required consistency of the read.
 	Consistency *ReadConsistency `protobuf:"bytes,3,opt,name=consistency,proto3" json:"consistency,omitempty"`
-	// Create the named topics that are missing, with the cluster's defaults. Has no effect where the cluster does not create
-	// topics by itself (auto.create.topics.enable).
+	// Create the named topics that do not exist, with the cluster's defaults. Has no effect unless auto.create.topics.enable is set.
 	CreateMissing bool `protobuf:"varint,4,opt,name=create_missing,json=createMissing,proto3" json:"create_missing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1405,12 +1407,12 @@ func (x *DescribeTopicsRequest) GetCreateMissing() bool {
 	return false
 }
 
-// The topics asked for, in order: names, then ids.
+// The requested topics, in the order of the request: first those by name, then those by id.
 type DescribeTopicsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The topics, whole.
+	// The topics with their partitions.
 	Topics []*Topic `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
-	// Version of the metadata.
+	// Version of the image (the cluster's metadata) that this response reflects.
 	Version       uint64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1502,7 +1504,7 @@ type OpenRequestSessionResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Id of the session; expires when unused for an hour.
 	SessionId uint64 `protobuf:"varint,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
-	// Version of the metadata.
+	// Version of the image (the cluster's metadata) that this response reflects.
 	Version       uint64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1555,7 +1557,7 @@ func (x *OpenRequestSessionResponse) GetVersion() uint64 {
 // A topic to create.
 type CreateTopicRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Identifies the request across retries. Unset: a retry after a lost answer may report TOPIC_ALREADY_EXISTS.
+	// Identifies the request across retries. Unset: a retry after a lost response may fail with TOPIC_ALREADY_EXISTS.
 	RequestId *RequestId `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// Name.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
@@ -1563,9 +1565,9 @@ type CreateTopicRequest struct {
 	PartitionCount uint32 `protobuf:"varint,3,opt,name=partition_count,json=partitionCount,proto3" json:"partition_count,omitempty"`
 	// Replicas of each partition. Zero: the cluster's default.replication.factor.
 	ReplicationFactor uint32 `protobuf:"varint,4,opt,name=replication_factor,json=replicationFactor,proto3" json:"replication_factor,omitempty"`
-	// Configuration, Kafka's dotted names.
+	// Topic settings, with Kafka's names.
 	Configs map[string]string `protobuf:"bytes,5,rep,name=configs,proto3" json:"configs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Check everything, create nothing.
+	// Validate the request without creating the topic.
 	ValidateOnly  bool `protobuf:"varint,6,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1648,7 +1650,7 @@ type CreateTopicResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The topic.
 	Topic *Topic `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	// Version of the metadata.
+	// Version of the image (the cluster's metadata) that this response reflects.
 	Version       uint64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1756,7 +1758,7 @@ func (x *DeleteTopicRequest) GetTopicId() []byte {
 // The topic is deleted.
 type DeleteTopicResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Version of the metadata.
+	// Version of the image (the cluster's metadata) that this response reflects.
 	Version       uint64 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1799,16 +1801,16 @@ func (x *DeleteTopicResponse) GetVersion() uint64 {
 	return 0
 }
 
-// A topic to grow.
+// A topic to add partitions to.
 type CreatePartitionsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Identifies the request across retries.
 	RequestId *RequestId `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// Id of the topic, 16 bytes.
 	TopicId []byte `protobuf:"bytes,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	// Number of partitions wanted in all.
+	// The new total number of partitions.
 	PartitionCount uint32 `protobuf:"varint,3,opt,name=partition_count,json=partitionCount,proto3" json:"partition_count,omitempty"`
-	// Check everything, change nothing.
+	// Validate the request without applying it.
 	ValidateOnly  bool `protobuf:"varint,4,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1872,12 +1874,12 @@ func (x *CreatePartitionsRequest) GetValidateOnly() bool {
 	return false
 }
 
-// The grown topic.
+// The topic with its new partitions.
 type CreatePartitionsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The topic.
 	Topic *Topic `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	// Version of the metadata.
+	// Version of the image (the cluster's metadata) that this response reflects.
 	Version       uint64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1927,12 +1929,12 @@ func (x *CreatePartitionsResponse) GetVersion() uint64 {
 	return 0
 }
 
-// Asks for a topic's configuration.
+// Requests a topic's configuration.
 type DescribeConfigsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the topic.
 	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	// How fresh the answer must be.
+	// Required consistency of the read.
 	Consistency   *ReadConsistency `protobuf:"bytes,2,opt,name=consistency,proto3" json:"consistency,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1982,16 +1984,16 @@ func (x *DescribeConfigsRequest) GetConsistency() *ReadConsistency {
 	return nil
 }
 
-// One configuration key.
+// One setting.
 type ConfigEntry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Key, Kafka's dotted name.
+	// Name of the setting, as in Kafka.
 	Key string `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	// Value in force.
+	// Effective value.
 	Value string `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
 	// Where the value comes from.
 	Source ConfigSource `protobuf:"varint,3,opt,name=source,proto3,enum=millstream.v1.ConfigSource" json:"source,omitempty"`
-	// What the key does, for people.
+	// Human-readable description of the setting.
 	Documentation string `protobuf:"bytes,4,opt,name=documentation,proto3" json:"documentation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2058,9 +2060,9 @@ func (x *ConfigEntry) GetDocumentation() string {
 // A topic's configuration.
 type DescribeConfigsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// All keys, by name.
+	// All settings, sorted by name.
 	Entries []*ConfigEntry `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
-	// Version of the metadata.
+	// Version of the image (the cluster's metadata) that this response reflects.
 	Version       uint64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2117,11 +2119,11 @@ type AlterConfigsRequest struct {
 	RequestId *RequestId `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// Name of the topic.
 	Topic string `protobuf:"bytes,2,opt,name=topic,proto3" json:"topic,omitempty"`
-	// Keys to set.
+	// Settings to set.
 	Set map[string]string `protobuf:"bytes,3,rep,name=set,proto3" json:"set,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Keys to unset.
+	// Names of the settings to unset.
 	Unset []string `protobuf:"bytes,4,rep,name=unset,proto3" json:"unset,omitempty"`
-	// Check everything, change nothing.
+	// Validate the request without applying it.
 	ValidateOnly  bool `protobuf:"varint,5,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2195,7 +2197,7 @@ func (x *AlterConfigsRequest) GetValidateOnly() bool {
 // The configuration is changed.
 type AlterConfigsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Version of the metadata.
+	// Version of the image (the cluster's metadata) that this response reflects.
 	Version       uint64 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2238,10 +2240,10 @@ func (x *AlterConfigsResponse) GetVersion() uint64 {
 	return 0
 }
 
-// Asks for a producer id.
+// Requests a producer id.
 type AllocateProducerIdRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Refused while transactions are not supported, so that nobody believes to have one.
+	// Must be empty. Transactions are not supported, so a request with a transactional id is rejected.
 	TransactionalId string `protobuf:"bytes,1,opt,name=transactional_id,json=transactionalId,proto3" json:"transactional_id,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -2339,7 +2341,7 @@ func (x *AllocateProducerIdResponse) GetProducerEpoch() uint32 {
 	return 0
 }
 
-// Asks for a group's coordinator.
+// Requests a group's coordinator.
 type FindCoordinatorRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Id of the group.
@@ -2392,7 +2394,7 @@ type FindCoordinatorResponse struct {
 	Node *Node `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
 	// Number of the group's shard, a partition of `__consumer_offsets`.
 	Shard uint32 `protobuf:"varint,2,opt,name=shard,proto3" json:"shard,omitempty"`
-	// Counts the owners of the shard.
+	// Shard epoch. It increases with every change of the shard's owner.
 	ShardEpoch    uint32 `protobuf:"varint,3,opt,name=shard_epoch,json=shardEpoch,proto3" json:"shard_epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2449,7 +2451,7 @@ func (x *FindCoordinatorResponse) GetShardEpoch() uint32 {
 	return 0
 }
 
-// Asks for the state of the quorum.
+// Requests the state of the quorum.
 type DescribeQuorumRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -2496,9 +2498,14 @@ type DescribeQuorumResponse struct {
 	// Index of the last committed entry.
 	CommitIndex uint64 `protobuf:"varint,3,opt,name=commit_index,json=commitIndex,proto3" json:"commit_index,omitempty"`
 	// The nodes.
-	Nodes         []*QuorumNode `protobuf:"bytes,4,rep,name=nodes,proto3" json:"nodes,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Nodes []*QuorumNode `protobuf:"bytes,4,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	// The cluster's metadata version, which enables new metadata commands and stored formats. Zero: the responding node runs
+	// release 0.2.0 or older.
+	MetadataVersion uint32 `protobuf:"varint,5,opt,name=metadata_version,json=metadataVersion,proto3" json:"metadata_version,omitempty"`
+	// One sentence for each node that keeps the controller from raising the metadata version. Only the active controller sets it.
+	MetadataVersionHeldBackBy []string `protobuf:"bytes,6,rep,name=metadata_version_held_back_by,json=metadataVersionHeldBackBy,proto3" json:"metadata_version_held_back_by,omitempty"`
+	unknownFields             protoimpl.UnknownFields
+	sizeCache                 protoimpl.SizeCache
 }
 
 func (x *DescribeQuorumResponse) Reset() {
@@ -2559,20 +2566,34 @@ func (x *DescribeQuorumResponse) GetNodes() []*QuorumNode {
 	return nil
 }
 
-// One node of the quorum.
+func (x *DescribeQuorumResponse) GetMetadataVersion() uint32 {
+	if x != nil {
+		return x.MetadataVersion
+	}
+	return 0
+}
+
+func (x *DescribeQuorumResponse) GetMetadataVersionHeldBackBy() []string {
+	if x != nil {
+		return x.MetadataVersionHeldBackBy
+	}
+	return nil
+}
+
+// One voter of the quorum.
 type QuorumNode struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Id.
 	NodeId uint32 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// Address of its port.
 	Address string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
-	// Index of the last entry known to be in its log. Unset: not known.
+	// Index of the last entry that is known to be in the voter's log. Unset: unknown.
 	LastIndex *uint64 `protobuf:"varint,3,opt,name=last_index,json=lastIndex,proto3,oneof" json:"last_index,omitempty"`
-	// Entries behind the leader's last. Unset: not known.
+	// Number of entries by which the voter lags behind the leader. Unset: unknown.
 	Lag *uint64 `protobuf:"varint,4,opt,name=lag,proto3,oneof" json:"lag,omitempty"`
-	// True if the answering node has a connection to it, or is it.
+	// True if the responding node is this voter or is connected to it.
 	Connected bool `protobuf:"varint,5,opt,name=connected,proto3" json:"connected,omitempty"`
-	// Version of its software. Empty: not known, as of nodes of version 0.1.0.
+	// Version of the voter's software. Empty: unknown, which is always the case for version 0.1.0.
 	Version       string `protobuf:"bytes,6,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2650,7 +2671,7 @@ func (x *QuorumNode) GetVersion() string {
 	return ""
 }
 
-// Which registration to forget.
+// The node to unregister.
 type UnregisterNodeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Identifies the request across retries.
@@ -2705,10 +2726,10 @@ func (x *UnregisterNodeRequest) GetNodeId() uint32 {
 	return 0
 }
 
-// The registration is forgotten.
+// The node is unregistered.
 type UnregisterNodeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Version of the metadata.
+	// Version of the image (the cluster's metadata) that this response reflects.
 	Version       uint64 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2756,9 +2777,9 @@ type ElectLeadersRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Identifies the request across retries.
 	RequestId *RequestId `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// What is wanted.
+	// The type of the elections.
 	Kind ElectionKind `protobuf:"varint,2,opt,name=kind,proto3,enum=millstream.v1.ElectionKind" json:"kind,omitempty"`
-	// The partitions. Empty: all that need it.
+	// The partitions. Empty: all partitions that need this type of election.
 	Partitions    []*ElectionTarget `protobuf:"bytes,3,rep,name=partitions,proto3" json:"partitions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2820,10 +2841,10 @@ type ElectionTarget struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Id of the topic, 16 bytes.
 	TopicId []byte `protobuf:"bytes,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	// Number of the partition.
+	// Partition number.
 	Partition uint32 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
-	// Node id of the replica to elect, of unclean elections only. Needed for a replica with a damaged log, which then cuts the log
-	// where the damage begins. Unset: the replica with the longest log, as far as that is known.
+	// For unclean elections only: node id of the replica to elect. It is required to elect a replica with a corrupt log, which then
+	// truncates its log at the start of the corruption. Unset: the replica with the longest known log.
 	ReplicaId     *uint32 `protobuf:"varint,3,opt,name=replica_id,json=replicaId,proto3,oneof" json:"replica_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2880,14 +2901,14 @@ func (x *ElectionTarget) GetReplicaId() uint32 {
 	return 0
 }
 
-// What became of the elections.
+// The results of the elections.
 type ElectLeadersResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One for each partition named; if none was named, one for each that was changed.
+	// One result for each requested partition. If the request named none, one result for each partition that changed.
 	Results []*ElectionResult `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
-	// Version of the metadata.
+	// Version of the image (the cluster's metadata) that this response reflects.
 	Version uint64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
-	// Partitions beyond those of the answer that need the election: call again.
+	// Number of further partitions that need an election. If it is not zero, call again.
 	Remaining     uint32 `protobuf:"varint,3,opt,name=remaining,proto3" json:"remaining,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2944,20 +2965,20 @@ func (x *ElectLeadersResponse) GetRemaining() uint32 {
 	return 0
 }
 
-// What became of one election.
+// The result of one election.
 type ElectionResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Id of the topic.
 	TopicId []byte `protobuf:"bytes,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	// Number of the partition.
+	// Partition number.
 	Partition uint32 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
-	// Why not. Unset: the leader was elected.
+	// Why the election failed. Unset: the leader was elected.
 	Error ErrorReason `protobuf:"varint,3,opt,name=error,proto3,enum=millstream.v1.ErrorReason" json:"error,omitempty"`
-	// Says the error in words.
+	// Human-readable error message. Empty on success.
 	Message string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
 	// Node id of the leader. Unset: none.
 	LeaderId *uint32 `protobuf:"varint,5,opt,name=leader_id,json=leaderId,proto3,oneof" json:"leader_id,omitempty"`
-	// Whether to try again. Unset without an error.
+	// Whether to retry. Unset on success.
 	Retry         RetryAdvice `protobuf:"varint,6,opt,name=retry,proto3,enum=millstream.v1.RetryAdvice" json:"retry,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3035,17 +3056,17 @@ func (x *ElectionResult) GetRetry() RetryAdvice {
 	return RetryAdvice_RETRY_ADVICE_UNSPECIFIED
 }
 
-// Which partitions to move.
+// The partitions to reassign.
 type AlterPartitionReassignmentsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Identifies the request across retries.
 	RequestId *RequestId `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// The partitions.
 	Partitions []*PartitionReassignment `protobuf:"bytes,2,rep,name=partitions,proto3" json:"partitions,omitempty"`
-	// Bytes per second that each leader copies to replicas that are being added, in all reassignments. Zero: no limit. Unset: as it
-	// is.
+	// Bytes per second that each leader sends to replicas that are being added, across all reassignments. Zero: no limit. Unset:
+	// unchanged.
 	ThrottleBytesPerS *uint64 `protobuf:"varint,3,opt,name=throttle_bytes_per_s,json=throttleBytesPerS,proto3,oneof" json:"throttle_bytes_per_s,omitempty"`
-	// Check everything, change nothing; the results show the replicas that would be.
+	// Validate the request without applying it. The results show the replicas that would be chosen.
 	ValidateOnly  bool `protobuf:"varint,4,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3109,17 +3130,18 @@ func (x *AlterPartitionReassignmentsRequest) GetValidateOnly() bool {
 	return false
 }
 
-// Where one partition is to go.
+// The target replicas of one partition.
 type PartitionReassignment struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Id of the topic, 16 bytes.
 	TopicId []byte `protobuf:"bytes,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	// Number of the partition.
+	// Partition number.
 	Partition uint32 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
 	// Node ids, the preferred leader first. Empty: see `replication_factor`.
 	ReplicaIds []uint32 `protobuf:"varint,3,rep,packed,name=replica_ids,json=replicaIds,proto3" json:"replica_ids,omitempty"`
-	// Without `replica_ids`: this many replicas, chosen by load and rack; those that are there stay first. Zero: stop the
-	// reassignment, and keep the replicas from before; added ones that are in sync stay until enough of those are.
+	// Used if `replica_ids` is empty: the number of replicas, which the controller chooses by load and rack. Existing replicas stay
+	// first. Zero: cancel the reassignment and return to the original replicas. Added replicas that are in the ISR remain until
+	// enough of the original ones are in it.
 	ReplicationFactor uint32 `protobuf:"varint,4,opt,name=replication_factor,json=replicationFactor,proto3" json:"replication_factor,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
@@ -3183,12 +3205,12 @@ func (x *PartitionReassignment) GetReplicationFactor() uint32 {
 	return 0
 }
 
-// What became of the partitions.
+// The results of the reassignment requests.
 type AlterPartitionReassignmentsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One for each partition, in the order of the request.
+	// One result for each partition, in the order of the request.
 	Results []*PartitionReassignmentResult `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
-	// Version of the metadata.
+	// Version of the image (the cluster's metadata) that this response reflects.
 	Version       uint64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3238,20 +3260,20 @@ func (x *AlterPartitionReassignmentsResponse) GetVersion() uint64 {
 	return 0
 }
 
-// What became of one partition.
+// The result for one partition.
 type PartitionReassignmentResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Id of the topic.
 	TopicId []byte `protobuf:"bytes,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	// Number of the partition.
+	// Partition number.
 	Partition uint32 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
-	// Why not. Unset: done.
+	// Why the request failed for this partition. Unset: it was accepted.
 	Error ErrorReason `protobuf:"varint,3,opt,name=error,proto3,enum=millstream.v1.ErrorReason" json:"error,omitempty"`
-	// Says the error in words.
+	// Human-readable error message. Empty on success.
 	Message string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
-	// Node ids in the end.
+	// Node ids of the target replicas.
 	ReplicaIds []uint32 `protobuf:"varint,5,rep,packed,name=replica_ids,json=replicaIds,proto3" json:"replica_ids,omitempty"`
-	// Whether to try again. Unset without an error.
+	// Whether to retry. Unset on success.
 	Retry         RetryAdvice `protobuf:"varint,6,opt,name=retry,proto3,enum=millstream.v1.RetryAdvice" json:"retry,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3329,16 +3351,16 @@ func (x *PartitionReassignmentResult) GetRetry() RetryAdvice {
 	return RetryAdvice_RETRY_ADVICE_UNSPECIFIED
 }
 
-// Asks for reassignments.
+// Requests a page of reassignments.
 type ListPartitionReassignmentsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Ids of the topics wanted. Empty: all.
+	// Ids of the topics to list. Empty: all topics.
 	TopicIds [][]byte `protobuf:"bytes,1,rep,name=topic_ids,json=topicIds,proto3" json:"topic_ids,omitempty"`
-	// How fresh the answer must be.
+	// Required consistency of the read.
 	Consistency *ReadConsistency `protobuf:"bytes,2,opt,name=consistency,proto3" json:"consistency,omitempty"`
-	// Most partitions to answer. Zero: 1000.
+	// Maximum number of partitions to return. Zero: 1000.
 	PageSize uint32 `protobuf:"varint,3,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
-	// From the previous answer. Empty: the first page.
+	// The `next_page_token` of the previous response. Empty: the first page.
 	PageToken     string `protobuf:"bytes,4,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3405,15 +3427,15 @@ func (x *ListPartitionReassignmentsRequest) GetPageToken() string {
 // A page of reassignments.
 type ListPartitionReassignmentsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The partitions that are being moved, by topic name and number.
+	// The partitions that are being reassigned, sorted by topic name and partition number.
 	Reassignments []*OngoingReassignment `protobuf:"bytes,1,rep,name=reassignments,proto3" json:"reassignments,omitempty"`
-	// Asks for the next page. Empty: there is none.
+	// Token for the next page. Empty: this is the last page.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
-	// Version of the metadata.
+	// Version of the image (the cluster's metadata) that this response reflects.
 	Version uint64 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
-	// Bytes per second that each leader copies to replicas that are being added. Zero: no limit.
+	// Bytes per second that each leader sends to replicas that are being added. Zero: no limit.
 	ThrottleBytesPerS uint64 `protobuf:"varint,4,opt,name=throttle_bytes_per_s,json=throttleBytesPerS,proto3" json:"throttle_bytes_per_s,omitempty"`
-	// Partitions that are being moved, in all.
+	// Total number of partitions that are being reassigned.
 	TotalCount    uint32 `protobuf:"varint,5,opt,name=total_count,json=totalCount,proto3" json:"total_count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3484,20 +3506,20 @@ func (x *ListPartitionReassignmentsResponse) GetTotalCount() uint32 {
 	return 0
 }
 
-// A partition that is being moved. It is finished when all of `target_replica_ids` are in sync, and nobody else.
+// A reassignment in progress. It is complete when the ISR consists of exactly the `target_replica_ids`.
 type OngoingReassignment struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the topic.
 	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	// Id of the topic.
 	TopicId []byte `protobuf:"bytes,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	// Number of the partition.
+	// Partition number.
 	Partition uint32 `protobuf:"varint,3,opt,name=partition,proto3" json:"partition,omitempty"`
-	// Node ids in the end.
+	// Node ids of the target replicas.
 	TargetReplicaIds []uint32 `protobuf:"varint,4,rep,packed,name=target_replica_ids,json=targetReplicaIds,proto3" json:"target_replica_ids,omitempty"`
-	// Node ids that are added.
+	// Node ids of the replicas that are being added.
 	AddingReplicaIds []uint32 `protobuf:"varint,5,rep,packed,name=adding_replica_ids,json=addingReplicaIds,proto3" json:"adding_replica_ids,omitempty"`
-	// Node ids that leave in the end.
+	// Node ids of the replicas that are removed at the end.
 	RemovingReplicaIds []uint32 `protobuf:"varint,6,rep,packed,name=removing_replica_ids,json=removingReplicaIds,proto3" json:"removing_replica_ids,omitempty"`
 	// Node ids of the in-sync replicas.
 	InSyncReplicaIds []uint32 `protobuf:"varint,7,rep,packed,name=in_sync_replica_ids,json=inSyncReplicaIds,proto3" json:"in_sync_replica_ids,omitempty"`
@@ -3584,14 +3606,14 @@ func (x *OngoingReassignment) GetInSyncReplicaIds() []uint32 {
 	return nil
 }
 
-// Which broker to take out of the cluster.
+// The broker to decommission.
 type DecommissionBrokerRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Identifies the request across retries.
 	RequestId *RequestId `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// Id of the node.
 	NodeId uint32 `protobuf:"varint,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// Stop it: the broker may have new replicas again; reassignments that were begun go on.
+	// Cancel the decommissioning. The broker can get new replicas again. Reassignments that have already started continue.
 	Cancel        bool `protobuf:"varint,3,opt,name=cancel,proto3" json:"cancel,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3651,9 +3673,9 @@ func (x *DecommissionBrokerRequest) GetCancel() bool {
 // The broker is being decommissioned.
 type DecommissionBrokerResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Version of the metadata.
+	// Version of the image (the cluster's metadata) that this response reflects.
 	Version uint64 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
-	// Replicas that the broker had at that moment; `DescribeCluster` tells how many are left.
+	// Number of replicas on the broker at the time of the request. `DescribeCluster` reports how many remain.
 	ReplicaCount  uint32 `protobuf:"varint,2,opt,name=replica_count,json=replicaCount,proto3" json:"replica_count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3758,10 +3780,10 @@ func (x *DrainBrokerRequest) GetNodeId() uint32 {
 	return 0
 }
 
-// The node leads nothing.
+// The node no longer leads any partition.
 type DrainBrokerResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Version of the metadata.
+	// Version of the image (the cluster's metadata) that this response reflects.
 	Version       uint64 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3989,12 +4011,14 @@ const file_millstream_v1_metadata_service_proto_rawDesc = "" +
 	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x1f\n" +
 	"\vshard_epoch\x18\x03 \x01(\rR\n" +
 	"shardEpoch\"\x17\n" +
-	"\x15DescribeQuorumRequest\"\xb0\x01\n" +
+	"\x15DescribeQuorumRequest\"\x9d\x02\n" +
 	"\x16DescribeQuorumResponse\x12 \n" +
 	"\tleader_id\x18\x01 \x01(\rH\x00R\bleaderId\x88\x01\x01\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12!\n" +
 	"\fcommit_index\x18\x03 \x01(\x04R\vcommitIndex\x12/\n" +
-	"\x05nodes\x18\x04 \x03(\v2\x19.millstream.v1.QuorumNodeR\x05nodesB\f\n" +
+	"\x05nodes\x18\x04 \x03(\v2\x19.millstream.v1.QuorumNodeR\x05nodes\x12)\n" +
+	"\x10metadata_version\x18\x05 \x01(\rR\x0fmetadataVersion\x12@\n" +
+	"\x1dmetadata_version_held_back_by\x18\x06 \x03(\tR\x19metadataVersionHeldBackByB\f\n" +
 	"\n" +
 	"_leader_id\"\xc9\x01\n" +
 	"\n" +

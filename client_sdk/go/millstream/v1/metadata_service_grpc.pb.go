@@ -46,11 +46,11 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// The cluster's metadata. Every broker answers every call: reads and watches from its own copy, writes by forwarding them,
-// unchanged, to the active controller.
+// The cluster's metadata. Every broker serves every call. It serves reads and watches from its own image of the metadata, and
+// forwards writes unchanged to the active controller.
 //
-// Writes return the `version` of the metadata that holds their effect. A read with `min_version` sees at least that
-// version; a read with `linearizable` sees everything acknowledged before it began; other reads may be slightly old.
+// A write returns the `version` of the image that contains its effect. A read with `min_version` sees at least that version. A read
+// with `linearizable` sees every write that was acknowledged before the read started. Other reads may be slightly stale.
 type MetadataServiceClient interface {
 	// Streams the metadata once, then every change to it. Ends with UNAVAILABLE when the broker stops.
 	WatchCluster(ctx context.Context, in *WatchClusterRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchClusterResponse], error)
@@ -65,34 +65,34 @@ type MetadataServiceClient interface {
 	// Creates a topic. Fails with TOPIC_ALREADY_EXISTS, INVALID_TOPIC_NAME, INVALID_PARTITION_COUNT,
 	// INVALID_REPLICATION_FACTOR or INVALID_CONFIG.
 	CreateTopic(ctx context.Context, in *CreateTopicRequest, opts ...grpc.CallOption) (*CreateTopicResponse, error)
-	// Deletes a topic by id, so that a late retry never deletes a later topic of the same name. Fails with UNKNOWN_TOPIC.
+	// Deletes a topic by id, so that a late retry never deletes a recreated topic with the same name. Fails with UNKNOWN_TOPIC.
 	DeleteTopic(ctx context.Context, in *DeleteTopicRequest, opts ...grpc.CallOption) (*DeleteTopicResponse, error)
 	// Adds partitions to a topic. Fails with UNKNOWN_TOPIC or INVALID_PARTITION_COUNT.
 	CreatePartitions(ctx context.Context, in *CreatePartitionsRequest, opts ...grpc.CallOption) (*CreatePartitionsResponse, error)
-	// Describes the configuration of a topic: every key with its value and where the value comes from.
+	// Describes the configuration of a topic: every setting with its value and its source.
 	DescribeConfigs(ctx context.Context, in *DescribeConfigsRequest, opts ...grpc.CallOption) (*DescribeConfigsResponse, error)
-	// Sets and unsets configuration keys of a topic, all of them or none. Fails with UNKNOWN_TOPIC or INVALID_CONFIG.
+	// Sets and unsets settings of a topic atomically. Fails with UNKNOWN_TOPIC or INVALID_CONFIG.
 	AlterConfigs(ctx context.Context, in *AlterConfigsRequest, opts ...grpc.CallOption) (*AlterConfigsResponse, error)
 	// Issues a producer id that was never issued before, even if the cluster has been restored from a backup or emptied.
 	AllocateProducerId(ctx context.Context, in *AllocateProducerIdRequest, opts ...grpc.CallOption) (*AllocateProducerIdResponse, error)
 	// Finds the coordinator of a consumer group. Fails with COORDINATOR_LOADING while there is none.
 	FindCoordinator(ctx context.Context, in *FindCoordinatorRequest, opts ...grpc.CallOption) (*FindCoordinatorResponse, error)
-	// Describes the metadata quorum: leader, term, and the log of each node.
+	// Describes the metadata quorum: its leader and term, the log of each voter, and the cluster's metadata version.
 	DescribeQuorum(ctx context.Context, in *DescribeQuorumRequest, opts ...grpc.CallOption) (*DescribeQuorumResponse, error)
-	// Forgets the registration of a broker or coordinator that will not come back. Fails with UNKNOWN_NODE, and with NODE_IN_USE
-	// while the node is in its session, has replicas or owns shards.
+	// Removes the registration of a broker or coordinator that will not return. Fails with UNKNOWN_NODE, or with NODE_IN_USE while
+	// the node has an active session, holds replicas or owns shards.
 	UnregisterNode(ctx context.Context, in *UnregisterNodeRequest, opts ...grpc.CallOption) (*UnregisterNodeResponse, error)
-	// Elects leaders: the preferred replicas where they are in sync, or, as an order that may lose records, replicas that are not.
-	// Answers by partition; at most 1000 partitions are changed by one call.
+	// Runs preferred or unclean leader elections. An unclean election may lose records. Returns a result for each partition. One call
+	// changes at most 1000 partitions.
 	ElectLeaders(ctx context.Context, in *ElectLeadersRequest, opts ...grpc.CallOption) (*ElectLeadersResponse, error)
-	// Moves partitions to other replicas, or stops moving them. Answers by partition; at most 1000 are taken.
+	// Starts or cancels partition reassignments. Returns a result for each partition. One call accepts at most 1000 partitions.
 	AlterPartitionReassignments(ctx context.Context, in *AlterPartitionReassignmentsRequest, opts ...grpc.CallOption) (*AlterPartitionReassignmentsResponse, error)
-	// Lists the partitions that are being moved, and how far they are.
+	// Lists the reassignments in progress.
 	ListPartitionReassignments(ctx context.Context, in *ListPartitionReassignmentsRequest, opts ...grpc.CallOption) (*ListPartitionReassignmentsResponse, error)
-	// Takes a broker out of the cluster: it gets no new replicas, and the controller moves all that it has to others, a batch at a
-	// time. Fails with UNKNOWN_NODE, and with INVALID_REPLICATION_FACTOR if the brokers left are too few.
+	// Decommissions a broker. It gets no new replicas, and the controller reassigns its replicas to other brokers in batches. Fails
+	// with UNKNOWN_NODE, or with INVALID_REPLICATION_FACTOR if too few brokers would remain.
 	DecommissionBroker(ctx context.Context, in *DecommissionBrokerRequest, opts ...grpc.CallOption) (*DecommissionBrokerResponse, error)
-	// Moves all leaders and shards away from a node, which leads nothing until it is started again. Fails with UNKNOWN_NODE.
+	// Moves all partition leaderships and shards away from a node, which gets none until it restarts. Fails with UNKNOWN_NODE.
 	DrainBroker(ctx context.Context, in *DrainBrokerRequest, opts ...grpc.CallOption) (*DrainBrokerResponse, error)
 }
 
@@ -307,11 +307,11 @@ func (c *metadataServiceClient) DrainBroker(ctx context.Context, in *DrainBroker
 // All implementations must embed UnimplementedMetadataServiceServer
 // for forward compatibility.
 //
-// The cluster's metadata. Every broker answers every call: reads and watches from its own copy, writes by forwarding them,
-// unchanged, to the active controller.
+// The cluster's metadata. Every broker serves every call. It serves reads and watches from its own image of the metadata, and
+// forwards writes unchanged to the active controller.
 //
-// Writes return the `version` of the metadata that holds their effect. A read with `min_version` sees at least that
-// version; a read with `linearizable` sees everything acknowledged before it began; other reads may be slightly old.
+// A write returns the `version` of the image that contains its effect. A read with `min_version` sees at least that version. A read
+// with `linearizable` sees every write that was acknowledged before the read started. Other reads may be slightly stale.
 type MetadataServiceServer interface {
 	// Streams the metadata once, then every change to it. Ends with UNAVAILABLE when the broker stops.
 	WatchCluster(*WatchClusterRequest, grpc.ServerStreamingServer[WatchClusterResponse]) error
@@ -326,34 +326,34 @@ type MetadataServiceServer interface {
 	// Creates a topic. Fails with TOPIC_ALREADY_EXISTS, INVALID_TOPIC_NAME, INVALID_PARTITION_COUNT,
 	// INVALID_REPLICATION_FACTOR or INVALID_CONFIG.
 	CreateTopic(context.Context, *CreateTopicRequest) (*CreateTopicResponse, error)
-	// Deletes a topic by id, so that a late retry never deletes a later topic of the same name. Fails with UNKNOWN_TOPIC.
+	// Deletes a topic by id, so that a late retry never deletes a recreated topic with the same name. Fails with UNKNOWN_TOPIC.
 	DeleteTopic(context.Context, *DeleteTopicRequest) (*DeleteTopicResponse, error)
 	// Adds partitions to a topic. Fails with UNKNOWN_TOPIC or INVALID_PARTITION_COUNT.
 	CreatePartitions(context.Context, *CreatePartitionsRequest) (*CreatePartitionsResponse, error)
-	// Describes the configuration of a topic: every key with its value and where the value comes from.
+	// Describes the configuration of a topic: every setting with its value and its source.
 	DescribeConfigs(context.Context, *DescribeConfigsRequest) (*DescribeConfigsResponse, error)
-	// Sets and unsets configuration keys of a topic, all of them or none. Fails with UNKNOWN_TOPIC or INVALID_CONFIG.
+	// Sets and unsets settings of a topic atomically. Fails with UNKNOWN_TOPIC or INVALID_CONFIG.
 	AlterConfigs(context.Context, *AlterConfigsRequest) (*AlterConfigsResponse, error)
 	// Issues a producer id that was never issued before, even if the cluster has been restored from a backup or emptied.
 	AllocateProducerId(context.Context, *AllocateProducerIdRequest) (*AllocateProducerIdResponse, error)
 	// Finds the coordinator of a consumer group. Fails with COORDINATOR_LOADING while there is none.
 	FindCoordinator(context.Context, *FindCoordinatorRequest) (*FindCoordinatorResponse, error)
-	// Describes the metadata quorum: leader, term, and the log of each node.
+	// Describes the metadata quorum: its leader and term, the log of each voter, and the cluster's metadata version.
 	DescribeQuorum(context.Context, *DescribeQuorumRequest) (*DescribeQuorumResponse, error)
-	// Forgets the registration of a broker or coordinator that will not come back. Fails with UNKNOWN_NODE, and with NODE_IN_USE
-	// while the node is in its session, has replicas or owns shards.
+	// Removes the registration of a broker or coordinator that will not return. Fails with UNKNOWN_NODE, or with NODE_IN_USE while
+	// the node has an active session, holds replicas or owns shards.
 	UnregisterNode(context.Context, *UnregisterNodeRequest) (*UnregisterNodeResponse, error)
-	// Elects leaders: the preferred replicas where they are in sync, or, as an order that may lose records, replicas that are not.
-	// Answers by partition; at most 1000 partitions are changed by one call.
+	// Runs preferred or unclean leader elections. An unclean election may lose records. Returns a result for each partition. One call
+	// changes at most 1000 partitions.
 	ElectLeaders(context.Context, *ElectLeadersRequest) (*ElectLeadersResponse, error)
-	// Moves partitions to other replicas, or stops moving them. Answers by partition; at most 1000 are taken.
+	// Starts or cancels partition reassignments. Returns a result for each partition. One call accepts at most 1000 partitions.
 	AlterPartitionReassignments(context.Context, *AlterPartitionReassignmentsRequest) (*AlterPartitionReassignmentsResponse, error)
-	// Lists the partitions that are being moved, and how far they are.
+	// Lists the reassignments in progress.
 	ListPartitionReassignments(context.Context, *ListPartitionReassignmentsRequest) (*ListPartitionReassignmentsResponse, error)
-	// Takes a broker out of the cluster: it gets no new replicas, and the controller moves all that it has to others, a batch at a
-	// time. Fails with UNKNOWN_NODE, and with INVALID_REPLICATION_FACTOR if the brokers left are too few.
+	// Decommissions a broker. It gets no new replicas, and the controller reassigns its replicas to other brokers in batches. Fails
+	// with UNKNOWN_NODE, or with INVALID_REPLICATION_FACTOR if too few brokers would remain.
 	DecommissionBroker(context.Context, *DecommissionBrokerRequest) (*DecommissionBrokerResponse, error)
-	// Moves all leaders and shards away from a node, which leads nothing until it is started again. Fails with UNKNOWN_NODE.
+	// Moves all partition leaderships and shards away from a node, which gets none until it restarts. Fails with UNKNOWN_NODE.
 	DrainBroker(context.Context, *DrainBrokerRequest) (*DrainBrokerResponse, error)
 	mustEmbedUnimplementedMetadataServiceServer()
 }

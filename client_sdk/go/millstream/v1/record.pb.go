@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: millstream/v1/record.proto
 
-// The one format from producer to disk to consumer.
+// The record batch format, which is the same for producers, on disk and for consumers.
 
 package millstreamv1
 
@@ -29,11 +29,11 @@ type Codec int32
 const (
 	// Not compressed.
 	Codec_CODEC_UNSPECIFIED Codec = 0
-	// Gzip format (RFC 1952); one member, or several that follow one another.
+	// Gzip format (RFC 1952): one member, or several concatenated members.
 	Codec_CODEC_GZIP Codec = 1
-	// Snappy, one raw block: without a frame around it.
+	// Snappy: one raw block, without framing.
 	Codec_CODEC_SNAPPY Codec = 2
-	// LZ4 frame format; one frame, or several that follow one another.
+	// LZ4 frame format: one frame, or several concatenated frames.
 	Codec_CODEC_LZ4 Codec = 3
 	// Zstandard frame format.
 	Codec_CODEC_ZSTD Codec = 4
@@ -84,21 +84,21 @@ func (Codec) EnumDescriptor() ([]byte, []int) {
 	return file_millstream_v1_record_proto_rawDescGZIP(), []int{0}
 }
 
-// The unit of produce, storage, replication and fetch: encoded, compressed and checksummed once, by the producer.
+// The unit of producing, storing, replicating and fetching. The producer encodes, compresses and checksums it once.
 //
-// A batch is accepted only in canonical form: every field present (also when zero), in the order of the field numbers,
-// nothing else. Fields 1 to 14 have fixed width, so they stand at fixed positions: 94 bytes of header, then the payload's
-// tag (0x7a) and its length as the shortest varint, then the payload.
-// Field numbers 1 to 15 are all taken; what a later version needs goes into free bits of `attributes` or into the payload.
+// A batch is accepted only in canonical form: every field is present (even if zero), in the order of the field numbers, and there
+// are no other fields. Fields 1 to 14 have a fixed width and therefore fixed positions: 94 bytes of header, then the payload's tag
+// (0x7a) and its length as the shortest varint, then the payload. Field numbers 1 to 15 are all in use, so later versions must use
+// free bits of `attributes` or extend the payload.
 //
-// A batch has at most 1,048,576 records, and its payload at most 16 MiB when it is decompressed. Readers stop there, whatever the
-// batch says of itself.
+// A batch has at most 1,048,576 records, and its decompressed payload has at most 16 MiB. Readers enforce these limits regardless
+// of the values in the header.
 type RecordBatch struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// CRC-32C over the encoded bytes of fields 2 to 6, tags included. Written by each replica; zero in a produce request.
 	HeaderCrc *uint32 `protobuf:"fixed32,1,opt,name=header_crc,json=headerCrc,proto3,oneof" json:"header_crc,omitempty"`
-	// The replica's own synced log end offset when it appended this batch; recovery uses it to tell a torn tail from rot.
-	// Written by each replica; zero in a produce request.
+	// The replica's synced log end offset at the time that it appended this batch. Recovery uses it to distinguish a torn write from
+	// corruption. Written by each replica; zero in a produce request.
 	SyncedEndOffset *uint64 `protobuf:"fixed64,2,opt,name=synced_end_offset,json=syncedEndOffset,proto3,oneof" json:"synced_end_offset,omitempty"`
 	// Offset of the first record. Written by the leader; zero in a produce request.
 	BaseOffset *uint64 `protobuf:"fixed64,3,opt,name=base_offset,json=baseOffset,proto3,oneof" json:"base_offset,omitempty"`
@@ -106,18 +106,19 @@ type RecordBatch struct {
 	LeaderEpoch *uint32 `protobuf:"fixed32,4,opt,name=leader_epoch,json=leaderEpoch,proto3,oneof" json:"leader_epoch,omitempty"`
 	// Wall-clock time of the leader's append, milliseconds since 1970 UTC. Written by the leader; zero in a produce request.
 	AppendTimestampMs *uint64 `protobuf:"fixed64,5,opt,name=append_timestamp_ms,json=appendTimestampMs,proto3,oneof" json:"append_timestamp_ms,omitempty"`
-	// CRC-32C (Castagnoli) over the encoded bytes of fields 7 to 15, tags and length included: everything from byte 42 of the batch
-	// to its end, the payload as it is sent, that is, compressed. Written by the producer, so readers verify what the producer
-	// wrote. A broker computes it again only if it changes that part, as when it recompresses or compacts the batch.
+	// CRC-32C (Castagnoli) over the encoded bytes of fields 7 to 15, including tags and length. This covers everything from byte 42
+	// to the end of the batch, with the payload in its compressed form. Written by the producer, so that consumers verify the data
+	// end to end. A broker recomputes it only if it changes these bytes, for example when it recompresses or compacts the batch.
 	Crc *uint32 `protobuf:"fixed32,6,opt,name=crc,proto3,oneof" json:"crc,omitempty"`
-	// Bits 0 to 2: codec (`Codec`). Bit 4: transactional. Bit 5: control batch. All other bits are zero, but for bit 7 in
-	// segment files: the payload is then a record batch of Kafka's. Clients neither send nor get that; brokers convert it.
+	// Bits 0 to 2: codec (`Codec`). Bit 4: transactional. Bit 5: control batch. All other bits are zero, except that in segment files
+	// bit 7 marks a payload that is a Kafka record batch. Clients never send or receive that bit, because brokers convert such
+	// batches.
 	//
-	// A control batch holds marks of the system instead of records. Only servers write them. Readers skip them whole, payload and
-	// all: their offsets are used up, so the next record has the offset after `last_offset_delta`.
+	// A control batch contains system markers instead of records. Only servers write control batches. A reader skips the whole batch,
+	// including its offsets, so the next record has the offset after `last_offset_delta`.
 	//
-	// A set bit that a reader does not know comes from a newer version, and may change what the payload means. The reader must not
-	// decode the payload, nor skip the batch: it stops there and says that it is too old. Brokers refuse such a batch.
+	// An unknown bit comes from a newer version, and may change the meaning of the payload. A reader must neither decode nor skip
+	// such a batch. It must stop and report that it needs an upgrade. Brokers reject such a batch.
 	Attributes *uint32 `protobuf:"fixed32,7,opt,name=attributes,proto3,oneof" json:"attributes,omitempty"`
 	// Offset of the last record minus `base_offset`. Equals `record_count - 1` unless the batch was compacted.
 	LastOffsetDelta *uint32 `protobuf:"fixed32,8,opt,name=last_offset_delta,json=lastOffsetDelta,proto3,oneof" json:"last_offset_delta,omitempty"`
@@ -129,14 +130,13 @@ type RecordBatch struct {
 	MaxTimestampMs *int64 `protobuf:"fixed64,11,opt,name=max_timestamp_ms,json=maxTimestampMs,proto3,oneof" json:"max_timestamp_ms,omitempty"`
 	// Id of the idempotent producer, from `MetadataService.AllocateProducerId`; zero when the producer is not idempotent.
 	ProducerId *uint64 `protobuf:"fixed64,12,opt,name=producer_id,json=producerId,proto3,oneof" json:"producer_id,omitempty"`
-	// Epoch of that producer id; zero when the producer is not idempotent. 1 without a producer id: compaction joined several batches
-	// into this one.
+	// Epoch of the producer id; zero if the producer is not idempotent. The value 1 without a producer id means that compaction
+	// merged several batches into this one.
 	ProducerEpoch *uint32 `protobuf:"fixed32,13,opt,name=producer_epoch,json=producerEpoch,proto3,oneof" json:"producer_epoch,omitempty"`
-	// Sequence number of the first record within (producer id, partition), 0 to 2^31 - 1, wrapping to 0.
-	// Readers ignore bit 31: the leader sets it, and computes `crc` again, if the topic's message.timestamp.type is not the one
-	// that the topic began with.
+	// Sequence number of the first record for this producer id and partition, from 0 to 2^31 - 1, wrapping to 0. Readers ignore bit
+	// 31. The leader sets that bit, and recomputes `crc`, if the topic's message.timestamp.type differs from its initial value.
 	BaseSequence *uint32 `protobuf:"fixed32,14,opt,name=base_sequence,json=baseSequence,proto3,oneof" json:"base_sequence,omitempty"`
-	// A serialised `Records`, compressed as `attributes` says.
+	// A serialised `Records` message, compressed with the codec in `attributes`.
 	Payload       []byte `protobuf:"bytes,15,opt,name=payload,proto3,oneof" json:"payload,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -277,20 +277,20 @@ func (x *RecordBatch) GetPayload() []byte {
 	return nil
 }
 
-// The records of a batch as columns, laid out as Apache Arrow lays out variable-size binary arrays.
-// Every `*_ends` column holds cumulative end positions in the buffer beside it; the value of record i stands at
-// [ends[i-1], ends[i]), with ends[-1] = 0. A null has zero length and its index in the column of nulls.
+// The records of a batch in columns, with the layout of Apache Arrow's variable-size binary arrays. Each `*_ends` column holds
+// cumulative end positions in the corresponding buffer: the value of record i is at [ends[i-1], ends[i]), where ends[-1] = 0. A
+// null has length zero, and its index is listed in the corresponding `null_*` column.
 type Records struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// End of each record's key in `keys`. Absent: no record has a key.
 	KeyEnds []uint32 `protobuf:"fixed32,1,rep,packed,name=key_ends,json=keyEnds,proto3" json:"key_ends,omitempty"`
-	// All keys, one after another.
+	// All keys, concatenated.
 	Keys []byte `protobuf:"bytes,2,opt,name=keys,proto3" json:"keys,omitempty"`
 	// Indexes of the records whose key is null, ascending. Read only when `key_ends` is present.
 	NullKeys []uint32 `protobuf:"fixed32,3,rep,packed,name=null_keys,json=nullKeys,proto3" json:"null_keys,omitempty"`
 	// End of each record's value in `values`. Absent: every value is null.
 	ValueEnds []uint32 `protobuf:"fixed32,4,rep,packed,name=value_ends,json=valueEnds,proto3" json:"value_ends,omitempty"`
-	// All values, one after another.
+	// All values, concatenated.
 	Values []byte `protobuf:"bytes,5,opt,name=values,proto3" json:"values,omitempty"`
 	// Indexes of the records whose value is null (tombstones), ascending. Read only when `value_ends` is present.
 	NullValues []uint32 `protobuf:"fixed32,6,rep,packed,name=null_values,json=nullValues,proto3" json:"null_values,omitempty"`
@@ -398,18 +398,18 @@ func (x *Records) GetOffsetDeltas() []uint32 {
 	return nil
 }
 
-// Headers of the records of a batch as columns. Names are UTF-8 and may repeat within a record; order is kept.
+// The headers of a batch's records, in columns. Names are UTF-8, and need not be unique within a record. The order is preserved.
 type HeaderColumns struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Cumulative count of headers up to and including each record.
 	RecordEnds []uint32 `protobuf:"fixed32,1,rep,packed,name=record_ends,json=recordEnds,proto3" json:"record_ends,omitempty"`
 	// End of each header's name in `names`.
 	NameEnds []uint32 `protobuf:"fixed32,2,rep,packed,name=name_ends,json=nameEnds,proto3" json:"name_ends,omitempty"`
-	// All names, one after another.
+	// All names, concatenated.
 	Names []byte `protobuf:"bytes,3,opt,name=names,proto3" json:"names,omitempty"`
 	// End of each header's value in `values`.
 	ValueEnds []uint32 `protobuf:"fixed32,4,rep,packed,name=value_ends,json=valueEnds,proto3" json:"value_ends,omitempty"`
-	// All values, one after another.
+	// All values, concatenated.
 	Values []byte `protobuf:"bytes,5,opt,name=values,proto3" json:"values,omitempty"`
 	// Indexes of the headers whose value is null, ascending.
 	NullValues    []uint32 `protobuf:"fixed32,6,rep,packed,name=null_values,json=nullValues,proto3" json:"null_values,omitempty"`
@@ -489,8 +489,8 @@ func (x *HeaderColumns) GetNullValues() []uint32 {
 	return nil
 }
 
-// A segment file: its bytes are one serialised message of this type. A run of batches in a file is therefore, byte for
-// byte, the tail of a serialised `FetchedPartition`.
+// A segment file is one serialised message of this type. A sequence of batches in the file is therefore byte for byte the end of a
+// serialised `FetchedPartition`.
 type Segment struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Batches in offset order.

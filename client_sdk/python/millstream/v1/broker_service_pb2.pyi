@@ -28,25 +28,29 @@ class _Acks:
 class _AcksEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Acks.ValueType], _builtins.type):
     DESCRIPTOR: _descriptor.EnumDescriptor
     ACKS_UNSPECIFIED: _Acks.ValueType  # 0
-    """As `ACKS_ALL`."""
+    """The same as `ACKS_ALL`."""
     ACKS_NONE: _Acks.ValueType  # 1
-    """Nothing; the broker sends no answer."""
+    """The broker sends no response."""
     ACKS_LEADER: _Acks.ValueType  # 2
-    """The leader appended it (in fsync mode: and synced it). Records can be lost when the leader fails."""
+    """After the leader has appended the records, and synced them if flush.mode is fsync. Records can be lost if the leader fails."""
     ACKS_ALL: _Acks.ValueType  # 3
-    """Every in-sync replica, at least min.insync.replicas of them, has it as durably as flush.mode says."""
+    """After every replica in the ISR has stored the records as flush.mode requires. The ISR must have at least min.insync.replicas
+    members.
+    """
 
 class Acks(_Acks, metaclass=_AcksEnumTypeWrapper):
-    """What must have happened before a produce is acknowledged."""
+    """When the broker acknowledges a produce request."""
 
 ACKS_UNSPECIFIED: Acks.ValueType  # 0
-"""As `ACKS_ALL`."""
+"""The same as `ACKS_ALL`."""
 ACKS_NONE: Acks.ValueType  # 1
-"""Nothing; the broker sends no answer."""
+"""The broker sends no response."""
 ACKS_LEADER: Acks.ValueType  # 2
-"""The leader appended it (in fsync mode: and synced it). Records can be lost when the leader fails."""
+"""After the leader has appended the records, and synced them if flush.mode is fsync. Records can be lost if the leader fails."""
 ACKS_ALL: Acks.ValueType  # 3
-"""Every in-sync replica, at least min.insync.replicas of them, has it as durably as flush.mode says."""
+"""After every replica in the ISR has stored the records as flush.mode requires. The ISR must have at least min.insync.replicas
+members.
+"""
 Global___Acks: _TypeAlias = Acks  # noqa: Y015
 
 class _Durability:
@@ -56,7 +60,7 @@ class _Durability:
 class _DurabilityEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Durability.ValueType], _builtins.type):
     DESCRIPTOR: _descriptor.EnumDescriptor
     DURABILITY_UNSPECIFIED: _Durability.ValueType  # 0
-    """Nothing is promised."""
+    """No guarantee."""
     DURABILITY_LEADER_MEMORY: _Durability.ValueType  # 1
     """In the page cache of the leader."""
     DURABILITY_LEADER_DISK: _Durability.ValueType  # 2
@@ -67,10 +71,10 @@ class _DurabilityEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Durability
     """Synced to the disk of every in-sync replica."""
 
 class Durability(_Durability, metaclass=_DurabilityEnumTypeWrapper):
-    """What an acknowledged record has survived already."""
+    """How durably an acknowledged record is stored."""
 
 DURABILITY_UNSPECIFIED: Durability.ValueType  # 0
-"""Nothing is promised."""
+"""No guarantee."""
 DURABILITY_LEADER_MEMORY: Durability.ValueType  # 1
 """In the page cache of the leader."""
 DURABILITY_LEADER_DISK: Durability.ValueType  # 2
@@ -92,11 +96,11 @@ class ProduceRequest(_message.Message):
     TIMEOUT_MS_FIELD_NUMBER: _builtins.int
     PARTITIONS_FIELD_NUMBER: _builtins.int
     correlation_id: _builtins.int
-    """Chosen by the client, unique among its unanswered requests on the stream."""
+    """Chosen by the client, and unique among its in-flight requests on the stream."""
     acks: Global___Acks.ValueType
-    """When to answer."""
+    """When to acknowledge the request."""
     timeout_ms: _builtins.int
-    """How long to wait for replication before answering TIMED_OUT, milliseconds. Zero: the broker's default."""
+    """How long to wait for replication before failing with TIMED_OUT, in milliseconds. Zero: the broker's default."""
     @_builtins.property
     def partitions(self) -> _containers.RepeatedCompositeFieldContainer[Global___ProducePartition]:
         """The batches by partition. A partition appears at most once."""
@@ -132,16 +136,16 @@ class ProducePartition(_message.Message):
     topic_id: _builtins.bytes
     """Id of the topic, 16 bytes."""
     partition: _builtins.int
-    """Number of the partition."""
+    """Partition number."""
     leader_epoch: _builtins.int
-    """Leader epoch that the client believes in; a mismatch is refused. Unset: not checked."""
+    """The current leader epoch as known to the client. The broker rejects the batches if it differs. Unset: not checked."""
     expected_offset: _builtins.int
-    """Append only if the log ends at this offset. Not supported yet: refused with UNSUPPORTED."""
+    """Append only if the log end offset has this value. Not supported yet: rejected with UNSUPPORTED."""
     fencing_token: _builtins.int
-    """Append only if the partition has seen no larger token. Not supported yet: refused with UNSUPPORTED."""
+    """Append only if the partition has not seen a larger token. Not supported yet: rejected with UNSUPPORTED."""
     @_builtins.property
     def batches(self) -> _containers.RepeatedCompositeFieldContainer[_record_pb2.RecordBatch]:
-        """The batches, appended as a whole or not at all. Broker fields must be zero."""
+        """The batches, which are appended atomically. The fields that brokers write must be zero."""
 
     def __init__(
         self,
@@ -174,14 +178,14 @@ Global___ProducePartition: _TypeAlias = ProducePartition  # noqa: Y015
 
 @_typing.final
 class ProduceResponse(_message.Message):
-    """Answers to any subset of the partitions of several requests."""
+    """Results for any subset of the partitions of in-flight requests."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
     RESULTS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def results(self) -> _containers.RepeatedCompositeFieldContainer[Global___ProduceResult]:
-        """One result per answered (request, partition)."""
+        """One result for each completed pair of request and partition."""
 
     def __init__(
         self,
@@ -198,7 +202,7 @@ Global___ProduceResponse: _TypeAlias = ProduceResponse  # noqa: Y015
 
 @_typing.final
 class ProduceResult(_message.Message):
-    """The fate of the batches for one partition of one request."""
+    """The result for one partition of one request."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -220,27 +224,27 @@ class ProduceResult(_message.Message):
     topic_id: _builtins.bytes
     """Id of the topic."""
     partition: _builtins.int
-    """Number of the partition."""
+    """Partition number."""
     error: _errors_pb2.ErrorReason.ValueType
-    """Unset: the batches were appended as `acks` asks."""
+    """Unset: the batches were appended as `acks` requires."""
     message: _builtins.str
-    """What happened, for people. Empty on success."""
+    """Human-readable error message. Empty on success."""
     base_offset: _builtins.int
     """Offset of the first record of the first batch. Unset on failure and for DUPLICATE_SEQUENCE."""
     append_timestamp_ms: _builtins.int
     """Time of the append, milliseconds since 1970 UTC. Unset on failure."""
     log_start_offset: _builtins.int
-    """First offset of the log. Unset on failure."""
+    """Log start offset. Unset on failure."""
     durability: Global___Durability.ValueType
-    """What the records have survived already."""
+    """How durably the records are stored."""
     leader_epoch: _builtins.int
-    """Epoch under which the append was acknowledged; on NOT_LEADER, the newest epoch known."""
+    """Leader epoch in which the append was acknowledged. On NOT_LEADER: the newest epoch that the broker knows."""
     retry_after_ms: _builtins.int
     """On THROTTLED: wait this long before a retry, milliseconds."""
     indeterminate: _builtins.bool
-    """On failure: true if the batches may have been appended all the same."""
+    """On failure: true if the batches may have been appended nevertheless."""
     retry: _errors_pb2.RetryAdvice.ValueType
-    """Whether to try again. Unset without an error."""
+    """Whether to retry. Unset on success."""
     def __init__(
         self,
         *,
@@ -279,7 +283,7 @@ Global___ProduceResult: _TypeAlias = ProduceResult  # noqa: Y015
 
 @_typing.final
 class FetchRequest(_message.Message):
-    """Changes to what the stream reads, and credit for it."""
+    """Changes the partitions that the stream reads, and grants credit."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -288,8 +292,9 @@ class FetchRequest(_message.Message):
     REMOVALS_FIELD_NUMBER: _builtins.int
     CREDIT_BYTES_FIELD_NUMBER: _builtins.int
     credit_bytes: _builtins.int
-    """Bytes that the broker may push beyond what was granted before, counted as `FetchedPartition.batches` is encoded: each
-    batch with its tag and length. Give back everything consumed or dropped, or a batch larger than the rest never comes.
+    """Additional bytes that the broker may push. They are counted as `FetchedPartition.batches` is encoded: each batch with its tag
+    and length. Return the credit for every batch that you consume or drop. Otherwise a batch larger than the remaining credit
+    never arrives.
     """
     @_builtins.property
     def settings(self) -> Global___FetchSettings:
@@ -297,11 +302,11 @@ class FetchRequest(_message.Message):
 
     @_builtins.property
     def positions(self) -> _containers.RepeatedCompositeFieldContainer[Global___FetchPosition]:
-        """Partitions to read from a position: added, or moved if the stream reads them already."""
+        """Partitions to add to the stream, each with its position. If the stream already reads a partition, this seeks it."""
 
     @_builtins.property
     def removals(self) -> _containers.RepeatedCompositeFieldContainer[Global___FetchRemoval]:
-        """Partitions to read no more."""
+        """Partitions to remove from the stream."""
 
     def __init__(
         self,
@@ -330,14 +335,14 @@ class FetchSettings(_message.Message):
     MAX_WAIT_MS_FIELD_NUMBER: _builtins.int
     RACK_FIELD_NUMBER: _builtins.int
     max_partition_bytes: _builtins.int
-    """Largest run of batches of one partition in one message, bytes. Zero: the broker's default."""
+    """Maximum size of one partition's batches in one message, in bytes. Zero: the broker's default."""
     min_bytes: _builtins.int
-    """Hold a push back until this many bytes are readable, at most for `max_wait_ms`. Zero: push at once."""
+    """Delay a push until this many bytes are readable, but for at most `max_wait_ms`. Zero: push immediately."""
     max_wait_ms: _builtins.int
     """Longest delay caused by `min_bytes`, milliseconds."""
     rack: _builtins.str
-    """Rack of the client. If the leader is in another one, it tells the client of a nearer replica: see
-    `FetchedPartition.nearest_replica_id`. Empty: unknown.
+    """Rack of the client. If the leader is in another rack, it names a closer replica in `FetchedPartition.nearest_replica_id`.
+    Empty: unknown.
     """
     def __init__(
         self,
@@ -371,17 +376,17 @@ class FetchPosition(_message.Message):
     topic_id: _builtins.bytes
     """Id of the topic, 16 bytes."""
     partition: _builtins.int
-    """Number of the partition."""
+    """Partition number."""
     token: _builtins.int
     """Chosen by the client, echoed by every push that this position causes. A client drops pushes with an older token."""
     offset: _builtins.int
-    """Offset of the first record wanted."""
+    """Offset of the first record to read."""
     last_epoch: _builtins.int
     """Leader epoch of the last record read before `offset`; lets the broker detect a truncated log. Unset: not checked."""
     leader_epoch: _builtins.int
-    """Leader epoch that the client believes in. Unset: not checked."""
+    """The current leader epoch as known to the client. Unset: not checked."""
     stop_offset: _builtins.int
-    """Push nothing at or beyond this offset. Unset: no stop."""
+    """The broker pushes no records at or beyond this offset. Unset: no limit."""
     def __init__(
         self,
         *,
@@ -414,7 +419,7 @@ Global___FetchPosition: _TypeAlias = FetchPosition  # noqa: Y015
 
 @_typing.final
 class FetchRemoval(_message.Message):
-    """A partition to read no more."""
+    """A partition to remove from the stream."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -423,7 +428,7 @@ class FetchRemoval(_message.Message):
     topic_id: _builtins.bytes
     """Id of the topic, 16 bytes."""
     partition: _builtins.int
-    """Number of the partition."""
+    """Partition number."""
     def __init__(
         self,
         *,
@@ -447,7 +452,7 @@ class FetchResponse(_message.Message):
     PARTITIONS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def partitions(self) -> _containers.RepeatedCompositeFieldContainer[Global___FetchedPartition]:
-        """One entry per partition that has something to say."""
+        """One entry for each partition that has records, progress or an error."""
 
     def __init__(
         self,
@@ -464,7 +469,7 @@ Global___FetchResponse: _TypeAlias = FetchResponse  # noqa: Y015
 
 @_typing.final
 class FetchedPartition(_message.Message):
-    """Records, progress or an error of one partition. After an error the stream reads the partition no more until it is added
+    """Records, progress or an error for one partition. After an error, the stream stops reading the partition until the client adds it
     again.
     """
 
@@ -487,19 +492,19 @@ class FetchedPartition(_message.Message):
     topic_id: _builtins.bytes
     """Id of the topic."""
     partition: _builtins.int
-    """Number of the partition."""
+    """Partition number."""
     token: _builtins.int
     """Token of the position that caused this push."""
     error: _errors_pb2.ErrorReason.ValueType
     """Why reading stopped. Unset: no error."""
     message: _builtins.str
-    """What happened, for people. Empty without an error."""
+    """Human-readable error message. Empty on success."""
     high_watermark: _builtins.int
-    """Offset below which records may be read."""
+    """High watermark: records below this offset are readable."""
     log_start_offset: _builtins.int
-    """First offset of the log."""
+    """Log start offset."""
     leader_epoch: _builtins.int
-    """Leader epoch of the broker that answers."""
+    """Current leader epoch on the responding broker."""
     truncated_offset: _builtins.int
     """On LOG_TRUNCATED: end offset of the reader's `last_epoch` in this log."""
     log_append_time: _builtins.bool
@@ -507,19 +512,20 @@ class FetchedPartition(_message.Message):
     when they were appended). It can differ between entries of one partition.
     """
     retry: _errors_pb2.RetryAdvice.ValueType
-    """Whether to try again. Unset without an error."""
+    """Whether to retry. Unset on success."""
     cost_bytes: _builtins.int
-    """What this push took of the credit, bytes: grant as much once its batches are consumed or dropped. Zero: nothing; or, if there
-    are batches, the broker is of a version that did not say it, and took what `FetchRequest.credit_bytes` defines.
+    """The credit that this push used, in bytes. Grant the same amount after you consume or drop its batches. If it is zero although
+    there are batches, the broker predates this field, and used the amount that `FetchRequest.credit_bytes` defines.
     """
     nearest_replica_id: _builtins.int
-    """Node id of an in-sync replica in the rack of `FetchSettings.rack`, told by the leader with the first push of a position. Records
-    may be read there as well, on a stream of its own; come back to the leader if it refuses. Unset: there is none.
+    """Node id of an in-sync replica in the rack given by `FetchSettings.rack`. The leader sets it in the first push for a position.
+    The client may fetch from that replica on a separate stream, and must return to the leader if the replica rejects the fetch.
+    Unset: there is no such replica.
     """
     @_builtins.property
     def batches(self) -> _containers.RepeatedCompositeFieldContainer[_record_pb2.RecordBatch]:
-        """The batches, in offset order. The first may begin before the offset asked for: skip records below it. Control batches are
-        among them: skip those whole, and go on after their last offset.
+        """The batches, in offset order. The first batch may start before the requested offset, so skip the records below that offset.
+        Skip control batches entirely, and continue after their last offset.
         """
 
     def __init__(
@@ -575,25 +581,26 @@ class PublishRequest(_message.Message):
     topic: _builtins.str
     """Name of the topic."""
     partition: _builtins.int
-    """Number of the partition. Unset: records with a key go by `Topic.key_partitioner`; those without one, or with an empty one, go
-    to one partition together, chosen at random for each call. That is how librdkafka and our SDKs spread them.
+    """Partition number. Unset: records with a key are partitioned by `Topic.key_partitioner`, and records with a null or empty key
+    all go to one partition, which is chosen at random for each call. librdkafka and Millstream's SDKs distribute records in the
+    same way.
     """
     acks: Global___Acks.ValueType
-    """When to answer."""
+    """When to acknowledge the request."""
     timeout_ms: _builtins.int
     """How long to wait for replication, milliseconds. Zero: the broker's default."""
     producer_id: _builtins.int
-    """Id of an idempotent producer, from `MetadataService.AllocateProducerId`. Needs `partition` and acks all."""
+    """Id of an idempotent producer, from `MetadataService.AllocateProducerId`. Requires `partition` and acks all."""
     producer_epoch: _builtins.int
     """Epoch of that id."""
     base_sequence: _builtins.int
     """Sequence number of the first record."""
     forwarded: _builtins.bool
-    """Set when a broker forwards the call to the leader: then it is not forwarded again."""
+    """Set by a broker that forwards the call to the leader. The leader does not forward it again."""
     expected_offset: _builtins.int
-    """Append only if the log of `partition` ends at this offset. Not supported yet: refused with UNSUPPORTED."""
+    """Append only if the log end offset of `partition` has this value. Not supported yet: rejected with UNSUPPORTED."""
     fencing_token: _builtins.int
-    """Append only if the partition has seen no larger token. Not supported yet: refused with UNSUPPORTED."""
+    """Append only if the partition has not seen a larger token. Not supported yet: rejected with UNSUPPORTED."""
     @_builtins.property
     def records(self) -> _containers.RepeatedCompositeFieldContainer[Global___PublishRecord]:
         """The records, in order; at most 20,000."""
@@ -689,14 +696,14 @@ Global___PublishRecord: _TypeAlias = PublishRecord  # noqa: Y015
 
 @_typing.final
 class PublishResponse(_message.Message):
-    """Where the records went."""
+    """The partitions and offsets of the appended records."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
     RECORDS_FIELD_NUMBER: _builtins.int
     DURABILITY_FIELD_NUMBER: _builtins.int
     durability: Global___Durability.ValueType
-    """What the records have survived already: the least of any partition."""
+    """How durably the records are stored: the lowest level of any partition."""
     @_builtins.property
     def records(self) -> _containers.RepeatedCompositeFieldContainer[Global___PublishedRecord]:
         """One entry per record, in the order of the request."""
@@ -717,7 +724,7 @@ Global___PublishResponse: _TypeAlias = PublishResponse  # noqa: Y015
 
 @_typing.final
 class PublishedRecord(_message.Message):
-    """Where one record went."""
+    """The partition and offset of one appended record."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -725,9 +732,9 @@ class PublishedRecord(_message.Message):
     OFFSET_FIELD_NUMBER: _builtins.int
     TIMESTAMP_MS_FIELD_NUMBER: _builtins.int
     partition: _builtins.int
-    """Number of the partition."""
+    """Partition number."""
     offset: _builtins.int
-    """Offset of the record. Unset when a repeated append's offset is no longer known."""
+    """Offset of the record. Unset if the request was a duplicate whose offset is no longer known."""
     timestamp_ms: _builtins.int
     """Timestamp of the record, milliseconds since 1970 UTC."""
     def __init__(
@@ -749,7 +756,7 @@ Global___PublishedRecord: _TypeAlias = PublishedRecord  # noqa: Y015
 
 @_typing.final
 class SubscribeRequest(_message.Message):
-    """What to read, from where, to where."""
+    """The topic, the partitions and the range of records to read."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -767,26 +774,28 @@ class SubscribeRequest(_message.Message):
     topic: _builtins.str
     """Name of the topic."""
     max_records: _builtins.int
-    """Stop after this many records in all. Zero: no limit."""
+    """Stop after this many records in total. Zero: no limit."""
     text: _builtins.bool
-    """Answer keys and values that are valid UTF-8 as text."""
+    """Return keys and values as text if they are valid UTF-8."""
     forwarded: _builtins.bool
-    """Set when a broker forwards the call to the leader: then it is not forwarded again."""
+    """Set by a broker that forwards the call to the leader. The leader does not forward it again."""
     newest: _builtins.int
-    """Answer this many records, the newest of all partitions together by their timestamps, and end. Needs neither start nor stop; at
-    most 10,000. Zero: see `start`.
+    """Return this many records, the newest by timestamp across all partitions, and then end the stream. At most 10,000. It needs
+    neither `start` nor `stop`. Zero: use `start`.
     """
     topic_id: _builtins.bytes
-    """Id that the topic must have, 16 bytes: one that was made again under its name is refused as UNKNOWN_TOPIC. Empty: not checked."""
+    """Expected id of the topic, 16 bytes. If the topic was recreated with the same name, the call fails with UNKNOWN_TOPIC. Empty:
+    not checked.
+    """
     last_epoch: _builtins.int
-    """Leader epoch of the last record read before `start`: a log that no longer has that record, after an unclean election, is refused
-    as LOG_TRUNCATED. Needs one partition, and an offset as `start`. Unset: not checked.
+    """Leader epoch of the last record read before `start`. If the log no longer has that record after an unclean election, the call
+    fails with LOG_TRUNCATED. Requires a single partition, and an offset as `start`. Unset: not checked.
     """
     report_gaps: _builtins.bool
     """Also send messages with `SubscribeResponse.gap`. Brokers up to version 0.2.0 ignore this."""
     @_builtins.property
     def partitions(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """Numbers of the partitions. Empty: all."""
+        """Partition numbers. Empty: all partitions."""
 
     @_builtins.property
     def start(self) -> Global___Position:
@@ -794,8 +803,8 @@ class SubscribeRequest(_message.Message):
 
     @_builtins.property
     def stop(self) -> Global___Position:
-        """Where to stop (exclusive). Unset: never. `latest` means the end as it is when the call starts. With a time the call goes on until
-        there is a record that is as new.
+        """Where to stop (exclusive). Unset: never. `latest` means the end at the start of the call. With a timestamp, the call continues
+        until there is a record with that timestamp or a later one.
         """
 
     def __init__(
@@ -842,12 +851,12 @@ class Position(_message.Message):
     earliest: _builtins.bool
     """The first record of the log."""
     latest: _builtins.bool
-    """The end of what may be read."""
+    """The end of the readable records."""
     last: _builtins.int
-    """So many records before the end, or the first of the log if it has fewer."""
+    """This many records before the end, or the first record if the log has fewer."""
     time: _builtins.str
-    """As `timestamp_ms`, but written for people: `2026-01-31T12:00`, `yesterday 14:00`, `-2h` (ago). UTC, unless a zone follows, such
-    as `+01:00` or `Europe/Berlin`.
+    """Like `timestamp_ms`, but human-readable: `2026-01-31T12:00`, `yesterday 14:00` or `-2h` (two hours ago). The time is UTC
+    unless a zone follows, such as `+01:00` or `Europe/Berlin`.
     """
     def __init__(
         self,
@@ -901,8 +910,8 @@ Global___SubscribeResponse: _TypeAlias = SubscribeResponse  # noqa: Y015
 
 @_typing.final
 class SubscribedGap(_message.Message):
-    """Offsets after the last record sent of a partition that hold no record, for example after compaction. A consumer that has
-    processed that record may commit the end of the gap, so that its lag reaches zero.
+    """A range of offsets without records that follows the last record sent for a partition, for example after compaction. A consumer
+    that has processed that record may commit the end of the gap, so that its lag reaches zero.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -911,7 +920,7 @@ class SubscribedGap(_message.Message):
     NEXT_OFFSET_FIELD_NUMBER: _builtins.int
     LEADER_EPOCH_FIELD_NUMBER: _builtins.int
     partition: _builtins.int
-    """Number of the partition."""
+    """Partition number."""
     next_offset: _builtins.int
     """First offset after the gap."""
     leader_epoch: _builtins.int
@@ -947,7 +956,7 @@ class SubscribedRecord(_message.Message):
     HEADERS_FIELD_NUMBER: _builtins.int
     LEADER_EPOCH_FIELD_NUMBER: _builtins.int
     partition: _builtins.int
-    """Number of the partition."""
+    """Partition number."""
     offset: _builtins.int
     """Offset of the record."""
     timestamp_ms: _builtins.int
@@ -961,7 +970,7 @@ class SubscribedRecord(_message.Message):
     value_text: _builtins.str
     """Value as text."""
     leader_epoch: _builtins.int
-    """Leader epoch under which the record was appended."""
+    """Leader epoch in which the record was appended."""
     @_builtins.property
     def headers(self) -> _containers.RepeatedCompositeFieldContainer[_record_pb2.Header]:
         """Headers, in order."""
@@ -1003,7 +1012,7 @@ class ListOffsetsRequest(_message.Message):
     QUERIES_FIELD_NUMBER: _builtins.int
     FORWARDED_FIELD_NUMBER: _builtins.int
     forwarded: _builtins.bool
-    """Set when a broker forwards the call to the leader: then it is not forwarded again."""
+    """Set by a broker that forwards the call to the leader. The leader does not forward it again."""
     @_builtins.property
     def queries(self) -> _containers.RepeatedCompositeFieldContainer[Global___OffsetQuery]:
         """What to look up, for each partition."""
@@ -1037,7 +1046,7 @@ class OffsetQuery(_message.Message):
     topic_id: _builtins.bytes
     """Id of the topic, 16 bytes."""
     partition: _builtins.int
-    """Number of the partition."""
+    """Partition number."""
     @_builtins.property
     def position(self) -> Global___Position:
         """What to look up."""
@@ -1060,14 +1069,14 @@ Global___OffsetQuery: _TypeAlias = OffsetQuery  # noqa: Y015
 
 @_typing.final
 class ListOffsetsResponse(_message.Message):
-    """Answers in the order of the queries."""
+    """Results in the order of the queries."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
     ANSWERS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def answers(self) -> _containers.RepeatedCompositeFieldContainer[Global___OffsetAnswer]:
-        """One answer per query."""
+        """One result per query."""
 
     def __init__(
         self,
@@ -1084,7 +1093,7 @@ Global___ListOffsetsResponse: _TypeAlias = ListOffsetsResponse  # noqa: Y015
 
 @_typing.final
 class OffsetAnswer(_message.Message):
-    """An offset, or why it is not known."""
+    """An offset, or the error of its lookup."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1102,19 +1111,19 @@ class OffsetAnswer(_message.Message):
     topic_id: _builtins.bytes
     """Id of the topic."""
     partition: _builtins.int
-    """Number of the partition."""
+    """Partition number."""
     error: _errors_pb2.ErrorReason.ValueType
-    """Why the look-up failed. Unset: no error."""
+    """Why the lookup failed. Unset: no error."""
     message: _builtins.str
-    """What happened, for people. Empty without an error."""
+    """Human-readable error message. Empty on success."""
     offset: _builtins.int
-    """The offset. Unset on failure, and when no record is as new as the time asked for."""
+    """The offset. Unset on failure, and if no record has the requested timestamp or a later one."""
     timestamp_ms: _builtins.int
-    """Timestamp of that record, for look-ups by time, milliseconds since 1970 UTC."""
+    """For lookups by timestamp: the timestamp of that record, in milliseconds since 1970 UTC."""
     leader_epoch: _builtins.int
-    """Leader epoch of the broker that answers."""
+    """Current leader epoch on the responding broker."""
     retry: _errors_pb2.RetryAdvice.ValueType
-    """Whether to try again. Unset without an error."""
+    """Whether to retry. Unset on success."""
     def __init__(
         self,
         *,
@@ -1145,17 +1154,17 @@ Global___OffsetAnswer: _TypeAlias = OffsetAnswer  # noqa: Y015
 
 @_typing.final
 class DeleteRecordsRequest(_message.Message):
-    """Logs whose start is to move."""
+    """The partitions whose log start offsets to advance."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
     DELETIONS_FIELD_NUMBER: _builtins.int
     FORWARDED_FIELD_NUMBER: _builtins.int
     forwarded: _builtins.bool
-    """Set when a broker forwards the call to the leader: then it is not forwarded again."""
+    """Set by a broker that forwards the call to the leader. The leader does not forward it again."""
     @_builtins.property
     def deletions(self) -> _containers.RepeatedCompositeFieldContainer[Global___RecordDeletion]:
-        """The partitions and their new starts."""
+        """The partitions and their new log start offsets."""
 
     def __init__(
         self,
@@ -1173,7 +1182,7 @@ Global___DeleteRecordsRequest: _TypeAlias = DeleteRecordsRequest  # noqa: Y015
 
 @_typing.final
 class RecordDeletion(_message.Message):
-    """One log whose start is to move."""
+    """One partition whose log start offset to advance."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1183,9 +1192,9 @@ class RecordDeletion(_message.Message):
     topic: _builtins.str
     """Name of the topic."""
     partition: _builtins.int
-    """Number of the partition."""
+    """Partition number."""
     before_offset: _builtins.int
-    """The new first offset. Unset: the high watermark."""
+    """The new log start offset. Unset: the high watermark."""
     def __init__(
         self,
         *,
@@ -1205,7 +1214,7 @@ Global___RecordDeletion: _TypeAlias = RecordDeletion  # noqa: Y015
 
 @_typing.final
 class DeleteRecordsResponse(_message.Message):
-    """Answers in the order of the deletions."""
+    """Results in the order of the deletions."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1229,7 +1238,7 @@ Global___DeleteRecordsResponse: _TypeAlias = DeleteRecordsResponse  # noqa: Y015
 
 @_typing.final
 class RecordDeletionResult(_message.Message):
-    """The start of a log after a deletion."""
+    """The result of one deletion."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1242,15 +1251,15 @@ class RecordDeletionResult(_message.Message):
     topic: _builtins.str
     """Name of the topic."""
     partition: _builtins.int
-    """Number of the partition."""
+    """Partition number."""
     error: _errors_pb2.ErrorReason.ValueType
     """Why the deletion failed. Unset: no error."""
     message: _builtins.str
-    """What happened, for people. Empty without an error."""
+    """Human-readable error message. Empty on success."""
     log_start_offset: _builtins.int
-    """First offset of the log now."""
+    """Log start offset after the deletion."""
     retry: _errors_pb2.RetryAdvice.ValueType
-    """Whether to try again. Unset without an error."""
+    """Whether to retry. Unset on success."""
     def __init__(
         self,
         *,
@@ -1271,7 +1280,7 @@ Global___RecordDeletionResult: _TypeAlias = RecordDeletionResult  # noqa: Y015
 
 @_typing.final
 class DescribeLogDirsRequest(_message.Message):
-    """Asks for the log directory of the broker called."""
+    """Requests the log directory of the broker that receives the call."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1302,7 +1311,7 @@ class DescribeLogDirsResponse(_message.Message):
     NODE_ID_FIELD_NUMBER: _builtins.int
     LOG_DIRS_FIELD_NUMBER: _builtins.int
     node_id: _builtins.int
-    """Id of the broker that answers."""
+    """Id of the responding broker."""
     @_builtins.property
     def log_dirs(self) -> _containers.RepeatedCompositeFieldContainer[Global___LogDir]:
         """The log directories."""
@@ -1342,10 +1351,10 @@ class LogDir(_message.Message):
     offline_reason: _builtins.str
     """Why the directory is offline. Empty: it is online."""
     refusal: _builtins.str
-    """Why appends are refused although it is online: its disk has no room. Empty: they are taken."""
+    """Why the directory rejects appends although it is online, for example because its disk is full. Empty: it accepts appends."""
     @_builtins.property
     def partitions(self) -> _containers.RepeatedCompositeFieldContainer[Global___LogDirPartition]:
-        """The logs in it."""
+        """The logs in the directory."""
 
     def __init__(
         self,
@@ -1385,17 +1394,17 @@ class LogDirPartition(_message.Message):
     topic_id: _builtins.bytes
     """Id of the topic."""
     partition: _builtins.int
-    """Number of the partition."""
+    """Partition number."""
     size_bytes: _builtins.int
     """Bytes of all segments."""
     segment_count: _builtins.int
     """Number of segments."""
     log_start_offset: _builtins.int
-    """First offset."""
+    """Log start offset."""
     log_end_offset: _builtins.int
-    """Offset after the last record."""
+    """Log end offset: the offset after the last record."""
     synced_end_offset: _builtins.int
-    """Offset after the last record known to be on this disk."""
+    """Offset after the last record that is known to be synced to this disk."""
     offline_reason: _builtins.str
     """Why the log is offline. Empty: it is online."""
     def __init__(

@@ -26,18 +26,18 @@ if _version_not_supported:
 
 
 class BrokerServiceStub(object):
-    """The partitions' logs.
+    """Writes and reads the partitions' logs.
 
-    `Produce` and `Fetch` are the fast path: long-lived streams to the leader of each partition, carrying record batches as
-    they stand on disk. `Publish` and `Subscribe` are for people and for languages without an SDK: any broker serves
-    any partition, plain records in and out.
+    `Produce` and `Fetch` are the fast path. They are long-lived streams to each partition's leader, and carry record batches in
+    their on-disk format. `Publish` and `Subscribe` are for command-line tools and for languages without an SDK. They carry plain
+    records, and any broker serves any partition.
 
-    Sizes: a `ProduceRequest` or `PublishRequest` has at most 15 MiB (request.max.bytes of the brokers), a record with its key and
-    headers at most 1 MiB before compression (max.message.bytes of the topic), any message 16 MiB. A message of a `Fetch` stream is
-    as large as its largest batch, so let your gRPC library receive 16 MiB there; its default is often 4 MiB.
+    Size limits: a `ProduceRequest` or `PublishRequest` has at most 15 MiB (the brokers' request.max.bytes). A record with its key
+    and headers has at most 1 MiB before compression (the topic's max.message.bytes). Any message has at most 16 MiB. A message on a
+    `Fetch` stream is as large as its largest batch, so configure your gRPC library to receive 16 MiB; its default is often 4 MiB.
 
-    Fields that the server does not know: calls that change something, here and in the other services, are refused with
-    UNSUPPORTED, because the field may be a condition ("only if …"). Numbers from 1000 on are for hints, which may be ignored.
+    Unknown fields: in all services, a call that changes state fails with UNSUPPORTED if it has a field that the server does not
+    know, because that field may be a precondition. Fields numbered 1000 or higher are hints, which a server may ignore.
     """
 
     def __init__(self, channel):
@@ -84,82 +84,86 @@ class BrokerServiceStub(object):
 
 
 class BrokerServiceServicer(object):
-    """The partitions' logs.
+    """Writes and reads the partitions' logs.
 
-    `Produce` and `Fetch` are the fast path: long-lived streams to the leader of each partition, carrying record batches as
-    they stand on disk. `Publish` and `Subscribe` are for people and for languages without an SDK: any broker serves
-    any partition, plain records in and out.
+    `Produce` and `Fetch` are the fast path. They are long-lived streams to each partition's leader, and carry record batches in
+    their on-disk format. `Publish` and `Subscribe` are for command-line tools and for languages without an SDK. They carry plain
+    records, and any broker serves any partition.
 
-    Sizes: a `ProduceRequest` or `PublishRequest` has at most 15 MiB (request.max.bytes of the brokers), a record with its key and
-    headers at most 1 MiB before compression (max.message.bytes of the topic), any message 16 MiB. A message of a `Fetch` stream is
-    as large as its largest batch, so let your gRPC library receive 16 MiB there; its default is often 4 MiB.
+    Size limits: a `ProduceRequest` or `PublishRequest` has at most 15 MiB (the brokers' request.max.bytes). A record with its key
+    and headers has at most 1 MiB before compression (the topic's max.message.bytes). Any message has at most 16 MiB. A message on a
+    `Fetch` stream is as large as its largest batch, so configure your gRPC library to receive 16 MiB; its default is often 4 MiB.
 
-    Fields that the server does not know: calls that change something, here and in the other services, are refused with
-    UNSUPPORTED, because the field may be a condition ("only if …"). Numbers from 1000 on are for hints, which may be ignored.
+    Unknown fields: in all services, a call that changes state fails with UNSUPPORTED if it has a field that the server does not
+    know, because that field may be a precondition. Fields numbered 1000 or higher are hints, which a server may ignore.
     """
 
     def Produce(self, request_iterator, context):
-        """Appends record batches. Batches of one partition keep their order within a stream; responses may come in any order and
-        may answer parts of several requests at once. A request with acks none is never answered. The stream ends with
-        INVALID_REQUEST when a message cannot be parsed; every other error is a partition's own.
+        """Appends record batches. The batches of one partition keep their order within a stream. Responses may arrive in any order, and
+        one response may cover parts of several requests. A request with acks none gets no response. The stream fails with
+        INVALID_REQUEST if a message cannot be parsed. All other errors are reported per partition.
 
-        An idempotent producer writes every record once, whatever is lost on the way:
-        - It gets an id from `MetadataService.AllocateProducerId` and uses acks all. It numbers its records by partition, from 0, and
-        puts the number of the first one into `RecordBatch.base_sequence`.
-        - At most five batches of a partition are unanswered at any time: the leader remembers the last five.
-        - A batch without an answer is sent again as it was, with the same epoch and sequence, to whoever leads by then, and before
-        any later batch. If it had been appended, the answer is that of the first time, or DUPLICATE_SEQUENCE: a success too.
-        - A new epoch is due when a batch is refused with OUT_OF_ORDER_SEQUENCE or UNKNOWN_PRODUCER although all earlier ones are
-        stored, and when the producer gives up a batch that has a number. The producer adds one to its epoch by itself, no server is
-        asked, and numbers every partition from 0 again. It does so once it knows the fate of every batch in flight: one that may
-        have been appended is never sent under another epoch, or it could be stored twice. After epoch 32767 it gets a new id.
-        Each partition keeps the epoch for itself, so a producer may also take a new one only in the partition that needs it.
+        An idempotent producer writes every record exactly once, even if requests or responses are lost:
+        - The producer gets an id from `MetadataService.AllocateProducerId`, and uses acks all. It numbers its records per partition,
+        starting at 0, and puts the number of a batch's first record in `RecordBatch.base_sequence`.
+        - At most five batches per partition may be in flight, because the leader remembers the last five.
+        - If a batch gets no response, the producer resends it unchanged to the current leader, with the same epoch and sequence
+        number, before any later batch. If the batch was already appended, the result is the original one or DUPLICATE_SEQUENCE. Both
+        mean success.
+        - The producer needs a new epoch if a batch fails with OUT_OF_ORDER_SEQUENCE or UNKNOWN_PRODUCER although all earlier batches
+        are stored, or if it abandons a batch that already has a sequence number. It increments the epoch locally, without a request,
+        and restarts the sequence numbers of every partition at 0. It first waits for the outcome of every batch in flight. A batch
+        that may have been appended must never be sent with another epoch, or it could be stored twice. After epoch 32767, the
+        producer gets a new id. Each partition tracks the epoch separately, so a producer may also increment it only for the affected
+        partition.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Fetch(self, request_iterator, context):
-        """Reads record batches. The client adds, moves and removes partitions and grants byte credit; the broker pushes batches as
-        they become readable, never beyond the credit, but for one batch larger than the credit when nothing is outstanding.
+        """Reads record batches. The client adds, seeks and removes partitions, and grants credit in bytes. The broker pushes batches as
+        they become readable. It never exceeds the credit, except that it sends one larger batch when no other data is outstanding.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Publish(self, request, context):
-        """Appends plain records; any broker accepts it and forwards it to the leader. At-least-once unless the caller gives a
-        producer id and sequence. Fails as a whole with the reason of the first record that failed; see `PublishResponse`.
+        """Appends plain records. Any broker accepts the call and forwards it to the leader. Delivery is at least once, unless the caller
+        provides a producer id and a sequence number. The whole call fails with the reason of the first record that failed; see
+        `PublishResponse`.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Subscribe(self, request, context):
-        """Streams decoded records of a topic from a start to a stop position; any broker accepts it and forwards it to the leaders.
-        Order holds within each partition. Ends with OK when the stop position is reached in every partition. A message has some
-        256 KiB, or one record that is larger alone (max.message.bytes of the topic).
+        """Streams the decoded records of a topic from a start position to a stop position. Any broker accepts the call and forwards it to
+        the leaders. Records are in order within each partition. The stream ends with OK when every partition has reached the stop
+        position. A message has about 256 KiB, or a single record that is larger (up to the topic's max.message.bytes).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListOffsets(self, request, context):
-        """Looks up offsets by position or time; any broker accepts it and forwards it to the leaders.
+        """Looks up offsets by position or timestamp. Any broker accepts the call and forwards it to the leaders.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def DeleteRecords(self, request, context):
-        """Moves the start of logs forward: records before it can be read no more. Served by the leader, forwarded by others.
+        """Advances the log start offset of partitions, so that earlier records can no longer be read. Any broker accepts the call and
+        forwards it to the leaders.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def DescribeLogDirs(self, request, context):
-        """Describes the log directory of this very broker.
+        """Describes the log directory of the broker that receives the call.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -212,18 +216,18 @@ def add_BrokerServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class BrokerService(object):
-    """The partitions' logs.
+    """Writes and reads the partitions' logs.
 
-    `Produce` and `Fetch` are the fast path: long-lived streams to the leader of each partition, carrying record batches as
-    they stand on disk. `Publish` and `Subscribe` are for people and for languages without an SDK: any broker serves
-    any partition, plain records in and out.
+    `Produce` and `Fetch` are the fast path. They are long-lived streams to each partition's leader, and carry record batches in
+    their on-disk format. `Publish` and `Subscribe` are for command-line tools and for languages without an SDK. They carry plain
+    records, and any broker serves any partition.
 
-    Sizes: a `ProduceRequest` or `PublishRequest` has at most 15 MiB (request.max.bytes of the brokers), a record with its key and
-    headers at most 1 MiB before compression (max.message.bytes of the topic), any message 16 MiB. A message of a `Fetch` stream is
-    as large as its largest batch, so let your gRPC library receive 16 MiB there; its default is often 4 MiB.
+    Size limits: a `ProduceRequest` or `PublishRequest` has at most 15 MiB (the brokers' request.max.bytes). A record with its key
+    and headers has at most 1 MiB before compression (the topic's max.message.bytes). Any message has at most 16 MiB. A message on a
+    `Fetch` stream is as large as its largest batch, so configure your gRPC library to receive 16 MiB; its default is often 4 MiB.
 
-    Fields that the server does not know: calls that change something, here and in the other services, are refused with
-    UNSUPPORTED, because the field may be a condition ("only if …"). Numbers from 1000 on are for hints, which may be ignored.
+    Unknown fields: in all services, a call that changes state fails with UNSUPPORTED if it has a field that the server does not
+    know, because that field may be a precondition. Fields numbered 1000 or higher are hints, which a server may ignore.
     """
 
     @staticmethod

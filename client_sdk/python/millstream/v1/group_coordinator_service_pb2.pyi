@@ -28,7 +28,7 @@ class _AssignmentReason:
 class _AssignmentReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_AssignmentReason.ValueType], _builtins.type):
     DESCRIPTOR: _descriptor.EnumDescriptor
     ASSIGNMENT_REASON_UNSPECIFIED: _AssignmentReason.ValueType  # 0
-    """Not known."""
+    """Unknown."""
     ASSIGNMENT_REASON_MEMBER_JOINED: _AssignmentReason.ValueType  # 1
     """A member joined."""
     ASSIGNMENT_REASON_MEMBER_LEFT: _AssignmentReason.ValueType  # 2
@@ -36,13 +36,13 @@ class _AssignmentReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Assi
     ASSIGNMENT_REASON_MEMBER_FENCED: _AssignmentReason.ValueType  # 3
     """A member's session timed out."""
     ASSIGNMENT_REASON_SUBSCRIPTION_CHANGED: _AssignmentReason.ValueType  # 4
-    """A member subscribed to other topics."""
+    """A member changed its subscription."""
     ASSIGNMENT_REASON_TOPICS_CHANGED: _AssignmentReason.ValueType  # 5
-    """A topic was created, deleted or grown."""
+    """A topic was created or deleted, or got more partitions."""
     ASSIGNMENT_REASON_PARTITION_RELEASED: _AssignmentReason.ValueType  # 6
-    """A partition became free that this member was waiting for."""
+    """Another member released a partition that this member was waiting for."""
     ASSIGNMENT_REASON_RECONNECTED: _AssignmentReason.ValueType  # 7
-    """The member came back, or its coordinator changed; nothing else did."""
+    """The member reconnected or its coordinator changed. The assignment itself is unchanged."""
     ASSIGNMENT_REASON_POLL_INTERVAL_EXCEEDED: _AssignmentReason.ValueType  # 8
     """A member left or was removed because its application did not poll within `max.poll.interval.ms`."""
 
@@ -50,7 +50,7 @@ class AssignmentReason(_AssignmentReason, metaclass=_AssignmentReasonEnumTypeWra
     """Why an assignment changed."""
 
 ASSIGNMENT_REASON_UNSPECIFIED: AssignmentReason.ValueType  # 0
-"""Not known."""
+"""Unknown."""
 ASSIGNMENT_REASON_MEMBER_JOINED: AssignmentReason.ValueType  # 1
 """A member joined."""
 ASSIGNMENT_REASON_MEMBER_LEFT: AssignmentReason.ValueType  # 2
@@ -58,13 +58,13 @@ ASSIGNMENT_REASON_MEMBER_LEFT: AssignmentReason.ValueType  # 2
 ASSIGNMENT_REASON_MEMBER_FENCED: AssignmentReason.ValueType  # 3
 """A member's session timed out."""
 ASSIGNMENT_REASON_SUBSCRIPTION_CHANGED: AssignmentReason.ValueType  # 4
-"""A member subscribed to other topics."""
+"""A member changed its subscription."""
 ASSIGNMENT_REASON_TOPICS_CHANGED: AssignmentReason.ValueType  # 5
-"""A topic was created, deleted or grown."""
+"""A topic was created or deleted, or got more partitions."""
 ASSIGNMENT_REASON_PARTITION_RELEASED: AssignmentReason.ValueType  # 6
-"""A partition became free that this member was waiting for."""
+"""Another member released a partition that this member was waiting for."""
 ASSIGNMENT_REASON_RECONNECTED: AssignmentReason.ValueType  # 7
-"""The member came back, or its coordinator changed; nothing else did."""
+"""The member reconnected or its coordinator changed. The assignment itself is unchanged."""
 ASSIGNMENT_REASON_POLL_INTERVAL_EXCEEDED: AssignmentReason.ValueType  # 8
 """A member left or was removed because its application did not poll within `max.poll.interval.ms`."""
 Global___AssignmentReason: _TypeAlias = AssignmentReason  # noqa: Y015
@@ -76,11 +76,11 @@ class _GroupState:
 class _GroupStateEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_GroupState.ValueType], _builtins.type):
     DESCRIPTOR: _descriptor.EnumDescriptor
     GROUP_STATE_UNSPECIFIED: _GroupState.ValueType  # 0
-    """Not known."""
+    """Unknown."""
     GROUP_STATE_EMPTY: _GroupState.ValueType  # 1
-    """No members; there may be offsets."""
+    """The group has no members, but may have committed offsets."""
     GROUP_STATE_ASSIGNING: _GroupState.ValueType  # 2
-    """A new target assignment is being made."""
+    """The coordinator is computing a new target assignment."""
     GROUP_STATE_RECONCILING: _GroupState.ValueType  # 3
     """Members are moving to the target assignment."""
     GROUP_STATE_STABLE: _GroupState.ValueType  # 4
@@ -90,11 +90,11 @@ class GroupState(_GroupState, metaclass=_GroupStateEnumTypeWrapper):
     """State of a group."""
 
 GROUP_STATE_UNSPECIFIED: GroupState.ValueType  # 0
-"""Not known."""
+"""Unknown."""
 GROUP_STATE_EMPTY: GroupState.ValueType  # 1
-"""No members; there may be offsets."""
+"""The group has no members, but may have committed offsets."""
 GROUP_STATE_ASSIGNING: GroupState.ValueType  # 2
-"""A new target assignment is being made."""
+"""The coordinator is computing a new target assignment."""
 GROUP_STATE_RECONCILING: GroupState.ValueType  # 3
 """Members are moving to the target assignment."""
 GROUP_STATE_STABLE: GroupState.ValueType  # 4
@@ -103,7 +103,7 @@ Global___GroupState: _TypeAlias = GroupState  # noqa: Y015
 
 @_typing.final
 class SessionRequest(_message.Message):
-    """A message of a member."""
+    """A message from a member."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -113,14 +113,14 @@ class SessionRequest(_message.Message):
     COMMIT_FIELD_NUMBER: _builtins.int
     LEAVE_FIELD_NUMBER: _builtins.int
     correlation_id: _builtins.int
-    """Chosen by the member; echoed by the answer to this message."""
+    """Chosen by the member, and echoed in the response to this message."""
     @_builtins.property
     def join(self) -> Global___Join:
-        """Joins, or comes back after a broken stream."""
+        """Joins the group, or reconnects after a broken stream."""
 
     @_builtins.property
     def heartbeat(self) -> Global___Heartbeat:
-        """Keeps the session alive and reports what the member owns."""
+        """Keeps the session alive, and reports the partitions that the member owns."""
 
     @_builtins.property
     def commit(self) -> Global___SessionCommit:
@@ -151,7 +151,7 @@ Global___SessionRequest: _TypeAlias = SessionRequest  # noqa: Y015
 
 @_typing.final
 class SessionResponse(_message.Message):
-    """A message of the coordinator."""
+    """A message from the coordinator."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -162,26 +162,26 @@ class SessionResponse(_message.Message):
     COMMIT_RESULT_FIELD_NUMBER: _builtins.int
     LEFT_FIELD_NUMBER: _builtins.int
     correlation_id: _builtins.int
-    """Correlation id of the message answered; zero for a push."""
+    """Correlation id of the request; zero for a push."""
     @_builtins.property
     def joined(self) -> Global___Joined:
-        """Answers a join."""
+        """The response to a join."""
 
     @_builtins.property
     def heartbeat_ack(self) -> Global___HeartbeatAck:
-        """Answers a heartbeat."""
+        """The response to a heartbeat."""
 
     @_builtins.property
     def assignment(self) -> Global___Assignment:
-        """Tells the member what it should own from now on."""
+        """The member's new assignment."""
 
     @_builtins.property
     def commit_result(self) -> Global___SessionCommitResult:
-        """Answers a commit."""
+        """The response to a commit."""
 
     @_builtins.property
     def left(self) -> Global___Left:
-        """Answers a leave; the last message of the stream."""
+        """The response to a leave. It is the last message of the stream."""
 
     def __init__(
         self,
@@ -224,30 +224,30 @@ class Join(_message.Message):
     group_id: _builtins.str
     """Id of the group."""
     member_id: _builtins.str
-    """Id that this member had before. Empty: a new member."""
+    """The member's previous id. Empty: a new member."""
     member_epoch: _builtins.int
-    """Epoch that the member had before; zero for a new member."""
+    """The member's previous epoch; zero for a new member."""
     instance_id: _builtins.str
     """Id that stays the same across restarts (static membership). Empty: dynamic member."""
     client_id: _builtins.str
-    """Name of the client, for people."""
+    """Human-readable name of the client."""
     rack: _builtins.str
     """Rack of the client. Empty: unknown."""
     topic_pattern: _builtins.str
-    """Regular expression (RE2 syntax, matched against the whole name) of topics subscribed to as well. Empty: none."""
+    """Regular expression for additional topics to subscribe to. It has RE2 syntax, and must match the whole name. Empty: none."""
     assignor: _builtins.str
     """Name of the assignor: "uniform" (default when empty) or "range"."""
     session_timeout_ms: _builtins.int
-    """How long the member may stay silent, milliseconds. Zero: the coordinator's default."""
+    """Session timeout, in milliseconds. Zero: the coordinator's default."""
     rebalance_timeout_ms: _builtins.int
-    """How long the member may take to give up a partition, milliseconds. Zero: the coordinator's default."""
+    """How long the member may take to release a revoked partition, in milliseconds. Zero: the coordinator's default."""
     @_builtins.property
     def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Names of the topics subscribed to."""
 
     @_builtins.property
     def owned(self) -> _containers.RepeatedCompositeFieldContainer[Global___TopicPartitions]:
-        """What the member owns still, when it comes back."""
+        """The partitions that the member still owns when it reconnects."""
 
     def __init__(
         self,
@@ -288,7 +288,7 @@ class TopicPartitions(_message.Message):
     """Id of the topic, 16 bytes."""
     @_builtins.property
     def partitions(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """Numbers of the partitions."""
+        """Partition numbers."""
 
     def __init__(
         self,
@@ -307,7 +307,7 @@ Global___TopicPartitions: _TypeAlias = TopicPartitions  # noqa: Y015
 
 @_typing.final
 class Joined(_message.Message):
-    """Answers a join."""
+    """The response to a join."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -316,14 +316,14 @@ class Joined(_message.Message):
     HEARTBEAT_INTERVAL_MS_FIELD_NUMBER: _builtins.int
     SESSION_TIMEOUT_MS_FIELD_NUMBER: _builtins.int
     member_id: _builtins.str
-    """Id of the member from now on."""
+    """The member's id."""
     member_epoch: _builtins.int
     """Epoch of the member."""
     heartbeat_interval_ms: _builtins.int
     """How often to send a heartbeat, milliseconds."""
     session_timeout_ms: _builtins.int
-    """How long the member may stay silent, milliseconds. It must stop using its partitions when this time has passed, by its
-    own monotonic clock, since it sent the last heartbeat that was answered.
+    """Session timeout, in milliseconds. The member must stop using its partitions when this time has passed since it sent the last
+    heartbeat that received a response. It measures the time on its own monotonic clock.
     """
     def __init__(
         self,
@@ -343,8 +343,9 @@ Global___Joined: _TypeAlias = Joined  # noqa: Y015
 
 @_typing.final
 class Heartbeat(_message.Message):
-    """Keeps the session alive. Sent every `heartbeat_interval_ms`, and at once when what the member owns has changed: others
-    may wait for what it gave up, and it is told nothing new before it has shown that it took what it was given.
+    """Keeps the session alive. The member sends it every `heartbeat_interval_ms`, and immediately when its owned partitions change.
+    Other members may be waiting for a partition that it released, and it receives no new assignment until it has acknowledged the
+    previous one.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -359,14 +360,14 @@ class Heartbeat(_message.Message):
     member_epoch: _builtins.int
     """Epoch of the member."""
     topic_pattern: _builtins.str
-    """Pattern of topics subscribed to, when it changed. Unset: unchanged."""
+    """The subscription pattern, if it changed. Unset: unchanged."""
     @_builtins.property
     def owned(self) -> _containers.RepeatedCompositeFieldContainer[Global___TopicPartitions]:
-        """Everything that the member owns now. A partition once left out may be granted to another member."""
+        """All partitions that the member currently owns. Once a partition is omitted, the coordinator may assign it to another member."""
 
     @_builtins.property
     def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Names of the topics subscribed to, when they changed. Empty: unchanged."""
+        """Names of the subscribed topics, if they changed. Empty: unchanged."""
 
     def __init__(
         self,
@@ -389,7 +390,7 @@ Global___Heartbeat: _TypeAlias = Heartbeat  # noqa: Y015
 
 @_typing.final
 class HeartbeatAck(_message.Message):
-    """Answers a heartbeat."""
+    """The response to a heartbeat."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -411,8 +412,8 @@ Global___HeartbeatAck: _TypeAlias = HeartbeatAck  # noqa: Y015
 
 @_typing.final
 class Assignment(_message.Message):
-    """What the member should own: partitions that it owns and that are missing here are to be given up (commit, then leave them
-    out of the next heartbeat); all others may be used at once.
+    """The partitions that the member should own. The member may use them immediately. Any other partition that it owns is revoked: the
+    member commits its offset, and then omits it from the next heartbeat.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -423,7 +424,7 @@ class Assignment(_message.Message):
     REASON_FIELD_NUMBER: _builtins.int
     GROUP_EPOCH_FIELD_NUMBER: _builtins.int
     member_epoch: _builtins.int
-    """Epoch of the member once it owns exactly this; it goes into heartbeats and commits from now on."""
+    """The member's epoch once it owns exactly these partitions. The member sends it in all further heartbeats and commits."""
     reason: Global___AssignmentReason.ValueType
     """Why the assignment changed."""
     group_epoch: _builtins.int
@@ -434,7 +435,7 @@ class Assignment(_message.Message):
 
     @_builtins.property
     def pending(self) -> _containers.RepeatedCompositeFieldContainer[Global___TopicPartitions]:
-        """Partitions that will be granted when their owners let go."""
+        """Partitions that the member will receive when their current owners release them."""
 
     def __init__(
         self,
@@ -487,7 +488,7 @@ Global___SessionCommit: _TypeAlias = SessionCommit  # noqa: Y015
 
 @_typing.final
 class SessionCommitResult(_message.Message):
-    """Answers a commit."""
+    """The response to a commit."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -521,7 +522,7 @@ class Leave(_message.Message):
     member_id: _builtins.str
     """Id of the member."""
     temporary: _builtins.bool
-    """True for a static member that will come back: its partitions stay reserved until its session times out."""
+    """True for a static member that will return. Its partitions stay reserved until its session times out."""
     poll_interval_exceeded: _builtins.bool
     """True if the member leaves because its application did not poll within `max.poll.interval.ms`. The group's history records it."""
     def __init__(
@@ -558,7 +559,7 @@ Global___Left: _TypeAlias = Left  # noqa: Y015
 
 @_typing.final
 class OffsetRange(_message.Message):
-    """A run of offsets."""
+    """A range of offsets."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -567,7 +568,7 @@ class OffsetRange(_message.Message):
     begin: _builtins.int
     """First offset."""
     end: _builtins.int
-    """Offset after the last."""
+    """Offset after the last one in the range."""
     def __init__(
         self,
         *,
@@ -601,20 +602,21 @@ class OffsetCommit(_message.Message):
     topic_id: _builtins.bytes
     """Id of the topic, 16 bytes."""
     partition: _builtins.int
-    """Number of the partition."""
+    """Partition number."""
     offset: _builtins.int
-    """Offset of the next record to process: everything before it is done."""
+    """Offset of the next record to process. All earlier records have been processed."""
     leader_epoch: _builtins.int
     """Leader epoch of the last record processed. Unset: not known."""
     metadata: _builtins.str
-    """Anything, for the application; at most 4096 characters."""
+    """Arbitrary application metadata, at most 4096 characters."""
     generation: _builtins.int
-    """The `generation` that `FetchOffsets` told when the client began to read, 0 if there was no offset. The commit is refused if the group
-    was reset since: it may be a late repeat, which would undo the reset. Unset: not checked. For groups without members.
+    """For groups without members: the `generation` that `FetchOffsets` returned when the client started to read, or 0 if there was no
+    offset. The commit is rejected if the offset has been reset since then, because a late retry would undo the reset. Unset: not
+    checked.
     """
     @_builtins.property
     def ranges(self) -> _containers.RepeatedCompositeFieldContainer[Global___OffsetRange]:
-        """Offsets beyond `offset` that are done as well, disjoint and ascending. Kept beside it, for clients that use them."""
+        """Ranges beyond `offset` that have also been processed, disjoint and ascending. They are stored for clients that use them."""
 
     def __init__(
         self,
@@ -645,7 +647,7 @@ Global___OffsetCommit: _TypeAlias = OffsetCommit  # noqa: Y015
 
 @_typing.final
 class OffsetCommitResult(_message.Message):
-    """The fate of an offset to commit."""
+    """The result of committing one offset."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -661,15 +663,15 @@ class OffsetCommitResult(_message.Message):
     topic_id: _builtins.bytes
     """Id of the topic."""
     partition: _builtins.int
-    """Number of the partition."""
+    """Partition number."""
     error: _errors_pb2.ErrorReason.ValueType
     """Why the commit failed. Unset: it is stored."""
     message: _builtins.str
-    """What happened, for people. Empty on success."""
+    """Human-readable error message. Empty on success."""
     retry: _errors_pb2.RetryAdvice.ValueType
-    """Whether to try again. Unset without an error."""
+    """Whether to retry. Unset on success."""
     offset: _builtins.int
-    """Where a reset `to` a position moved the group. Unset on failure, and for offsets that the caller named."""
+    """For a reset `to` a position: the resulting offset. Unset on failure, and if the caller gave the offset."""
     def __init__(
         self,
         *,
@@ -693,7 +695,7 @@ Global___OffsetCommitResult: _TypeAlias = OffsetCommitResult  # noqa: Y015
 
 @_typing.final
 class FetchOffsetsRequest(_message.Message):
-    """Asks for committed offsets."""
+    """Requests committed offsets."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -703,7 +705,7 @@ class FetchOffsetsRequest(_message.Message):
     """Id of the group."""
     @_builtins.property
     def partitions(self) -> _containers.RepeatedCompositeFieldContainer[Global___TopicPartitions]:
-        """The partitions wanted. Empty: all that the group has committed."""
+        """The partitions to read. Empty: all partitions with a committed offset."""
 
     def __init__(
         self,
@@ -728,7 +730,7 @@ class FetchOffsetsResponse(_message.Message):
     OFFSETS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def offsets(self) -> _containers.RepeatedCompositeFieldContainer[Global___CommittedOffset]:
-        """The offsets; a partition without a committed offset is left out."""
+        """The offsets. Partitions without a committed offset are omitted."""
 
     def __init__(
         self,
@@ -763,20 +765,20 @@ class CommittedOffset(_message.Message):
     topic_id: _builtins.bytes
     """Id of the topic."""
     partition: _builtins.int
-    """Number of the partition."""
+    """Partition number."""
     offset: _builtins.int
     """Offset of the next record to process."""
     leader_epoch: _builtins.int
     """Leader epoch of the last record processed. Unset: not known."""
     metadata: _builtins.str
-    """What the application stored."""
+    """The application's metadata."""
     commit_timestamp_ms: _builtins.int
     """Time of the commit, milliseconds since 1970 UTC."""
     generation: _builtins.int
-    """Counts the explicit resets of this offset."""
+    """Number of explicit resets of this offset."""
     @_builtins.property
     def ranges(self) -> _containers.RepeatedCompositeFieldContainer[Global___OffsetRange]:
-        """Offsets beyond `offset` that are done as well."""
+        """Ranges beyond `offset` that have also been processed."""
 
     def __init__(
         self,
@@ -831,7 +833,7 @@ Global___CommitOffsetsRequest: _TypeAlias = CommitOffsetsRequest  # noqa: Y015
 
 @_typing.final
 class CommitOffsetsResponse(_message.Message):
-    """The fate of the offsets."""
+    """The results of the commit."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -855,7 +857,7 @@ Global___CommitOffsetsResponse: _TypeAlias = CommitOffsetsResponse  # noqa: Y015
 
 @_typing.final
 class ResetOffsetsRequest(_message.Message):
-    """Offsets to move."""
+    """Offsets to reset."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -871,11 +873,13 @@ class ResetOffsetsRequest(_message.Message):
 
     @_builtins.property
     def to(self) -> _broker_service_pb2.Position:
-        """Instead of `offsets`: where to move to, in every partition of `topics`. Nothing is moved unless all these offsets are known."""
+        """Instead of `offsets`: the position to reset to, in every partition of `topics`. Nothing is reset unless all of these offsets
+        can be looked up.
+        """
 
     @_builtins.property
     def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Names of the topics to move `to` there. Empty: all partitions in which the group has committed offsets."""
+        """Names of the topics that `to` applies to. Empty: all partitions in which the group has committed offsets."""
 
     def __init__(
         self,
@@ -895,7 +899,7 @@ Global___ResetOffsetsRequest: _TypeAlias = ResetOffsetsRequest  # noqa: Y015
 
 @_typing.final
 class ResetOffsetsResponse(_message.Message):
-    """The fate of the offsets."""
+    """The results of the reset."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -919,7 +923,7 @@ Global___ResetOffsetsResponse: _TypeAlias = ResetOffsetsResponse  # noqa: Y015
 
 @_typing.final
 class DeleteOffsetsRequest(_message.Message):
-    """Offsets to forget."""
+    """Offsets to delete."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -947,7 +951,7 @@ Global___DeleteOffsetsRequest: _TypeAlias = DeleteOffsetsRequest  # noqa: Y015
 
 @_typing.final
 class DeleteOffsetsResponse(_message.Message):
-    """The offsets are forgotten."""
+    """The offsets are deleted."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -964,7 +968,7 @@ Global___DeleteOffsetsResponse: _TypeAlias = DeleteOffsetsResponse  # noqa: Y015
 
 @_typing.final
 class ListGroupsRequest(_message.Message):
-    """Asks for groups."""
+    """Requests a page of groups."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -972,12 +976,12 @@ class ListGroupsRequest(_message.Message):
     PAGE_SIZE_FIELD_NUMBER: _builtins.int
     PAGE_TOKEN_FIELD_NUMBER: _builtins.int
     page_size: _builtins.int
-    """Most groups to answer. Zero: all."""
+    """Maximum number of groups to return. Zero: all."""
     page_token: _builtins.str
-    """From the previous answer. Empty: the first page."""
+    """The `next_page_token` of the previous response. Empty: the first page."""
     @_builtins.property
     def states(self) -> _containers.RepeatedScalarFieldContainer[Global___GroupState.ValueType]:
-        """States wanted. Empty: all."""
+        """States to list. Empty: all states."""
 
     def __init__(
         self,
@@ -1003,7 +1007,7 @@ class ListGroupsResponse(_message.Message):
     GROUPS_FIELD_NUMBER: _builtins.int
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _builtins.int
     next_page_token: _builtins.str
-    """Asks for the next page. Empty: there is none."""
+    """Token for the next page. Empty: this is the last page."""
     @_builtins.property
     def groups(self) -> _containers.RepeatedCompositeFieldContainer[Global___GroupSummary]:
         """The groups."""
@@ -1054,7 +1058,7 @@ Global___GroupSummary: _TypeAlias = GroupSummary  # noqa: Y015
 
 @_typing.final
 class DescribeGroupRequest(_message.Message):
-    """Asks for a group."""
+    """Requests a description of a group."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1103,7 +1107,7 @@ class DescribeGroupResponse(_message.Message):
 
     @_builtins.property
     def history(self) -> _containers.RepeatedCompositeFieldContainer[Global___GroupChange]:
-        """Why the partitions were shared anew, oldest first: the newest 50 changes since the coordinator took the group over."""
+        """The causes of the last 50 rebalances since this coordinator loaded the group, oldest first."""
 
     def __init__(
         self,
@@ -1126,7 +1130,7 @@ Global___DescribeGroupResponse: _TypeAlias = DescribeGroupResponse  # noqa: Y015
 
 @_typing.final
 class GroupChange(_message.Message):
-    """Why a group shared its partitions anew."""
+    """The cause of one rebalance."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1137,18 +1141,18 @@ class GroupChange(_message.Message):
     CLIENT_ID_FIELD_NUMBER: _builtins.int
     TOPICS_FIELD_NUMBER: _builtins.int
     timestamp_ms: _builtins.int
-    """When, milliseconds since 1970 UTC."""
+    """Time of the change, in milliseconds since 1970 UTC."""
     reason: Global___AssignmentReason.ValueType
-    """Why."""
+    """The type of the change."""
     group_epoch: _builtins.int
-    """Epoch of the group from then on. Changes within a moment share one."""
+    """Group epoch after the change. Changes in quick succession share one epoch."""
     member_id: _builtins.str
-    """The member that came, changed or went. Empty if it was none."""
+    """Id of the member that joined, changed or left. Empty if no member caused the change."""
     client_id: _builtins.str
-    """Name of its client."""
+    """Client id of that member."""
     @_builtins.property
     def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Names of the topics that were created, deleted or grown, at most 20."""
+        """Names of the topics that were created or deleted, or got more partitions; at most 20."""
 
     def __init__(
         self,
@@ -1185,7 +1189,7 @@ class GroupMember(_message.Message):
     member_id: _builtins.str
     """Id."""
     instance_id: _builtins.str
-    """Id across restarts. Empty: dynamic member."""
+    """The group.instance.id of a static member. Empty: dynamic member."""
     client_id: _builtins.str
     """Name of the client."""
     client_host: _builtins.str
@@ -1194,11 +1198,11 @@ class GroupMember(_message.Message):
     """Epoch."""
     @_builtins.property
     def owned(self) -> _containers.RepeatedCompositeFieldContainer[Global___TopicPartitions]:
-        """What the member owns."""
+        """The partitions that the member currently owns."""
 
     @_builtins.property
     def target(self) -> _containers.RepeatedCompositeFieldContainer[Global___TopicPartitions]:
-        """What the member should own."""
+        """The member's target assignment."""
 
     @_builtins.property
     def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
@@ -1226,7 +1230,7 @@ Global___GroupMember: _TypeAlias = GroupMember  # noqa: Y015
 
 @_typing.final
 class DeleteGroupRequest(_message.Message):
-    """Asks to delete a group."""
+    """The group to delete."""
 
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -26,12 +26,12 @@ if _version_not_supported:
 
 
 class GroupCoordinatorServiceStub(object):
-    """Consumer groups. Each group belongs to one shard, and that to one coordinator. Every broker and every coordinator accepts every
-    call and passes it on to the owner, streams of members too; it waits some seconds for an owner that is only just taking over.
+    """Consumer groups. Each group belongs to one shard, and each shard to one coordinator. Every broker and coordinator accepts every
+    call, including the members' streams, and forwards it to the owner. During a failover it waits a few seconds for the new owner.
 
-    A client with many members saves the hop: it asks `MetadataService.FindCoordinator` for the owner, and sends the metadata
-    `millstream-direct: 1` with its calls. Then a node that is not the owner answers NOT_COORDINATOR, and COORDINATOR_LOADING while
-    the shard is being taken over: look for the owner again.
+    A client with many members can avoid this hop. It finds the owner with `MetadataService.FindCoordinator`, and sends the metadata
+    `millstream-direct: 1` with its calls. A node that is not the owner then returns NOT_COORDINATOR, or COORDINATOR_LOADING during a
+    failover. In both cases, look up the owner again.
     """
 
     def __init__(self, channel):
@@ -83,61 +83,63 @@ class GroupCoordinatorServiceStub(object):
 
 
 class GroupCoordinatorServiceServicer(object):
-    """Consumer groups. Each group belongs to one shard, and that to one coordinator. Every broker and every coordinator accepts every
-    call and passes it on to the owner, streams of members too; it waits some seconds for an owner that is only just taking over.
+    """Consumer groups. Each group belongs to one shard, and each shard to one coordinator. Every broker and coordinator accepts every
+    call, including the members' streams, and forwards it to the owner. During a failover it waits a few seconds for the new owner.
 
-    A client with many members saves the hop: it asks `MetadataService.FindCoordinator` for the owner, and sends the metadata
-    `millstream-direct: 1` with its calls. Then a node that is not the owner answers NOT_COORDINATOR, and COORDINATOR_LOADING while
-    the shard is being taken over: look for the owner again.
+    A client with many members can avoid this hop. It finds the owner with `MetadataService.FindCoordinator`, and sends the metadata
+    `millstream-direct: 1` with its calls. A node that is not the owner then returns NOT_COORDINATOR, or COORDINATOR_LOADING during a
+    failover. In both cases, look up the owner again.
     """
 
     def Session(self, request_iterator, context):
-        """A member's session. The first message is `join`; from then on the member sends heartbeats, also to acknowledge
-        revocations, and the coordinator pushes assignments. A broken stream ends nothing: the member stays until its session
-        time-out, and may come back with `join` and its member id. The stream ends with UNKNOWN_MEMBER, FENCED_MEMBER_EPOCH,
-        FENCED_INSTANCE, UNRELEASED_INSTANCE, GROUP_FULL, INVALID_GROUP_ID or UNSUPPORTED_ASSIGNOR when the member has to act.
+        """A member's session. The first message is `join`. After that, the member sends heartbeats, which also acknowledge revocations,
+        and the coordinator pushes assignments. A broken stream does not end the session: the member stays in the group until its
+        session timeout, and may reconnect with `join` and its member id. If the member has to act, the stream fails with
+        UNKNOWN_MEMBER, FENCED_MEMBER_EPOCH, FENCED_INSTANCE, UNRELEASED_INSTANCE, GROUP_FULL, INVALID_GROUP_ID or
+        UNSUPPORTED_ASSIGNOR.
 
-        A commit whose answer did not come, because the stream broke, may be stored or not. Repeat it as the first commit of the next
-        stream, before any later one: the same offset stored twice does no harm, and an older one never comes after a newer one. For
-        the same reason a member has one commit under way at a time.
+        If the stream breaks before the response to a commit arrives, the commit may or may not be stored. Retry it as the first commit
+        on the next stream. Storing the same offset twice is harmless, and this order ensures that an older offset never overwrites a
+        newer one. For the same reason, a member must have only one commit in flight.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def FetchOffsets(self, request, context):
-        """Reads committed offsets. In a partition without one, the reader chooses where to start. A partition that was added after the group
-        subscribed has offset 0, so that none of its records is skipped. Until the group commits for the first time, that offset is
-        provisional: it is returned only if the request names the partition, and it is dropped if the group does not commit.
+        """Reads committed offsets. In a partition without a committed offset, the consumer chooses where to start. A partition that was
+        added after the group subscribed has offset 0, so that none of its records is skipped. Until the group commits for the first
+        time, that offset is provisional: it is returned only if the request names the partition, and it is dropped if the group does
+        not commit.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def CommitOffsets(self, request, context):
-        """Commits offsets for a group without members, as consumers with assigned partitions do. Fails with GROUP_NOT_EMPTY.
+        """Commits offsets for a group without members, as consumers with manually assigned partitions do. Fails with GROUP_NOT_EMPTY.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ResetOffsets(self, request, context):
-        """Moves committed offsets, forward or back, to offsets or to a position such as `earliest`, and steps their generation. Fails with
-        GROUP_NOT_EMPTY.
+        """Resets committed offsets, forward or backward, to given offsets or to a position such as `earliest`, and increments their
+        generation. Fails with GROUP_NOT_EMPTY.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def DeleteOffsets(self, request, context):
-        """Forgets committed offsets. Fails with GROUP_NOT_EMPTY if a member subscribes to the topic.
+        """Deletes committed offsets. Fails with GROUP_NOT_EMPTY if a member subscribes to the topic.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListGroups(self, request, context):
-        """Lists all groups; with `millstream-direct`, those of the shards that this very coordinator owns.
+        """Lists all groups. With `millstream-direct`, lists only the groups in the shards that this coordinator owns.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -209,12 +211,12 @@ def add_GroupCoordinatorServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class GroupCoordinatorService(object):
-    """Consumer groups. Each group belongs to one shard, and that to one coordinator. Every broker and every coordinator accepts every
-    call and passes it on to the owner, streams of members too; it waits some seconds for an owner that is only just taking over.
+    """Consumer groups. Each group belongs to one shard, and each shard to one coordinator. Every broker and coordinator accepts every
+    call, including the members' streams, and forwards it to the owner. During a failover it waits a few seconds for the new owner.
 
-    A client with many members saves the hop: it asks `MetadataService.FindCoordinator` for the owner, and sends the metadata
-    `millstream-direct: 1` with its calls. Then a node that is not the owner answers NOT_COORDINATOR, and COORDINATOR_LOADING while
-    the shard is being taken over: look for the owner again.
+    A client with many members can avoid this hop. It finds the owner with `MetadataService.FindCoordinator`, and sends the metadata
+    `millstream-direct: 1` with its calls. A node that is not the owner then returns NOT_COORDINATOR, or COORDINATOR_LOADING during a
+    failover. In both cases, look up the owner again.
     """
 
     @staticmethod

@@ -27,12 +27,12 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class GroupCoordinatorServiceStub:
-    """Consumer groups. Each group belongs to one shard, and that to one coordinator. Every broker and every coordinator accepts every
-    call and passes it on to the owner, streams of members too; it waits some seconds for an owner that is only just taking over.
+    """Consumer groups. Each group belongs to one shard, and each shard to one coordinator. Every broker and coordinator accepts every
+    call, including the members' streams, and forwards it to the owner. During a failover it waits a few seconds for the new owner.
 
-    A client with many members saves the hop: it asks `MetadataService.FindCoordinator` for the owner, and sends the metadata
-    `millstream-direct: 1` with its calls. Then a node that is not the owner answers NOT_COORDINATOR, and COORDINATOR_LOADING while
-    the shard is being taken over: look for the owner again.
+    A client with many members can avoid this hop. It finds the owner with `MetadataService.FindCoordinator`, and sends the metadata
+    `millstream-direct: 1` with its calls. A node that is not the owner then returns NOT_COORDINATOR, or COORDINATOR_LOADING during a
+    failover. In both cases, look up the owner again.
     """
 
     @_typing.overload
@@ -40,30 +40,32 @@ class GroupCoordinatorServiceStub:
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> GroupCoordinatorServiceAsyncStub: ...
     Session: _grpc.StreamStreamMultiCallable[_group_coordinator_service_pb2.SessionRequest, _group_coordinator_service_pb2.SessionResponse]
-    """A member's session. The first message is `join`; from then on the member sends heartbeats, also to acknowledge
-    revocations, and the coordinator pushes assignments. A broken stream ends nothing: the member stays until its session
-    time-out, and may come back with `join` and its member id. The stream ends with UNKNOWN_MEMBER, FENCED_MEMBER_EPOCH,
-    FENCED_INSTANCE, UNRELEASED_INSTANCE, GROUP_FULL, INVALID_GROUP_ID or UNSUPPORTED_ASSIGNOR when the member has to act.
+    """A member's session. The first message is `join`. After that, the member sends heartbeats, which also acknowledge revocations,
+    and the coordinator pushes assignments. A broken stream does not end the session: the member stays in the group until its
+    session timeout, and may reconnect with `join` and its member id. If the member has to act, the stream fails with
+    UNKNOWN_MEMBER, FENCED_MEMBER_EPOCH, FENCED_INSTANCE, UNRELEASED_INSTANCE, GROUP_FULL, INVALID_GROUP_ID or
+    UNSUPPORTED_ASSIGNOR.
 
-    A commit whose answer did not come, because the stream broke, may be stored or not. Repeat it as the first commit of the next
-    stream, before any later one: the same offset stored twice does no harm, and an older one never comes after a newer one. For
-    the same reason a member has one commit under way at a time.
+    If the stream breaks before the response to a commit arrives, the commit may or may not be stored. Retry it as the first commit
+    on the next stream. Storing the same offset twice is harmless, and this order ensures that an older offset never overwrites a
+    newer one. For the same reason, a member must have only one commit in flight.
     """
     FetchOffsets: _grpc.UnaryUnaryMultiCallable[_group_coordinator_service_pb2.FetchOffsetsRequest, _group_coordinator_service_pb2.FetchOffsetsResponse]
-    """Reads committed offsets. In a partition without one, the reader chooses where to start. A partition that was added after the group
-    subscribed has offset 0, so that none of its records is skipped. Until the group commits for the first time, that offset is
-    provisional: it is returned only if the request names the partition, and it is dropped if the group does not commit.
+    """Reads committed offsets. In a partition without a committed offset, the consumer chooses where to start. A partition that was
+    added after the group subscribed has offset 0, so that none of its records is skipped. Until the group commits for the first
+    time, that offset is provisional: it is returned only if the request names the partition, and it is dropped if the group does
+    not commit.
     """
     CommitOffsets: _grpc.UnaryUnaryMultiCallable[_group_coordinator_service_pb2.CommitOffsetsRequest, _group_coordinator_service_pb2.CommitOffsetsResponse]
-    """Commits offsets for a group without members, as consumers with assigned partitions do. Fails with GROUP_NOT_EMPTY."""
+    """Commits offsets for a group without members, as consumers with manually assigned partitions do. Fails with GROUP_NOT_EMPTY."""
     ResetOffsets: _grpc.UnaryUnaryMultiCallable[_group_coordinator_service_pb2.ResetOffsetsRequest, _group_coordinator_service_pb2.ResetOffsetsResponse]
-    """Moves committed offsets, forward or back, to offsets or to a position such as `earliest`, and steps their generation. Fails with
-    GROUP_NOT_EMPTY.
+    """Resets committed offsets, forward or backward, to given offsets or to a position such as `earliest`, and increments their
+    generation. Fails with GROUP_NOT_EMPTY.
     """
     DeleteOffsets: _grpc.UnaryUnaryMultiCallable[_group_coordinator_service_pb2.DeleteOffsetsRequest, _group_coordinator_service_pb2.DeleteOffsetsResponse]
-    """Forgets committed offsets. Fails with GROUP_NOT_EMPTY if a member subscribes to the topic."""
+    """Deletes committed offsets. Fails with GROUP_NOT_EMPTY if a member subscribes to the topic."""
     ListGroups: _grpc.UnaryUnaryMultiCallable[_group_coordinator_service_pb2.ListGroupsRequest, _group_coordinator_service_pb2.ListGroupsResponse]
-    """Lists all groups; with `millstream-direct`, those of the shards that this very coordinator owns."""
+    """Lists all groups. With `millstream-direct`, lists only the groups in the shards that this coordinator owns."""
     DescribeGroup: _grpc.UnaryUnaryMultiCallable[_group_coordinator_service_pb2.DescribeGroupRequest, _group_coordinator_service_pb2.DescribeGroupResponse]
     """Describes a group. Fails with UNKNOWN_GROUP."""
     DeleteGroup: _grpc.UnaryUnaryMultiCallable[_group_coordinator_service_pb2.DeleteGroupRequest, _group_coordinator_service_pb2.DeleteGroupResponse]
@@ -71,52 +73,54 @@ class GroupCoordinatorServiceStub:
 
 @_typing.type_check_only
 class GroupCoordinatorServiceAsyncStub(GroupCoordinatorServiceStub):
-    """Consumer groups. Each group belongs to one shard, and that to one coordinator. Every broker and every coordinator accepts every
-    call and passes it on to the owner, streams of members too; it waits some seconds for an owner that is only just taking over.
+    """Consumer groups. Each group belongs to one shard, and each shard to one coordinator. Every broker and coordinator accepts every
+    call, including the members' streams, and forwards it to the owner. During a failover it waits a few seconds for the new owner.
 
-    A client with many members saves the hop: it asks `MetadataService.FindCoordinator` for the owner, and sends the metadata
-    `millstream-direct: 1` with its calls. Then a node that is not the owner answers NOT_COORDINATOR, and COORDINATOR_LOADING while
-    the shard is being taken over: look for the owner again.
+    A client with many members can avoid this hop. It finds the owner with `MetadataService.FindCoordinator`, and sends the metadata
+    `millstream-direct: 1` with its calls. A node that is not the owner then returns NOT_COORDINATOR, or COORDINATOR_LOADING during a
+    failover. In both cases, look up the owner again.
     """
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     Session: _aio.StreamStreamMultiCallable[_group_coordinator_service_pb2.SessionRequest, _group_coordinator_service_pb2.SessionResponse]  # type: ignore[assignment]
-    """A member's session. The first message is `join`; from then on the member sends heartbeats, also to acknowledge
-    revocations, and the coordinator pushes assignments. A broken stream ends nothing: the member stays until its session
-    time-out, and may come back with `join` and its member id. The stream ends with UNKNOWN_MEMBER, FENCED_MEMBER_EPOCH,
-    FENCED_INSTANCE, UNRELEASED_INSTANCE, GROUP_FULL, INVALID_GROUP_ID or UNSUPPORTED_ASSIGNOR when the member has to act.
+    """A member's session. The first message is `join`. After that, the member sends heartbeats, which also acknowledge revocations,
+    and the coordinator pushes assignments. A broken stream does not end the session: the member stays in the group until its
+    session timeout, and may reconnect with `join` and its member id. If the member has to act, the stream fails with
+    UNKNOWN_MEMBER, FENCED_MEMBER_EPOCH, FENCED_INSTANCE, UNRELEASED_INSTANCE, GROUP_FULL, INVALID_GROUP_ID or
+    UNSUPPORTED_ASSIGNOR.
 
-    A commit whose answer did not come, because the stream broke, may be stored or not. Repeat it as the first commit of the next
-    stream, before any later one: the same offset stored twice does no harm, and an older one never comes after a newer one. For
-    the same reason a member has one commit under way at a time.
+    If the stream breaks before the response to a commit arrives, the commit may or may not be stored. Retry it as the first commit
+    on the next stream. Storing the same offset twice is harmless, and this order ensures that an older offset never overwrites a
+    newer one. For the same reason, a member must have only one commit in flight.
     """
     FetchOffsets: _aio.UnaryUnaryMultiCallable[_group_coordinator_service_pb2.FetchOffsetsRequest, _group_coordinator_service_pb2.FetchOffsetsResponse]  # type: ignore[assignment]
-    """Reads committed offsets. In a partition without one, the reader chooses where to start. A partition that was added after the group
-    subscribed has offset 0, so that none of its records is skipped. Until the group commits for the first time, that offset is
-    provisional: it is returned only if the request names the partition, and it is dropped if the group does not commit.
+    """Reads committed offsets. In a partition without a committed offset, the consumer chooses where to start. A partition that was
+    added after the group subscribed has offset 0, so that none of its records is skipped. Until the group commits for the first
+    time, that offset is provisional: it is returned only if the request names the partition, and it is dropped if the group does
+    not commit.
     """
     CommitOffsets: _aio.UnaryUnaryMultiCallable[_group_coordinator_service_pb2.CommitOffsetsRequest, _group_coordinator_service_pb2.CommitOffsetsResponse]  # type: ignore[assignment]
-    """Commits offsets for a group without members, as consumers with assigned partitions do. Fails with GROUP_NOT_EMPTY."""
+    """Commits offsets for a group without members, as consumers with manually assigned partitions do. Fails with GROUP_NOT_EMPTY."""
     ResetOffsets: _aio.UnaryUnaryMultiCallable[_group_coordinator_service_pb2.ResetOffsetsRequest, _group_coordinator_service_pb2.ResetOffsetsResponse]  # type: ignore[assignment]
-    """Moves committed offsets, forward or back, to offsets or to a position such as `earliest`, and steps their generation. Fails with
-    GROUP_NOT_EMPTY.
+    """Resets committed offsets, forward or backward, to given offsets or to a position such as `earliest`, and increments their
+    generation. Fails with GROUP_NOT_EMPTY.
     """
     DeleteOffsets: _aio.UnaryUnaryMultiCallable[_group_coordinator_service_pb2.DeleteOffsetsRequest, _group_coordinator_service_pb2.DeleteOffsetsResponse]  # type: ignore[assignment]
-    """Forgets committed offsets. Fails with GROUP_NOT_EMPTY if a member subscribes to the topic."""
+    """Deletes committed offsets. Fails with GROUP_NOT_EMPTY if a member subscribes to the topic."""
     ListGroups: _aio.UnaryUnaryMultiCallable[_group_coordinator_service_pb2.ListGroupsRequest, _group_coordinator_service_pb2.ListGroupsResponse]  # type: ignore[assignment]
-    """Lists all groups; with `millstream-direct`, those of the shards that this very coordinator owns."""
+    """Lists all groups. With `millstream-direct`, lists only the groups in the shards that this coordinator owns."""
     DescribeGroup: _aio.UnaryUnaryMultiCallable[_group_coordinator_service_pb2.DescribeGroupRequest, _group_coordinator_service_pb2.DescribeGroupResponse]  # type: ignore[assignment]
     """Describes a group. Fails with UNKNOWN_GROUP."""
     DeleteGroup: _aio.UnaryUnaryMultiCallable[_group_coordinator_service_pb2.DeleteGroupRequest, _group_coordinator_service_pb2.DeleteGroupResponse]  # type: ignore[assignment]
     """Deletes a group and its offsets. Fails with UNKNOWN_GROUP or GROUP_NOT_EMPTY."""
 
 class GroupCoordinatorServiceServicer(metaclass=_abc_1.ABCMeta):
-    """Consumer groups. Each group belongs to one shard, and that to one coordinator. Every broker and every coordinator accepts every
-    call and passes it on to the owner, streams of members too; it waits some seconds for an owner that is only just taking over.
+    """Consumer groups. Each group belongs to one shard, and each shard to one coordinator. Every broker and coordinator accepts every
+    call, including the members' streams, and forwards it to the owner. During a failover it waits a few seconds for the new owner.
 
-    A client with many members saves the hop: it asks `MetadataService.FindCoordinator` for the owner, and sends the metadata
-    `millstream-direct: 1` with its calls. Then a node that is not the owner answers NOT_COORDINATOR, and COORDINATOR_LOADING while
-    the shard is being taken over: look for the owner again.
+    A client with many members can avoid this hop. It finds the owner with `MetadataService.FindCoordinator`, and sends the metadata
+    `millstream-direct: 1` with its calls. A node that is not the owner then returns NOT_COORDINATOR, or COORDINATOR_LOADING during a
+    failover. In both cases, look up the owner again.
     """
 
     @_abc_1.abstractmethod
@@ -125,14 +129,15 @@ class GroupCoordinatorServiceServicer(metaclass=_abc_1.ABCMeta):
         request_iterator: _MaybeAsyncIterator[_group_coordinator_service_pb2.SessionRequest],
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_group_coordinator_service_pb2.SessionResponse], _abc.AsyncIterator[_group_coordinator_service_pb2.SessionResponse]]:
-        """A member's session. The first message is `join`; from then on the member sends heartbeats, also to acknowledge
-        revocations, and the coordinator pushes assignments. A broken stream ends nothing: the member stays until its session
-        time-out, and may come back with `join` and its member id. The stream ends with UNKNOWN_MEMBER, FENCED_MEMBER_EPOCH,
-        FENCED_INSTANCE, UNRELEASED_INSTANCE, GROUP_FULL, INVALID_GROUP_ID or UNSUPPORTED_ASSIGNOR when the member has to act.
+        """A member's session. The first message is `join`. After that, the member sends heartbeats, which also acknowledge revocations,
+        and the coordinator pushes assignments. A broken stream does not end the session: the member stays in the group until its
+        session timeout, and may reconnect with `join` and its member id. If the member has to act, the stream fails with
+        UNKNOWN_MEMBER, FENCED_MEMBER_EPOCH, FENCED_INSTANCE, UNRELEASED_INSTANCE, GROUP_FULL, INVALID_GROUP_ID or
+        UNSUPPORTED_ASSIGNOR.
 
-        A commit whose answer did not come, because the stream broke, may be stored or not. Repeat it as the first commit of the next
-        stream, before any later one: the same offset stored twice does no harm, and an older one never comes after a newer one. For
-        the same reason a member has one commit under way at a time.
+        If the stream breaks before the response to a commit arrives, the commit may or may not be stored. Retry it as the first commit
+        on the next stream. Storing the same offset twice is harmless, and this order ensures that an older offset never overwrites a
+        newer one. For the same reason, a member must have only one commit in flight.
         """
 
     @_abc_1.abstractmethod
@@ -141,9 +146,10 @@ class GroupCoordinatorServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _group_coordinator_service_pb2.FetchOffsetsRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_group_coordinator_service_pb2.FetchOffsetsResponse, _abc.Awaitable[_group_coordinator_service_pb2.FetchOffsetsResponse]]:
-        """Reads committed offsets. In a partition without one, the reader chooses where to start. A partition that was added after the group
-        subscribed has offset 0, so that none of its records is skipped. Until the group commits for the first time, that offset is
-        provisional: it is returned only if the request names the partition, and it is dropped if the group does not commit.
+        """Reads committed offsets. In a partition without a committed offset, the consumer chooses where to start. A partition that was
+        added after the group subscribed has offset 0, so that none of its records is skipped. Until the group commits for the first
+        time, that offset is provisional: it is returned only if the request names the partition, and it is dropped if the group does
+        not commit.
         """
 
     @_abc_1.abstractmethod
@@ -152,7 +158,7 @@ class GroupCoordinatorServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _group_coordinator_service_pb2.CommitOffsetsRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_group_coordinator_service_pb2.CommitOffsetsResponse, _abc.Awaitable[_group_coordinator_service_pb2.CommitOffsetsResponse]]:
-        """Commits offsets for a group without members, as consumers with assigned partitions do. Fails with GROUP_NOT_EMPTY."""
+        """Commits offsets for a group without members, as consumers with manually assigned partitions do. Fails with GROUP_NOT_EMPTY."""
 
     @_abc_1.abstractmethod
     def ResetOffsets(
@@ -160,8 +166,8 @@ class GroupCoordinatorServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _group_coordinator_service_pb2.ResetOffsetsRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_group_coordinator_service_pb2.ResetOffsetsResponse, _abc.Awaitable[_group_coordinator_service_pb2.ResetOffsetsResponse]]:
-        """Moves committed offsets, forward or back, to offsets or to a position such as `earliest`, and steps their generation. Fails with
-        GROUP_NOT_EMPTY.
+        """Resets committed offsets, forward or backward, to given offsets or to a position such as `earliest`, and increments their
+        generation. Fails with GROUP_NOT_EMPTY.
         """
 
     @_abc_1.abstractmethod
@@ -170,7 +176,7 @@ class GroupCoordinatorServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _group_coordinator_service_pb2.DeleteOffsetsRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_group_coordinator_service_pb2.DeleteOffsetsResponse, _abc.Awaitable[_group_coordinator_service_pb2.DeleteOffsetsResponse]]:
-        """Forgets committed offsets. Fails with GROUP_NOT_EMPTY if a member subscribes to the topic."""
+        """Deletes committed offsets. Fails with GROUP_NOT_EMPTY if a member subscribes to the topic."""
 
     @_abc_1.abstractmethod
     def ListGroups(
@@ -178,7 +184,7 @@ class GroupCoordinatorServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _group_coordinator_service_pb2.ListGroupsRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_group_coordinator_service_pb2.ListGroupsResponse, _abc.Awaitable[_group_coordinator_service_pb2.ListGroupsResponse]]:
-        """Lists all groups; with `millstream-direct`, those of the shards that this very coordinator owns."""
+        """Lists all groups. With `millstream-direct`, lists only the groups in the shards that this coordinator owns."""
 
     @_abc_1.abstractmethod
     def DescribeGroup(

@@ -27,23 +27,23 @@ class _NodeRole:
 class _NodeRoleEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_NodeRole.ValueType], _builtins.type):
     DESCRIPTOR: _descriptor.EnumDescriptor
     NODE_ROLE_UNSPECIFIED: _NodeRole.ValueType  # 0
-    """Not known."""
+    """Unknown."""
     NODE_ROLE_BROKER: _NodeRole.ValueType  # 1
-    """Holds partitions."""
+    """Stores partitions."""
     NODE_ROLE_METADATA: _NodeRole.ValueType  # 2
-    """Is one of the metadata quorum."""
+    """Is a voter in the metadata quorum."""
     NODE_ROLE_COORDINATOR: _NodeRole.ValueType  # 3
     """Coordinates consumer groups."""
 
 class NodeRole(_NodeRole, metaclass=_NodeRoleEnumTypeWrapper):
-    """What a process does in the cluster."""
+    """The role of a node in the cluster."""
 
 NODE_ROLE_UNSPECIFIED: NodeRole.ValueType  # 0
-"""Not known."""
+"""Unknown."""
 NODE_ROLE_BROKER: NodeRole.ValueType  # 1
-"""Holds partitions."""
+"""Stores partitions."""
 NODE_ROLE_METADATA: NodeRole.ValueType  # 2
-"""Is one of the metadata quorum."""
+"""Is a voter in the metadata quorum."""
 NODE_ROLE_COORDINATOR: NodeRole.ValueType  # 3
 """Coordinates consumer groups."""
 Global___NodeRole: _TypeAlias = NodeRole  # noqa: Y015
@@ -55,20 +55,22 @@ class _KeyPartitioner:
 class _KeyPartitionerEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_KeyPartitioner.ValueType], _builtins.type):
     DESCRIPTOR: _descriptor.EnumDescriptor
     KEY_PARTITIONER_UNSPECIFIED: _KeyPartitioner.ValueType  # 0
-    """The server is of a version that did not say it: `KEY_PARTITIONER_CRC32`."""
+    """The server predates this field. Use `KEY_PARTITIONER_CRC32`."""
     KEY_PARTITIONER_CRC32: _KeyPartitioner.ValueType  # 1
-    """CRC-32 of the key's bytes (as in zlib and Ethernet: that of "123456789" is 0xCBF43926), an unsigned number, modulo the number
-    of partitions. Without a key, or with an empty one, any partition will do; stay with one until a batch is full.
+    """The unsigned CRC-32 of the key's bytes, modulo the number of partitions. It is the CRC-32 of zlib and Ethernet: "123456789"
+    gives 0xCBF43926. A record with a null or empty key may go to any partition; keep to one partition until a batch is full.
     """
 
 class KeyPartitioner(_KeyPartitioner, metaclass=_KeyPartitionerEnumTypeWrapper):
-    """How the key of a record chooses its partition. All who write to a topic do the same, or the records of one key lose their order."""
+    """How a record's key determines its partition. All producers of a topic must use the same partitioner, or records with the same key
+    lose their order.
+    """
 
 KEY_PARTITIONER_UNSPECIFIED: KeyPartitioner.ValueType  # 0
-"""The server is of a version that did not say it: `KEY_PARTITIONER_CRC32`."""
+"""The server predates this field. Use `KEY_PARTITIONER_CRC32`."""
 KEY_PARTITIONER_CRC32: KeyPartitioner.ValueType  # 1
-"""CRC-32 of the key's bytes (as in zlib and Ethernet: that of "123456789" is 0xCBF43926), an unsigned number, modulo the number
-of partitions. Without a key, or with an empty one, any partition will do; stay with one until a batch is full.
+"""The unsigned CRC-32 of the key's bytes, modulo the number of partitions. It is the CRC-32 of zlib and Ethernet: "123456789"
+gives 0xCBF43926. A record with a null or empty key may go to any partition; keep to one partition until a batch is full.
 """
 Global___KeyPartitioner: _TypeAlias = KeyPartitioner  # noqa: Y015
 
@@ -79,7 +81,7 @@ class _ConfigSource:
 class _ConfigSourceEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ConfigSource.ValueType], _builtins.type):
     DESCRIPTOR: _descriptor.EnumDescriptor
     CONFIG_SOURCE_UNSPECIFIED: _ConfigSource.ValueType  # 0
-    """Not known."""
+    """Unknown."""
     CONFIG_SOURCE_TOPIC: _ConfigSource.ValueType  # 1
     """Set on the topic."""
     CONFIG_SOURCE_CLUSTER: _ConfigSource.ValueType  # 2
@@ -91,7 +93,7 @@ class ConfigSource(_ConfigSource, metaclass=_ConfigSourceEnumTypeWrapper):
     """Where a configuration value comes from."""
 
 CONFIG_SOURCE_UNSPECIFIED: ConfigSource.ValueType  # 0
-"""Not known."""
+"""Unknown."""
 CONFIG_SOURCE_TOPIC: ConfigSource.ValueType  # 1
 """Set on the topic."""
 CONFIG_SOURCE_CLUSTER: ConfigSource.ValueType  # 2
@@ -107,21 +109,21 @@ class _ElectionKind:
 class _ElectionKindEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ElectionKind.ValueType], _builtins.type):
     DESCRIPTOR: _descriptor.EnumDescriptor
     ELECTION_KIND_UNSPECIFIED: _ElectionKind.ValueType  # 0
-    """Refused."""
+    """Invalid: the request is rejected."""
     ELECTION_KIND_PREFERRED: _ElectionKind.ValueType  # 1
-    """The first replica, if it is in sync."""
+    """Elect the first replica, if it is in the ISR."""
     ELECTION_KIND_UNCLEAN: _ElectionKind.ValueType  # 2
-    """Any replica of a partition that has no leader, although acknowledged records may be lost."""
+    """Elect any replica of a partition that has no leader. Acknowledged records may be lost."""
 
 class ElectionKind(_ElectionKind, metaclass=_ElectionKindEnumTypeWrapper):
-    """Which leader an election wants."""
+    """The type of a leader election."""
 
 ELECTION_KIND_UNSPECIFIED: ElectionKind.ValueType  # 0
-"""Refused."""
+"""Invalid: the request is rejected."""
 ELECTION_KIND_PREFERRED: ElectionKind.ValueType  # 1
-"""The first replica, if it is in sync."""
+"""Elect the first replica, if it is in the ISR."""
 ELECTION_KIND_UNCLEAN: ElectionKind.ValueType  # 2
-"""Any replica of a partition that has no leader, although acknowledged records may be lost."""
+"""Elect any replica of a partition that has no leader. Acknowledged records may be lost."""
 Global___ElectionKind: _TypeAlias = ElectionKind  # noqa: Y015
 
 @_typing.final
@@ -152,16 +154,18 @@ Global___RequestId: _TypeAlias = RequestId  # noqa: Y015
 
 @_typing.final
 class ReadConsistency(_message.Message):
-    """How fresh a read must be. Unset: whatever the broker has."""
+    """The required consistency of a read. Unset: the broker's current image, which may be stale."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
     MIN_VERSION_FIELD_NUMBER: _builtins.int
     LINEARIZABLE_FIELD_NUMBER: _builtins.int
     min_version: _builtins.int
-    """At least this version; waits for it, and fails with TIMED_OUT at the call's deadline."""
+    """Wait for at least this version of the image. Fails with TIMED_OUT at the call's deadline."""
     linearizable: _builtins.bool
-    """Everything acknowledged before the read began: a barrier through the quorum. False is as unset."""
+    """Include every write that was acknowledged before the read started. This takes a round trip to the quorum. False is the same
+    as unset.
+    """
     def __init__(
         self,
         *,
@@ -180,7 +184,7 @@ Global___ReadConsistency: _TypeAlias = ReadConsistency  # noqa: Y015
 
 @_typing.final
 class Node(_message.Message):
-    """A process of the cluster."""
+    """A node of the cluster."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -203,18 +207,18 @@ class Node(_message.Message):
     rack: _builtins.str
     """Rack or zone. Empty: unknown."""
     epoch: _builtins.int
-    """Registration counter; grows with every start of the process. Zero for metadata nodes."""
+    """Node epoch. It increases with every start of the process. Zero for metadata nodes."""
     fenced: _builtins.bool
-    """True when the session is over: the node leads nothing."""
+    """True if the node has no active session. A fenced node leads no partition."""
     version: _builtins.str
     """Version of the software."""
     shutting_down: _builtins.bool
-    """True while the node wants to stop or was drained: it leads nothing."""
+    """True while the node is shutting down or is drained. It then leads no partition."""
     decommissioning: _builtins.bool
-    """True once the broker is to lose all its replicas."""
+    """True if the broker is being decommissioned."""
     @_builtins.property
     def roles(self) -> _containers.RepeatedScalarFieldContainer[Global___NodeRole.ValueType]:
-        """What the process does."""
+        """The node's roles."""
 
     def __init__(
         self,
@@ -240,7 +244,7 @@ Global___Node: _TypeAlias = Node  # noqa: Y015
 
 @_typing.final
 class BrokerLoad(_message.Message):
-    """What a broker holds."""
+    """The numbers of leaders and replicas on a broker."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -251,11 +255,11 @@ class BrokerLoad(_message.Message):
     node_id: _builtins.int
     """Node id."""
     leader_count: _builtins.int
-    """Partitions that it leads."""
+    """Number of partitions that the broker leads."""
     replica_count: _builtins.int
-    """Partitions of which it has a replica."""
+    """Number of replicas on the broker."""
     out_of_sync_count: _builtins.int
-    """Replicas that are not in sync."""
+    """Number of the broker's replicas that are not in the ISR."""
     def __init__(
         self,
         *,
@@ -274,7 +278,7 @@ Global___BrokerLoad: _TypeAlias = BrokerLoad  # noqa: Y015
 
 @_typing.final
 class Partition(_message.Message):
-    """A partition as clients need it."""
+    """The state of a partition."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -294,48 +298,50 @@ class Partition(_message.Message):
     ADDING_REPLICA_IDS_FIELD_NUMBER: _builtins.int
     REMOVING_REPLICA_IDS_FIELD_NUMBER: _builtins.int
     partition: _builtins.int
-    """Number, from 0."""
+    """Partition number, starting at 0."""
     leader_id: _builtins.int
-    """Node id of the leader. Unset: no leader at present."""
+    """Node id of the leader. Unset: the partition currently has no leader."""
     leader_epoch: _builtins.int
-    """Counts the changes of leader."""
+    """Leader epoch. It increases with every change of leader."""
     partition_epoch: _builtins.int
-    """Counts all changes of the partition."""
+    """Partition epoch. It increases with every change to the partition."""
     min_in_sync_replicas: _builtins.int
-    """In-sync replicas without which acks=all is refused. Left out of watches, as everything below."""
+    """The effective min.insync.replicas. Requests with acks=all are rejected if the ISR is smaller."""
     under_replicated: _builtins.bool
-    """True while a replica is not in sync; those that a reassignment adds do not count."""
+    """True while a replica is not in the ISR. Replicas that a reassignment adds do not count."""
     under_min_in_sync_replicas: _builtins.bool
-    """True while acks=all is refused."""
+    """True while the ISR is smaller than min.insync.replicas."""
     recovering: _builtins.bool
     """True after an election that may have lost records, until the new leader first updates the ISR."""
     @_builtins.property
     def replica_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """Node ids that hold the partition; the first is the preferred leader."""
+        """Node ids of the replicas. The first is the preferred leader."""
 
     @_builtins.property
     def in_sync_replica_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """Node ids of the in-sync replicas. Left out of watches."""
+        """Node ids of the in-sync replicas (ISR). Watches omit this field and all of the following fields."""
 
     @_builtins.property
     def eligible_leader_replica_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """Node ids that may be elected although not in sync. Left out of watches."""
+        """Node ids of the eligible leader replicas (ELR), which may be elected although they are not in the ISR."""
 
     @_builtins.property
     def last_known_eligible_leader_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """Node ids of which one is elected once all told how far their logs reach: all replicas stopped without warning."""
+        """Node ids of the last known ELR, after all replicas shut down uncleanly. The controller elects one of them once all of them have
+        reported their log end offsets.
+        """
 
     @_builtins.property
     def damaged_replica_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """Node ids whose logs are damaged."""
+        """Node ids of the replicas whose logs are corrupt."""
 
     @_builtins.property
     def adding_replica_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """Node ids that a reassignment adds."""
+        """Node ids of the replicas that a reassignment adds."""
 
     @_builtins.property
     def removing_replica_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """Node ids that leave when the reassignment is finished."""
+        """Node ids of the replicas that are removed when the reassignment completes."""
 
     def __init__(
         self,
@@ -401,9 +407,9 @@ class Topic(_message.Message):
     name: _builtins.str
     """Name."""
     topic_id: _builtins.bytes
-    """Id, 16 bytes; a topic created again under the same name has another one."""
+    """Id, 16 bytes. A topic that is recreated with the same name gets a new id."""
     internal: _builtins.bool
-    """True for topics that the system keeps for itself, such as `__consumer_offsets`."""
+    """True for internal topics, such as `__consumer_offsets`."""
     key_partitioner: Global___KeyPartitioner.ValueType
     """How keys are spread over the partitions. A client that does not know the value must not choose partitions by key."""
     @_builtins.property
@@ -412,7 +418,7 @@ class Topic(_message.Message):
 
     @_builtins.property
     def configs(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """Configuration that was set on the topic."""
+        """The settings that were set explicitly on the topic."""
 
     def __init__(
         self,
@@ -445,14 +451,14 @@ class WatchClusterRequest(_message.Message):
     all_topics: _builtins.bool
     """Watch all topics."""
     accept_out_of_touch: _builtins.bool
-    """Be told what this node knows even while it is out of touch with the rest of the cluster, and its news may be old. Without it
-    such a node answers UNAVAILABLE, also in the middle of a watch: another one may know more. For clients that tried all.
+    """Accept metadata from a node that is disconnected from the rest of the cluster, although it may be stale. Without this flag,
+    such a node fails the watch with UNAVAILABLE, even after it has started. Set it only after you have tried all nodes.
     """
     history: _builtins.bytes
     """`WatchClusterResponse.history` of the message with the highest version that the client has received. Empty: none yet."""
     @_builtins.property
     def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Names of the topics wanted; a name that does not exist yet is reported when it appears. Empty: see `all_topics`."""
+        """Names of the topics to watch. A topic that does not exist yet is reported when it is created. Empty: see `all_topics`."""
 
     def __init__(
         self,
@@ -472,7 +478,7 @@ Global___WatchClusterRequest: _TypeAlias = WatchClusterRequest  # noqa: Y015
 
 @_typing.final
 class WatchClusterResponse(_message.Message):
-    """A change. The first message holds everything, later ones what changed."""
+    """The metadata. The first message has the complete state, and later messages have only changes."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -487,17 +493,17 @@ class WatchClusterResponse(_message.Message):
     HISTORY_FIELD_NUMBER: _builtins.int
     DIVERGED_FIELD_NUMBER: _builtins.int
     version: _builtins.int
-    """Version of the metadata after this message."""
+    """Version of the image after this message."""
     complete: _builtins.bool
-    """True for the first message: forget what was known."""
+    """True for the first message. The client must discard its previous state."""
     cluster_id: _builtins.str
     """Id of the cluster."""
     history: _builtins.bytes
     """An opaque token for the cluster's history up to this version, to be sent with the next watch. Empty: keep the previous one."""
     diverged: _builtins.bool
-    """True in the first message if the cluster was restored from a backup or emptied since the request's `history`. Versions, epochs
-    and offsets that the client knows are void: it takes this message whatever its version, and does not commit or read on from its
-    old positions. Without this flag, a lower version only means that the node lags.
+    """True in the first message if the cluster was restored from a backup or emptied since the request's `history`. All versions,
+    epochs and offsets that the client knows are then invalid. The client must accept this message regardless of its version, and
+    must not commit or continue reading from its old positions. Without this flag, a lower version only means that the node lags.
     """
     @_builtins.property
     def nodes(self) -> _containers.RepeatedCompositeFieldContainer[Global___Node]:
@@ -505,15 +511,15 @@ class WatchClusterResponse(_message.Message):
 
     @_builtins.property
     def removed_node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """Node ids that are gone."""
+        """Ids of the nodes that were removed."""
 
     @_builtins.property
     def topics(self) -> _containers.RepeatedCompositeFieldContainer[Global___Topic]:
-        """Topics added or changed, whole."""
+        """The complete state of the topics that were added or changed."""
 
     @_builtins.property
     def removed_topic_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
-        """Ids of the topics that are gone."""
+        """Ids of the topics that were deleted."""
 
     @_builtins.property
     def missing_topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
@@ -543,17 +549,17 @@ Global___WatchClusterResponse: _TypeAlias = WatchClusterResponse  # noqa: Y015
 
 @_typing.final
 class DescribeClusterRequest(_message.Message):
-    """Asks for the cluster."""
+    """Requests a description of the cluster."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
     CONSISTENCY_FIELD_NUMBER: _builtins.int
     INCLUDE_LOADS_FIELD_NUMBER: _builtins.int
     include_loads: _builtins.bool
-    """Also count what each broker holds."""
+    """Also count the leaders and replicas on each broker."""
     @_builtins.property
     def consistency(self) -> Global___ReadConsistency:
-        """How fresh the answer must be."""
+        """Required consistency of the read."""
 
     def __init__(
         self,
@@ -584,18 +590,18 @@ class DescribeClusterResponse(_message.Message):
     cluster_id: _builtins.str
     """Id of the cluster."""
     version: _builtins.int
-    """Version of the metadata."""
+    """Version of the image (the cluster's metadata) that this response reflects."""
     controller_id: _builtins.int
     """Node id of the active controller. Unset: none known."""
     controller_epoch: _builtins.int
-    """Counts the changes of controller."""
+    """Controller epoch. It increases with every controller election."""
     @_builtins.property
     def nodes(self) -> _containers.RepeatedCompositeFieldContainer[Global___Node]:
         """All nodes."""
 
     @_builtins.property
     def loads(self) -> _containers.RepeatedCompositeFieldContainer[Global___BrokerLoad]:
-        """What each broker holds, by node id; only if asked for."""
+        """The load of each broker, sorted by node id. Set only with `include_loads`."""
 
     def __init__(
         self,
@@ -619,7 +625,7 @@ Global___DescribeClusterResponse: _TypeAlias = DescribeClusterResponse  # noqa: 
 
 @_typing.final
 class ListTopicsRequest(_message.Message):
-    """Asks for topics."""
+    """Requests a page of topics."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -628,14 +634,14 @@ class ListTopicsRequest(_message.Message):
     PAGE_TOKEN_FIELD_NUMBER: _builtins.int
     INCLUDE_INTERNAL_FIELD_NUMBER: _builtins.int
     page_size: _builtins.int
-    """Most topics to answer. Zero: 1000."""
+    """Maximum number of topics to return. Zero: 1000."""
     page_token: _builtins.str
-    """From the previous answer. Empty: the first page."""
+    """The `next_page_token` of the previous response. Empty: the first page."""
     include_internal: _builtins.bool
     """Also list internal topics."""
     @_builtins.property
     def consistency(self) -> Global___ReadConsistency:
-        """How fresh the answer must be."""
+        """Required consistency of the read."""
 
     def __init__(
         self,
@@ -663,12 +669,12 @@ class ListTopicsResponse(_message.Message):
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
     next_page_token: _builtins.str
-    """Asks for the next page. Empty: there is none."""
+    """Token for the next page. Empty: this is the last page."""
     version: _builtins.int
-    """Version of the metadata."""
+    """Version of the image (the cluster's metadata) that this response reflects."""
     @_builtins.property
     def topics(self) -> _containers.RepeatedCompositeFieldContainer[Global___Topic]:
-        """Topics by name, whole."""
+        """The topics with their partitions, sorted by name."""
 
     def __init__(
         self,
@@ -687,7 +693,7 @@ Global___ListTopicsResponse: _TypeAlias = ListTopicsResponse  # noqa: Y015
 
 @_typing.final
 class DescribeTopicsRequest(_message.Message):
-    """Asks for topics by name or id."""
+    """Requests topics by name or id."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -696,9 +702,7 @@ class DescribeTopicsRequest(_message.Message):
     CONSISTENCY_FIELD_NUMBER: _builtins.int
     CREATE_MISSING_FIELD_NUMBER: _builtins.int
     create_missing: _builtins.bool
-    """Create the named topics that are missing, with the cluster's defaults. Has no effect where the cluster does not create
-    topics by itself (auto.create.topics.enable).
-    """
+    """Create the named topics that do not exist, with the cluster's defaults. Has no effect unless auto.create.topics.enable is set."""
     @_builtins.property
     def names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Names of topics."""
@@ -709,7 +713,7 @@ class DescribeTopicsRequest(_message.Message):
 
     @_builtins.property
     def consistency(self) -> Global___ReadConsistency:
-        """How fresh the answer must be."""
+        """Required consistency of the read."""
 
     def __init__(
         self,
@@ -729,17 +733,17 @@ Global___DescribeTopicsRequest: _TypeAlias = DescribeTopicsRequest  # noqa: Y015
 
 @_typing.final
 class DescribeTopicsResponse(_message.Message):
-    """The topics asked for, in order: names, then ids."""
+    """The requested topics, in the order of the request: first those by name, then those by id."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
     TOPICS_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
     version: _builtins.int
-    """Version of the metadata."""
+    """Version of the image (the cluster's metadata) that this response reflects."""
     @_builtins.property
     def topics(self) -> _containers.RepeatedCompositeFieldContainer[Global___Topic]:
-        """The topics, whole."""
+        """The topics with their partitions."""
 
     def __init__(
         self,
@@ -783,7 +787,7 @@ class OpenRequestSessionResponse(_message.Message):
     session_id: _builtins.int
     """Id of the session; expires when unused for an hour."""
     version: _builtins.int
-    """Version of the metadata."""
+    """Version of the image (the cluster's metadata) that this response reflects."""
     def __init__(
         self,
         *,
@@ -837,14 +841,14 @@ class CreateTopicRequest(_message.Message):
     replication_factor: _builtins.int
     """Replicas of each partition. Zero: the cluster's default.replication.factor."""
     validate_only: _builtins.bool
-    """Check everything, create nothing."""
+    """Validate the request without creating the topic."""
     @_builtins.property
     def request_id(self) -> Global___RequestId:
-        """Identifies the request across retries. Unset: a retry after a lost answer may report TOPIC_ALREADY_EXISTS."""
+        """Identifies the request across retries. Unset: a retry after a lost response may fail with TOPIC_ALREADY_EXISTS."""
 
     @_builtins.property
     def configs(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """Configuration, Kafka's dotted names."""
+        """Topic settings, with Kafka's names."""
 
     def __init__(
         self,
@@ -873,7 +877,7 @@ class CreateTopicResponse(_message.Message):
     TOPIC_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
     version: _builtins.int
-    """Version of the metadata."""
+    """Version of the image (the cluster's metadata) that this response reflects."""
     @_builtins.property
     def topic(self) -> Global___Topic:
         """The topic."""
@@ -928,7 +932,7 @@ class DeleteTopicResponse(_message.Message):
 
     VERSION_FIELD_NUMBER: _builtins.int
     version: _builtins.int
-    """Version of the metadata."""
+    """Version of the image (the cluster's metadata) that this response reflects."""
     def __init__(
         self,
         *,
@@ -944,7 +948,7 @@ Global___DeleteTopicResponse: _TypeAlias = DeleteTopicResponse  # noqa: Y015
 
 @_typing.final
 class CreatePartitionsRequest(_message.Message):
-    """A topic to grow."""
+    """A topic to add partitions to."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -955,9 +959,9 @@ class CreatePartitionsRequest(_message.Message):
     topic_id: _builtins.bytes
     """Id of the topic, 16 bytes."""
     partition_count: _builtins.int
-    """Number of partitions wanted in all."""
+    """The new total number of partitions."""
     validate_only: _builtins.bool
-    """Check everything, change nothing."""
+    """Validate the request without applying it."""
     @_builtins.property
     def request_id(self) -> Global___RequestId:
         """Identifies the request across retries."""
@@ -980,14 +984,14 @@ Global___CreatePartitionsRequest: _TypeAlias = CreatePartitionsRequest  # noqa: 
 
 @_typing.final
 class CreatePartitionsResponse(_message.Message):
-    """The grown topic."""
+    """The topic with its new partitions."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
     TOPIC_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
     version: _builtins.int
-    """Version of the metadata."""
+    """Version of the image (the cluster's metadata) that this response reflects."""
     @_builtins.property
     def topic(self) -> Global___Topic:
         """The topic."""
@@ -1008,7 +1012,7 @@ Global___CreatePartitionsResponse: _TypeAlias = CreatePartitionsResponse  # noqa
 
 @_typing.final
 class DescribeConfigsRequest(_message.Message):
-    """Asks for a topic's configuration."""
+    """Requests a topic's configuration."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1018,7 +1022,7 @@ class DescribeConfigsRequest(_message.Message):
     """Name of the topic."""
     @_builtins.property
     def consistency(self) -> Global___ReadConsistency:
-        """How fresh the answer must be."""
+        """Required consistency of the read."""
 
     def __init__(
         self,
@@ -1036,7 +1040,7 @@ Global___DescribeConfigsRequest: _TypeAlias = DescribeConfigsRequest  # noqa: Y0
 
 @_typing.final
 class ConfigEntry(_message.Message):
-    """One configuration key."""
+    """One setting."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1045,13 +1049,13 @@ class ConfigEntry(_message.Message):
     SOURCE_FIELD_NUMBER: _builtins.int
     DOCUMENTATION_FIELD_NUMBER: _builtins.int
     key: _builtins.str
-    """Key, Kafka's dotted name."""
+    """Name of the setting, as in Kafka."""
     value: _builtins.str
-    """Value in force."""
+    """Effective value."""
     source: Global___ConfigSource.ValueType
     """Where the value comes from."""
     documentation: _builtins.str
-    """What the key does, for people."""
+    """Human-readable description of the setting."""
     def __init__(
         self,
         *,
@@ -1077,10 +1081,10 @@ class DescribeConfigsResponse(_message.Message):
     ENTRIES_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
     version: _builtins.int
-    """Version of the metadata."""
+    """Version of the image (the cluster's metadata) that this response reflects."""
     @_builtins.property
     def entries(self) -> _containers.RepeatedCompositeFieldContainer[Global___ConfigEntry]:
-        """All keys, by name."""
+        """All settings, sorted by name."""
 
     def __init__(
         self,
@@ -1130,18 +1134,18 @@ class AlterConfigsRequest(_message.Message):
     topic: _builtins.str
     """Name of the topic."""
     validate_only: _builtins.bool
-    """Check everything, change nothing."""
+    """Validate the request without applying it."""
     @_builtins.property
     def request_id(self) -> Global___RequestId:
         """Identifies the request across retries."""
 
     @_builtins.property
     def set(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """Keys to set."""
+        """Settings to set."""
 
     @_builtins.property
     def unset(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Keys to unset."""
+        """Names of the settings to unset."""
 
     def __init__(
         self,
@@ -1168,7 +1172,7 @@ class AlterConfigsResponse(_message.Message):
 
     VERSION_FIELD_NUMBER: _builtins.int
     version: _builtins.int
-    """Version of the metadata."""
+    """Version of the image (the cluster's metadata) that this response reflects."""
     def __init__(
         self,
         *,
@@ -1184,13 +1188,13 @@ Global___AlterConfigsResponse: _TypeAlias = AlterConfigsResponse  # noqa: Y015
 
 @_typing.final
 class AllocateProducerIdRequest(_message.Message):
-    """Asks for a producer id."""
+    """Requests a producer id."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
     TRANSACTIONAL_ID_FIELD_NUMBER: _builtins.int
     transactional_id: _builtins.str
-    """Refused while transactions are not supported, so that nobody believes to have one."""
+    """Must be empty. Transactions are not supported, so a request with a transactional id is rejected."""
     def __init__(
         self,
         *,
@@ -1232,7 +1236,7 @@ Global___AllocateProducerIdResponse: _TypeAlias = AllocateProducerIdResponse  # 
 
 @_typing.final
 class FindCoordinatorRequest(_message.Message):
-    """Asks for a group's coordinator."""
+    """Requests a group's coordinator."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1264,7 +1268,7 @@ class FindCoordinatorResponse(_message.Message):
     shard: _builtins.int
     """Number of the group's shard, a partition of `__consumer_offsets`."""
     shard_epoch: _builtins.int
-    """Counts the owners of the shard."""
+    """Shard epoch. It increases with every change of the shard's owner."""
     @_builtins.property
     def node(self) -> Global___Node:
         """The coordinator."""
@@ -1286,7 +1290,7 @@ Global___FindCoordinatorResponse: _TypeAlias = FindCoordinatorResponse  # noqa: 
 
 @_typing.final
 class DescribeQuorumRequest(_message.Message):
-    """Asks for the state of the quorum."""
+    """Requests the state of the quorum."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1353,7 +1357,7 @@ Global___DescribeQuorumResponse: _TypeAlias = DescribeQuorumResponse  # noqa: Y0
 
 @_typing.final
 class QuorumNode(_message.Message):
-    """One node of the quorum."""
+    """One voter of the quorum."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1368,13 +1372,13 @@ class QuorumNode(_message.Message):
     address: _builtins.str
     """Address of its port."""
     last_index: _builtins.int
-    """Index of the last entry known to be in its log. Unset: not known."""
+    """Index of the last entry that is known to be in the voter's log. Unset: unknown."""
     lag: _builtins.int
-    """Entries behind the leader's last. Unset: not known."""
+    """Number of entries by which the voter lags behind the leader. Unset: unknown."""
     connected: _builtins.bool
-    """True if the answering node has a connection to it, or is it."""
+    """True if the responding node is this voter or is connected to it."""
     version: _builtins.str
-    """Version of its software. Empty: not known, as of nodes of version 0.1.0."""
+    """Version of the voter's software. Empty: unknown, which is always the case for version 0.1.0."""
     def __init__(
         self,
         *,
@@ -1402,7 +1406,7 @@ Global___QuorumNode: _TypeAlias = QuorumNode  # noqa: Y015
 
 @_typing.final
 class UnregisterNodeRequest(_message.Message):
-    """Which registration to forget."""
+    """The node to unregister."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1430,13 +1434,13 @@ Global___UnregisterNodeRequest: _TypeAlias = UnregisterNodeRequest  # noqa: Y015
 
 @_typing.final
 class UnregisterNodeResponse(_message.Message):
-    """The registration is forgotten."""
+    """The node is unregistered."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
     VERSION_FIELD_NUMBER: _builtins.int
     version: _builtins.int
-    """Version of the metadata."""
+    """Version of the image (the cluster's metadata) that this response reflects."""
     def __init__(
         self,
         *,
@@ -1460,14 +1464,14 @@ class ElectLeadersRequest(_message.Message):
     KIND_FIELD_NUMBER: _builtins.int
     PARTITIONS_FIELD_NUMBER: _builtins.int
     kind: Global___ElectionKind.ValueType
-    """What is wanted."""
+    """The type of the elections."""
     @_builtins.property
     def request_id(self) -> Global___RequestId:
         """Identifies the request across retries."""
 
     @_builtins.property
     def partitions(self) -> _containers.RepeatedCompositeFieldContainer[Global___ElectionTarget]:
-        """The partitions. Empty: all that need it."""
+        """The partitions. Empty: all partitions that need this type of election."""
 
     def __init__(
         self,
@@ -1496,10 +1500,10 @@ class ElectionTarget(_message.Message):
     topic_id: _builtins.bytes
     """Id of the topic, 16 bytes."""
     partition: _builtins.int
-    """Number of the partition."""
+    """Partition number."""
     replica_id: _builtins.int
-    """Node id of the replica to elect, of unclean elections only. Needed for a replica with a damaged log, which then cuts the log
-    where the damage begins. Unset: the replica with the longest log, as far as that is known.
+    """For unclean elections only: node id of the replica to elect. It is required to elect a replica with a corrupt log, which then
+    truncates its log at the start of the corruption. Unset: the replica with the longest known log.
     """
     def __init__(
         self,
@@ -1520,7 +1524,7 @@ Global___ElectionTarget: _TypeAlias = ElectionTarget  # noqa: Y015
 
 @_typing.final
 class ElectLeadersResponse(_message.Message):
-    """What became of the elections."""
+    """The results of the elections."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1528,12 +1532,12 @@ class ElectLeadersResponse(_message.Message):
     VERSION_FIELD_NUMBER: _builtins.int
     REMAINING_FIELD_NUMBER: _builtins.int
     version: _builtins.int
-    """Version of the metadata."""
+    """Version of the image (the cluster's metadata) that this response reflects."""
     remaining: _builtins.int
-    """Partitions beyond those of the answer that need the election: call again."""
+    """Number of further partitions that need an election. If it is not zero, call again."""
     @_builtins.property
     def results(self) -> _containers.RepeatedCompositeFieldContainer[Global___ElectionResult]:
-        """One for each partition named; if none was named, one for each that was changed."""
+        """One result for each requested partition. If the request named none, one result for each partition that changed."""
 
     def __init__(
         self,
@@ -1552,7 +1556,7 @@ Global___ElectLeadersResponse: _TypeAlias = ElectLeadersResponse  # noqa: Y015
 
 @_typing.final
 class ElectionResult(_message.Message):
-    """What became of one election."""
+    """The result of one election."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1565,15 +1569,15 @@ class ElectionResult(_message.Message):
     topic_id: _builtins.bytes
     """Id of the topic."""
     partition: _builtins.int
-    """Number of the partition."""
+    """Partition number."""
     error: _errors_pb2.ErrorReason.ValueType
-    """Why not. Unset: the leader was elected."""
+    """Why the election failed. Unset: the leader was elected."""
     message: _builtins.str
-    """Says the error in words."""
+    """Human-readable error message. Empty on success."""
     leader_id: _builtins.int
     """Node id of the leader. Unset: none."""
     retry: _errors_pb2.RetryAdvice.ValueType
-    """Whether to try again. Unset without an error."""
+    """Whether to retry. Unset on success."""
     def __init__(
         self,
         *,
@@ -1596,7 +1600,7 @@ Global___ElectionResult: _TypeAlias = ElectionResult  # noqa: Y015
 
 @_typing.final
 class AlterPartitionReassignmentsRequest(_message.Message):
-    """Which partitions to move."""
+    """The partitions to reassign."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1605,11 +1609,11 @@ class AlterPartitionReassignmentsRequest(_message.Message):
     THROTTLE_BYTES_PER_S_FIELD_NUMBER: _builtins.int
     VALIDATE_ONLY_FIELD_NUMBER: _builtins.int
     throttle_bytes_per_s: _builtins.int
-    """Bytes per second that each leader copies to replicas that are being added, in all reassignments. Zero: no limit. Unset: as it
-    is.
+    """Bytes per second that each leader sends to replicas that are being added, across all reassignments. Zero: no limit. Unset:
+    unchanged.
     """
     validate_only: _builtins.bool
-    """Check everything, change nothing; the results show the replicas that would be."""
+    """Validate the request without applying it. The results show the replicas that would be chosen."""
     @_builtins.property
     def request_id(self) -> Global___RequestId:
         """Identifies the request across retries."""
@@ -1638,7 +1642,7 @@ Global___AlterPartitionReassignmentsRequest: _TypeAlias = AlterPartitionReassign
 
 @_typing.final
 class PartitionReassignment(_message.Message):
-    """Where one partition is to go."""
+    """The target replicas of one partition."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1649,10 +1653,11 @@ class PartitionReassignment(_message.Message):
     topic_id: _builtins.bytes
     """Id of the topic, 16 bytes."""
     partition: _builtins.int
-    """Number of the partition."""
+    """Partition number."""
     replication_factor: _builtins.int
-    """Without `replica_ids`: this many replicas, chosen by load and rack; those that are there stay first. Zero: stop the
-    reassignment, and keep the replicas from before; added ones that are in sync stay until enough of those are.
+    """Used if `replica_ids` is empty: the number of replicas, which the controller chooses by load and rack. Existing replicas stay
+    first. Zero: cancel the reassignment and return to the original replicas. Added replicas that are in the ISR remain until
+    enough of the original ones are in it.
     """
     @_builtins.property
     def replica_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
@@ -1676,17 +1681,17 @@ Global___PartitionReassignment: _TypeAlias = PartitionReassignment  # noqa: Y015
 
 @_typing.final
 class AlterPartitionReassignmentsResponse(_message.Message):
-    """What became of the partitions."""
+    """The results of the reassignment requests."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
     RESULTS_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
     version: _builtins.int
-    """Version of the metadata."""
+    """Version of the image (the cluster's metadata) that this response reflects."""
     @_builtins.property
     def results(self) -> _containers.RepeatedCompositeFieldContainer[Global___PartitionReassignmentResult]:
-        """One for each partition, in the order of the request."""
+        """One result for each partition, in the order of the request."""
 
     def __init__(
         self,
@@ -1704,7 +1709,7 @@ Global___AlterPartitionReassignmentsResponse: _TypeAlias = AlterPartitionReassig
 
 @_typing.final
 class PartitionReassignmentResult(_message.Message):
-    """What became of one partition."""
+    """The result for one partition."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1717,16 +1722,16 @@ class PartitionReassignmentResult(_message.Message):
     topic_id: _builtins.bytes
     """Id of the topic."""
     partition: _builtins.int
-    """Number of the partition."""
+    """Partition number."""
     error: _errors_pb2.ErrorReason.ValueType
-    """Why not. Unset: done."""
+    """Why the request failed for this partition. Unset: it was accepted."""
     message: _builtins.str
-    """Says the error in words."""
+    """Human-readable error message. Empty on success."""
     retry: _errors_pb2.RetryAdvice.ValueType
-    """Whether to try again. Unset without an error."""
+    """Whether to retry. Unset on success."""
     @_builtins.property
     def replica_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """Node ids in the end."""
+        """Node ids of the target replicas."""
 
     def __init__(
         self,
@@ -1748,7 +1753,7 @@ Global___PartitionReassignmentResult: _TypeAlias = PartitionReassignmentResult  
 
 @_typing.final
 class ListPartitionReassignmentsRequest(_message.Message):
-    """Asks for reassignments."""
+    """Requests a page of reassignments."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1757,16 +1762,16 @@ class ListPartitionReassignmentsRequest(_message.Message):
     PAGE_SIZE_FIELD_NUMBER: _builtins.int
     PAGE_TOKEN_FIELD_NUMBER: _builtins.int
     page_size: _builtins.int
-    """Most partitions to answer. Zero: 1000."""
+    """Maximum number of partitions to return. Zero: 1000."""
     page_token: _builtins.str
-    """From the previous answer. Empty: the first page."""
+    """The `next_page_token` of the previous response. Empty: the first page."""
     @_builtins.property
     def topic_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
-        """Ids of the topics wanted. Empty: all."""
+        """Ids of the topics to list. Empty: all topics."""
 
     @_builtins.property
     def consistency(self) -> Global___ReadConsistency:
-        """How fresh the answer must be."""
+        """Required consistency of the read."""
 
     def __init__(
         self,
@@ -1796,16 +1801,16 @@ class ListPartitionReassignmentsResponse(_message.Message):
     THROTTLE_BYTES_PER_S_FIELD_NUMBER: _builtins.int
     TOTAL_COUNT_FIELD_NUMBER: _builtins.int
     next_page_token: _builtins.str
-    """Asks for the next page. Empty: there is none."""
+    """Token for the next page. Empty: this is the last page."""
     version: _builtins.int
-    """Version of the metadata."""
+    """Version of the image (the cluster's metadata) that this response reflects."""
     throttle_bytes_per_s: _builtins.int
-    """Bytes per second that each leader copies to replicas that are being added. Zero: no limit."""
+    """Bytes per second that each leader sends to replicas that are being added. Zero: no limit."""
     total_count: _builtins.int
-    """Partitions that are being moved, in all."""
+    """Total number of partitions that are being reassigned."""
     @_builtins.property
     def reassignments(self) -> _containers.RepeatedCompositeFieldContainer[Global___OngoingReassignment]:
-        """The partitions that are being moved, by topic name and number."""
+        """The partitions that are being reassigned, sorted by topic name and partition number."""
 
     def __init__(
         self,
@@ -1826,7 +1831,7 @@ Global___ListPartitionReassignmentsResponse: _TypeAlias = ListPartitionReassignm
 
 @_typing.final
 class OngoingReassignment(_message.Message):
-    """A partition that is being moved. It is finished when all of `target_replica_ids` are in sync, and nobody else."""
+    """A reassignment in progress. It is complete when the ISR consists of exactly the `target_replica_ids`."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1842,18 +1847,18 @@ class OngoingReassignment(_message.Message):
     topic_id: _builtins.bytes
     """Id of the topic."""
     partition: _builtins.int
-    """Number of the partition."""
+    """Partition number."""
     @_builtins.property
     def target_replica_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """Node ids in the end."""
+        """Node ids of the target replicas."""
 
     @_builtins.property
     def adding_replica_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """Node ids that are added."""
+        """Node ids of the replicas that are being added."""
 
     @_builtins.property
     def removing_replica_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """Node ids that leave in the end."""
+        """Node ids of the replicas that are removed at the end."""
 
     @_builtins.property
     def in_sync_replica_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
@@ -1880,7 +1885,7 @@ Global___OngoingReassignment: _TypeAlias = OngoingReassignment  # noqa: Y015
 
 @_typing.final
 class DecommissionBrokerRequest(_message.Message):
-    """Which broker to take out of the cluster."""
+    """The broker to decommission."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1890,7 +1895,7 @@ class DecommissionBrokerRequest(_message.Message):
     node_id: _builtins.int
     """Id of the node."""
     cancel: _builtins.bool
-    """Stop it: the broker may have new replicas again; reassignments that were begun go on."""
+    """Cancel the decommissioning. The broker can get new replicas again. Reassignments that have already started continue."""
     @_builtins.property
     def request_id(self) -> Global___RequestId:
         """Identifies the request across retries."""
@@ -1919,9 +1924,9 @@ class DecommissionBrokerResponse(_message.Message):
     VERSION_FIELD_NUMBER: _builtins.int
     REPLICA_COUNT_FIELD_NUMBER: _builtins.int
     version: _builtins.int
-    """Version of the metadata."""
+    """Version of the image (the cluster's metadata) that this response reflects."""
     replica_count: _builtins.int
-    """Replicas that the broker had at that moment; `DescribeCluster` tells how many are left."""
+    """Number of replicas on the broker at the time of the request. `DescribeCluster` reports how many remain."""
     def __init__(
         self,
         *,
@@ -1966,13 +1971,13 @@ Global___DrainBrokerRequest: _TypeAlias = DrainBrokerRequest  # noqa: Y015
 
 @_typing.final
 class DrainBrokerResponse(_message.Message):
-    """The node leads nothing."""
+    """The node no longer leads any partition."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
     VERSION_FIELD_NUMBER: _builtins.int
     version: _builtins.int
-    """Version of the metadata."""
+    """Version of the image (the cluster's metadata) that this response reflects."""
     def __init__(
         self,
         *,

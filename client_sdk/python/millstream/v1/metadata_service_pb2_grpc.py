@@ -26,11 +26,11 @@ if _version_not_supported:
 
 
 class MetadataServiceStub(object):
-    """The cluster's metadata. Every broker answers every call: reads and watches from its own copy, writes by forwarding them,
-    unchanged, to the active controller.
+    """The cluster's metadata. Every broker serves every call. It serves reads and watches from its own image of the metadata, and
+    forwards writes unchanged to the active controller.
 
-    Writes return the `version` of the metadata that holds their effect. A read with `min_version` sees at least that
-    version; a read with `linearizable` sees everything acknowledged before it began; other reads may be slightly old.
+    A write returns the `version` of the image that contains its effect. A read with `min_version` sees at least that version. A read
+    with `linearizable` sees every write that was acknowledged before the read started. Other reads may be slightly stale.
     """
 
     def __init__(self, channel):
@@ -137,11 +137,11 @@ class MetadataServiceStub(object):
 
 
 class MetadataServiceServicer(object):
-    """The cluster's metadata. Every broker answers every call: reads and watches from its own copy, writes by forwarding them,
-    unchanged, to the active controller.
+    """The cluster's metadata. Every broker serves every call. It serves reads and watches from its own image of the metadata, and
+    forwards writes unchanged to the active controller.
 
-    Writes return the `version` of the metadata that holds their effect. A read with `min_version` sees at least that
-    version; a read with `linearizable` sees everything acknowledged before it began; other reads may be slightly old.
+    A write returns the `version` of the image that contains its effect. A read with `min_version` sees at least that version. A read
+    with `linearizable` sees every write that was acknowledged before the read started. Other reads may be slightly stale.
     """
 
     def WatchCluster(self, request, context):
@@ -188,7 +188,7 @@ class MetadataServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def DeleteTopic(self, request, context):
-        """Deletes a topic by id, so that a late retry never deletes a later topic of the same name. Fails with UNKNOWN_TOPIC.
+        """Deletes a topic by id, so that a late retry never deletes a recreated topic with the same name. Fails with UNKNOWN_TOPIC.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -202,14 +202,14 @@ class MetadataServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def DescribeConfigs(self, request, context):
-        """Describes the configuration of a topic: every key with its value and where the value comes from.
+        """Describes the configuration of a topic: every setting with its value and its source.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def AlterConfigs(self, request, context):
-        """Sets and unsets configuration keys of a topic, all of them or none. Fails with UNKNOWN_TOPIC or INVALID_CONFIG.
+        """Sets and unsets settings of a topic atomically. Fails with UNKNOWN_TOPIC or INVALID_CONFIG.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -230,52 +230,52 @@ class MetadataServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def DescribeQuorum(self, request, context):
-        """Describes the metadata quorum: leader, term, and the log of each node.
+        """Describes the metadata quorum: its leader and term, the log of each voter, and the cluster's metadata version.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def UnregisterNode(self, request, context):
-        """Forgets the registration of a broker or coordinator that will not come back. Fails with UNKNOWN_NODE, and with NODE_IN_USE
-        while the node is in its session, has replicas or owns shards.
+        """Removes the registration of a broker or coordinator that will not return. Fails with UNKNOWN_NODE, or with NODE_IN_USE while
+        the node has an active session, holds replicas or owns shards.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ElectLeaders(self, request, context):
-        """Elects leaders: the preferred replicas where they are in sync, or, as an order that may lose records, replicas that are not.
-        Answers by partition; at most 1000 partitions are changed by one call.
+        """Runs preferred or unclean leader elections. An unclean election may lose records. Returns a result for each partition. One call
+        changes at most 1000 partitions.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def AlterPartitionReassignments(self, request, context):
-        """Moves partitions to other replicas, or stops moving them. Answers by partition; at most 1000 are taken.
+        """Starts or cancels partition reassignments. Returns a result for each partition. One call accepts at most 1000 partitions.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListPartitionReassignments(self, request, context):
-        """Lists the partitions that are being moved, and how far they are.
+        """Lists the reassignments in progress.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def DecommissionBroker(self, request, context):
-        """Takes a broker out of the cluster: it gets no new replicas, and the controller moves all that it has to others, a batch at a
-        time. Fails with UNKNOWN_NODE, and with INVALID_REPLICATION_FACTOR if the brokers left are too few.
+        """Decommissions a broker. It gets no new replicas, and the controller reassigns its replicas to other brokers in batches. Fails
+        with UNKNOWN_NODE, or with INVALID_REPLICATION_FACTOR if too few brokers would remain.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def DrainBroker(self, request, context):
-        """Moves all leaders and shards away from a node, which leads nothing until it is started again. Fails with UNKNOWN_NODE.
+        """Moves all partition leaderships and shards away from a node, which gets none until it restarts. Fails with UNKNOWN_NODE.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -388,11 +388,11 @@ def add_MetadataServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class MetadataService(object):
-    """The cluster's metadata. Every broker answers every call: reads and watches from its own copy, writes by forwarding them,
-    unchanged, to the active controller.
+    """The cluster's metadata. Every broker serves every call. It serves reads and watches from its own image of the metadata, and
+    forwards writes unchanged to the active controller.
 
-    Writes return the `version` of the metadata that holds their effect. A read with `min_version` sees at least that
-    version; a read with `linearizable` sees everything acknowledged before it began; other reads may be slightly old.
+    A write returns the `version` of the image that contains its effect. A read with `min_version` sees at least that version. A read
+    with `linearizable` sees every write that was acknowledged before the read started. Other reads may be slightly stale.
     """
 
     @staticmethod

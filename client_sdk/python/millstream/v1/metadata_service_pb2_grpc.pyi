@@ -27,11 +27,11 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class MetadataServiceStub:
-    """The cluster's metadata. Every broker answers every call: reads and watches from its own copy, writes by forwarding them,
-    unchanged, to the active controller.
+    """The cluster's metadata. Every broker serves every call. It serves reads and watches from its own image of the metadata, and
+    forwards writes unchanged to the active controller.
 
-    Writes return the `version` of the metadata that holds their effect. A read with `min_version` sees at least that
-    version; a read with `linearizable` sees everything acknowledged before it began; other reads may be slightly old.
+    A write returns the `version` of the image that contains its effect. A read with `min_version` sees at least that version. A read
+    with `linearizable` sees every write that was acknowledged before the read started. Other reads may be slightly stale.
     """
 
     @_typing.overload
@@ -53,45 +53,45 @@ class MetadataServiceStub:
     INVALID_REPLICATION_FACTOR or INVALID_CONFIG.
     """
     DeleteTopic: _grpc.UnaryUnaryMultiCallable[_metadata_service_pb2.DeleteTopicRequest, _metadata_service_pb2.DeleteTopicResponse]
-    """Deletes a topic by id, so that a late retry never deletes a later topic of the same name. Fails with UNKNOWN_TOPIC."""
+    """Deletes a topic by id, so that a late retry never deletes a recreated topic with the same name. Fails with UNKNOWN_TOPIC."""
     CreatePartitions: _grpc.UnaryUnaryMultiCallable[_metadata_service_pb2.CreatePartitionsRequest, _metadata_service_pb2.CreatePartitionsResponse]
     """Adds partitions to a topic. Fails with UNKNOWN_TOPIC or INVALID_PARTITION_COUNT."""
     DescribeConfigs: _grpc.UnaryUnaryMultiCallable[_metadata_service_pb2.DescribeConfigsRequest, _metadata_service_pb2.DescribeConfigsResponse]
-    """Describes the configuration of a topic: every key with its value and where the value comes from."""
+    """Describes the configuration of a topic: every setting with its value and its source."""
     AlterConfigs: _grpc.UnaryUnaryMultiCallable[_metadata_service_pb2.AlterConfigsRequest, _metadata_service_pb2.AlterConfigsResponse]
-    """Sets and unsets configuration keys of a topic, all of them or none. Fails with UNKNOWN_TOPIC or INVALID_CONFIG."""
+    """Sets and unsets settings of a topic atomically. Fails with UNKNOWN_TOPIC or INVALID_CONFIG."""
     AllocateProducerId: _grpc.UnaryUnaryMultiCallable[_metadata_service_pb2.AllocateProducerIdRequest, _metadata_service_pb2.AllocateProducerIdResponse]
     """Issues a producer id that was never issued before, even if the cluster has been restored from a backup or emptied."""
     FindCoordinator: _grpc.UnaryUnaryMultiCallable[_metadata_service_pb2.FindCoordinatorRequest, _metadata_service_pb2.FindCoordinatorResponse]
     """Finds the coordinator of a consumer group. Fails with COORDINATOR_LOADING while there is none."""
     DescribeQuorum: _grpc.UnaryUnaryMultiCallable[_metadata_service_pb2.DescribeQuorumRequest, _metadata_service_pb2.DescribeQuorumResponse]
-    """Describes the metadata quorum: leader, term, and the log of each node."""
+    """Describes the metadata quorum: its leader and term, the log of each voter, and the cluster's metadata version."""
     UnregisterNode: _grpc.UnaryUnaryMultiCallable[_metadata_service_pb2.UnregisterNodeRequest, _metadata_service_pb2.UnregisterNodeResponse]
-    """Forgets the registration of a broker or coordinator that will not come back. Fails with UNKNOWN_NODE, and with NODE_IN_USE
-    while the node is in its session, has replicas or owns shards.
+    """Removes the registration of a broker or coordinator that will not return. Fails with UNKNOWN_NODE, or with NODE_IN_USE while
+    the node has an active session, holds replicas or owns shards.
     """
     ElectLeaders: _grpc.UnaryUnaryMultiCallable[_metadata_service_pb2.ElectLeadersRequest, _metadata_service_pb2.ElectLeadersResponse]
-    """Elects leaders: the preferred replicas where they are in sync, or, as an order that may lose records, replicas that are not.
-    Answers by partition; at most 1000 partitions are changed by one call.
+    """Runs preferred or unclean leader elections. An unclean election may lose records. Returns a result for each partition. One call
+    changes at most 1000 partitions.
     """
     AlterPartitionReassignments: _grpc.UnaryUnaryMultiCallable[_metadata_service_pb2.AlterPartitionReassignmentsRequest, _metadata_service_pb2.AlterPartitionReassignmentsResponse]
-    """Moves partitions to other replicas, or stops moving them. Answers by partition; at most 1000 are taken."""
+    """Starts or cancels partition reassignments. Returns a result for each partition. One call accepts at most 1000 partitions."""
     ListPartitionReassignments: _grpc.UnaryUnaryMultiCallable[_metadata_service_pb2.ListPartitionReassignmentsRequest, _metadata_service_pb2.ListPartitionReassignmentsResponse]
-    """Lists the partitions that are being moved, and how far they are."""
+    """Lists the reassignments in progress."""
     DecommissionBroker: _grpc.UnaryUnaryMultiCallable[_metadata_service_pb2.DecommissionBrokerRequest, _metadata_service_pb2.DecommissionBrokerResponse]
-    """Takes a broker out of the cluster: it gets no new replicas, and the controller moves all that it has to others, a batch at a
-    time. Fails with UNKNOWN_NODE, and with INVALID_REPLICATION_FACTOR if the brokers left are too few.
+    """Decommissions a broker. It gets no new replicas, and the controller reassigns its replicas to other brokers in batches. Fails
+    with UNKNOWN_NODE, or with INVALID_REPLICATION_FACTOR if too few brokers would remain.
     """
     DrainBroker: _grpc.UnaryUnaryMultiCallable[_metadata_service_pb2.DrainBrokerRequest, _metadata_service_pb2.DrainBrokerResponse]
-    """Moves all leaders and shards away from a node, which leads nothing until it is started again. Fails with UNKNOWN_NODE."""
+    """Moves all partition leaderships and shards away from a node, which gets none until it restarts. Fails with UNKNOWN_NODE."""
 
 @_typing.type_check_only
 class MetadataServiceAsyncStub(MetadataServiceStub):
-    """The cluster's metadata. Every broker answers every call: reads and watches from its own copy, writes by forwarding them,
-    unchanged, to the active controller.
+    """The cluster's metadata. Every broker serves every call. It serves reads and watches from its own image of the metadata, and
+    forwards writes unchanged to the active controller.
 
-    Writes return the `version` of the metadata that holds their effect. A read with `min_version` sees at least that
-    version; a read with `linearizable` sees everything acknowledged before it began; other reads may be slightly old.
+    A write returns the `version` of the image that contains its effect. A read with `min_version` sees at least that version. A read
+    with `linearizable` sees every write that was acknowledged before the read started. Other reads may be slightly stale.
     """
 
     def __init__(self, channel: _aio.Channel) -> None: ...
@@ -110,44 +110,44 @@ class MetadataServiceAsyncStub(MetadataServiceStub):
     INVALID_REPLICATION_FACTOR or INVALID_CONFIG.
     """
     DeleteTopic: _aio.UnaryUnaryMultiCallable[_metadata_service_pb2.DeleteTopicRequest, _metadata_service_pb2.DeleteTopicResponse]  # type: ignore[assignment]
-    """Deletes a topic by id, so that a late retry never deletes a later topic of the same name. Fails with UNKNOWN_TOPIC."""
+    """Deletes a topic by id, so that a late retry never deletes a recreated topic with the same name. Fails with UNKNOWN_TOPIC."""
     CreatePartitions: _aio.UnaryUnaryMultiCallable[_metadata_service_pb2.CreatePartitionsRequest, _metadata_service_pb2.CreatePartitionsResponse]  # type: ignore[assignment]
     """Adds partitions to a topic. Fails with UNKNOWN_TOPIC or INVALID_PARTITION_COUNT."""
     DescribeConfigs: _aio.UnaryUnaryMultiCallable[_metadata_service_pb2.DescribeConfigsRequest, _metadata_service_pb2.DescribeConfigsResponse]  # type: ignore[assignment]
-    """Describes the configuration of a topic: every key with its value and where the value comes from."""
+    """Describes the configuration of a topic: every setting with its value and its source."""
     AlterConfigs: _aio.UnaryUnaryMultiCallable[_metadata_service_pb2.AlterConfigsRequest, _metadata_service_pb2.AlterConfigsResponse]  # type: ignore[assignment]
-    """Sets and unsets configuration keys of a topic, all of them or none. Fails with UNKNOWN_TOPIC or INVALID_CONFIG."""
+    """Sets and unsets settings of a topic atomically. Fails with UNKNOWN_TOPIC or INVALID_CONFIG."""
     AllocateProducerId: _aio.UnaryUnaryMultiCallable[_metadata_service_pb2.AllocateProducerIdRequest, _metadata_service_pb2.AllocateProducerIdResponse]  # type: ignore[assignment]
     """Issues a producer id that was never issued before, even if the cluster has been restored from a backup or emptied."""
     FindCoordinator: _aio.UnaryUnaryMultiCallable[_metadata_service_pb2.FindCoordinatorRequest, _metadata_service_pb2.FindCoordinatorResponse]  # type: ignore[assignment]
     """Finds the coordinator of a consumer group. Fails with COORDINATOR_LOADING while there is none."""
     DescribeQuorum: _aio.UnaryUnaryMultiCallable[_metadata_service_pb2.DescribeQuorumRequest, _metadata_service_pb2.DescribeQuorumResponse]  # type: ignore[assignment]
-    """Describes the metadata quorum: leader, term, and the log of each node."""
+    """Describes the metadata quorum: its leader and term, the log of each voter, and the cluster's metadata version."""
     UnregisterNode: _aio.UnaryUnaryMultiCallable[_metadata_service_pb2.UnregisterNodeRequest, _metadata_service_pb2.UnregisterNodeResponse]  # type: ignore[assignment]
-    """Forgets the registration of a broker or coordinator that will not come back. Fails with UNKNOWN_NODE, and with NODE_IN_USE
-    while the node is in its session, has replicas or owns shards.
+    """Removes the registration of a broker or coordinator that will not return. Fails with UNKNOWN_NODE, or with NODE_IN_USE while
+    the node has an active session, holds replicas or owns shards.
     """
     ElectLeaders: _aio.UnaryUnaryMultiCallable[_metadata_service_pb2.ElectLeadersRequest, _metadata_service_pb2.ElectLeadersResponse]  # type: ignore[assignment]
-    """Elects leaders: the preferred replicas where they are in sync, or, as an order that may lose records, replicas that are not.
-    Answers by partition; at most 1000 partitions are changed by one call.
+    """Runs preferred or unclean leader elections. An unclean election may lose records. Returns a result for each partition. One call
+    changes at most 1000 partitions.
     """
     AlterPartitionReassignments: _aio.UnaryUnaryMultiCallable[_metadata_service_pb2.AlterPartitionReassignmentsRequest, _metadata_service_pb2.AlterPartitionReassignmentsResponse]  # type: ignore[assignment]
-    """Moves partitions to other replicas, or stops moving them. Answers by partition; at most 1000 are taken."""
+    """Starts or cancels partition reassignments. Returns a result for each partition. One call accepts at most 1000 partitions."""
     ListPartitionReassignments: _aio.UnaryUnaryMultiCallable[_metadata_service_pb2.ListPartitionReassignmentsRequest, _metadata_service_pb2.ListPartitionReassignmentsResponse]  # type: ignore[assignment]
-    """Lists the partitions that are being moved, and how far they are."""
+    """Lists the reassignments in progress."""
     DecommissionBroker: _aio.UnaryUnaryMultiCallable[_metadata_service_pb2.DecommissionBrokerRequest, _metadata_service_pb2.DecommissionBrokerResponse]  # type: ignore[assignment]
-    """Takes a broker out of the cluster: it gets no new replicas, and the controller moves all that it has to others, a batch at a
-    time. Fails with UNKNOWN_NODE, and with INVALID_REPLICATION_FACTOR if the brokers left are too few.
+    """Decommissions a broker. It gets no new replicas, and the controller reassigns its replicas to other brokers in batches. Fails
+    with UNKNOWN_NODE, or with INVALID_REPLICATION_FACTOR if too few brokers would remain.
     """
     DrainBroker: _aio.UnaryUnaryMultiCallable[_metadata_service_pb2.DrainBrokerRequest, _metadata_service_pb2.DrainBrokerResponse]  # type: ignore[assignment]
-    """Moves all leaders and shards away from a node, which leads nothing until it is started again. Fails with UNKNOWN_NODE."""
+    """Moves all partition leaderships and shards away from a node, which gets none until it restarts. Fails with UNKNOWN_NODE."""
 
 class MetadataServiceServicer(metaclass=_abc_1.ABCMeta):
-    """The cluster's metadata. Every broker answers every call: reads and watches from its own copy, writes by forwarding them,
-    unchanged, to the active controller.
+    """The cluster's metadata. Every broker serves every call. It serves reads and watches from its own image of the metadata, and
+    forwards writes unchanged to the active controller.
 
-    Writes return the `version` of the metadata that holds their effect. A read with `min_version` sees at least that
-    version; a read with `linearizable` sees everything acknowledged before it began; other reads may be slightly old.
+    A write returns the `version` of the image that contains its effect. A read with `min_version` sees at least that version. A read
+    with `linearizable` sees every write that was acknowledged before the read started. Other reads may be slightly stale.
     """
 
     @_abc_1.abstractmethod
@@ -206,7 +206,7 @@ class MetadataServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _metadata_service_pb2.DeleteTopicRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_metadata_service_pb2.DeleteTopicResponse, _abc.Awaitable[_metadata_service_pb2.DeleteTopicResponse]]:
-        """Deletes a topic by id, so that a late retry never deletes a later topic of the same name. Fails with UNKNOWN_TOPIC."""
+        """Deletes a topic by id, so that a late retry never deletes a recreated topic with the same name. Fails with UNKNOWN_TOPIC."""
 
     @_abc_1.abstractmethod
     def CreatePartitions(
@@ -222,7 +222,7 @@ class MetadataServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _metadata_service_pb2.DescribeConfigsRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_metadata_service_pb2.DescribeConfigsResponse, _abc.Awaitable[_metadata_service_pb2.DescribeConfigsResponse]]:
-        """Describes the configuration of a topic: every key with its value and where the value comes from."""
+        """Describes the configuration of a topic: every setting with its value and its source."""
 
     @_abc_1.abstractmethod
     def AlterConfigs(
@@ -230,7 +230,7 @@ class MetadataServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _metadata_service_pb2.AlterConfigsRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_metadata_service_pb2.AlterConfigsResponse, _abc.Awaitable[_metadata_service_pb2.AlterConfigsResponse]]:
-        """Sets and unsets configuration keys of a topic, all of them or none. Fails with UNKNOWN_TOPIC or INVALID_CONFIG."""
+        """Sets and unsets settings of a topic atomically. Fails with UNKNOWN_TOPIC or INVALID_CONFIG."""
 
     @_abc_1.abstractmethod
     def AllocateProducerId(
@@ -254,7 +254,7 @@ class MetadataServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _metadata_service_pb2.DescribeQuorumRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_metadata_service_pb2.DescribeQuorumResponse, _abc.Awaitable[_metadata_service_pb2.DescribeQuorumResponse]]:
-        """Describes the metadata quorum: leader, term, and the log of each node."""
+        """Describes the metadata quorum: its leader and term, the log of each voter, and the cluster's metadata version."""
 
     @_abc_1.abstractmethod
     def UnregisterNode(
@@ -262,8 +262,8 @@ class MetadataServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _metadata_service_pb2.UnregisterNodeRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_metadata_service_pb2.UnregisterNodeResponse, _abc.Awaitable[_metadata_service_pb2.UnregisterNodeResponse]]:
-        """Forgets the registration of a broker or coordinator that will not come back. Fails with UNKNOWN_NODE, and with NODE_IN_USE
-        while the node is in its session, has replicas or owns shards.
+        """Removes the registration of a broker or coordinator that will not return. Fails with UNKNOWN_NODE, or with NODE_IN_USE while
+        the node has an active session, holds replicas or owns shards.
         """
 
     @_abc_1.abstractmethod
@@ -272,8 +272,8 @@ class MetadataServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _metadata_service_pb2.ElectLeadersRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_metadata_service_pb2.ElectLeadersResponse, _abc.Awaitable[_metadata_service_pb2.ElectLeadersResponse]]:
-        """Elects leaders: the preferred replicas where they are in sync, or, as an order that may lose records, replicas that are not.
-        Answers by partition; at most 1000 partitions are changed by one call.
+        """Runs preferred or unclean leader elections. An unclean election may lose records. Returns a result for each partition. One call
+        changes at most 1000 partitions.
         """
 
     @_abc_1.abstractmethod
@@ -282,7 +282,7 @@ class MetadataServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _metadata_service_pb2.AlterPartitionReassignmentsRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_metadata_service_pb2.AlterPartitionReassignmentsResponse, _abc.Awaitable[_metadata_service_pb2.AlterPartitionReassignmentsResponse]]:
-        """Moves partitions to other replicas, or stops moving them. Answers by partition; at most 1000 are taken."""
+        """Starts or cancels partition reassignments. Returns a result for each partition. One call accepts at most 1000 partitions."""
 
     @_abc_1.abstractmethod
     def ListPartitionReassignments(
@@ -290,7 +290,7 @@ class MetadataServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _metadata_service_pb2.ListPartitionReassignmentsRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_metadata_service_pb2.ListPartitionReassignmentsResponse, _abc.Awaitable[_metadata_service_pb2.ListPartitionReassignmentsResponse]]:
-        """Lists the partitions that are being moved, and how far they are."""
+        """Lists the reassignments in progress."""
 
     @_abc_1.abstractmethod
     def DecommissionBroker(
@@ -298,8 +298,8 @@ class MetadataServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _metadata_service_pb2.DecommissionBrokerRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_metadata_service_pb2.DecommissionBrokerResponse, _abc.Awaitable[_metadata_service_pb2.DecommissionBrokerResponse]]:
-        """Takes a broker out of the cluster: it gets no new replicas, and the controller moves all that it has to others, a batch at a
-        time. Fails with UNKNOWN_NODE, and with INVALID_REPLICATION_FACTOR if the brokers left are too few.
+        """Decommissions a broker. It gets no new replicas, and the controller reassigns its replicas to other brokers in batches. Fails
+        with UNKNOWN_NODE, or with INVALID_REPLICATION_FACTOR if too few brokers would remain.
         """
 
     @_abc_1.abstractmethod
@@ -308,6 +308,6 @@ class MetadataServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _metadata_service_pb2.DrainBrokerRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_metadata_service_pb2.DrainBrokerResponse, _abc.Awaitable[_metadata_service_pb2.DrainBrokerResponse]]:
-        """Moves all leaders and shards away from a node, which leads nothing until it is started again. Fails with UNKNOWN_NODE."""
+        """Moves all partition leaderships and shards away from a node, which gets none until it restarts. Fails with UNKNOWN_NODE."""
 
 def add_MetadataServiceServicer_to_server(servicer: MetadataServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

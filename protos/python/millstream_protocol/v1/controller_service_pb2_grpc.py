@@ -26,8 +26,8 @@ if _version_not_supported:
 
 
 class ControllerServiceStub(object):
-    """Served by every metadata node. Calls that need the active controller fail with NOT_CONTROLLER elsewhere; the error's
-    metadata then names the leader as `leader_id` and `leader_address` where it is known.
+    """Served by every metadata node. Calls that need the active controller fail with NOT_CONTROLLER on the other nodes. If the leader
+    is known, the error's metadata names it in `leader_id` and `leader_address`.
     """
 
     def __init__(self, channel):
@@ -64,36 +64,36 @@ class ControllerServiceStub(object):
 
 
 class ControllerServiceServicer(object):
-    """Served by every metadata node. Calls that need the active controller fail with NOT_CONTROLLER elsewhere; the error's
-    metadata then names the leader as `leader_id` and `leader_address` where it is known.
+    """Served by every metadata node. Calls that need the active controller fail with NOT_CONTROLLER on the other nodes. If the leader
+    is known, the error's metadata names it in `leader_id` and `leader_address`.
     """
 
     def NodeSession(self, request_iterator, context):
-        """A broker's or coordinator's session: registers it, then keeps it alive by heartbeats. A broken stream starts suspicion;
-        silence for the session time-out fences the node. Ends with NOT_CONTROLLER, STALE_NODE_EPOCH, NODE_ID_IN_USE or
-        CLUSTER_MISMATCH.
+        """The session of a broker or coordinator: the node registers, and then sends heartbeats. If the stream breaks, the controller
+        suspects the node. If no heartbeat arrives within the session timeout, the controller fences it. The stream fails with
+        NOT_CONTROLLER, STALE_NODE_EPOCH, NODE_ID_IN_USE or CLUSTER_MISMATCH.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def WatchImage(self, request, context):
-        """Streams the image once, then every committed entry; while there is none, an empty message several times a second, so that a
-        follower notices a hung node. Any metadata node serves it.
+        """Streams the image once, and then every committed entry. While there are no entries, it sends an empty message several times per
+        second, so that the receiver can detect a hung node. Any metadata node serves it.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ReadBarrier(self, request, context):
-        """Returns a version that holds everything acknowledged before the call began.
+        """Returns an image version that includes every write that was acknowledged before the call started.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Execute(self, request, context):
-        """Executes a write on the active controller; brokers forward public writes through it, unchanged.
+        """Executes a write on the active controller. Brokers use it to forward public writes unchanged.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -143,8 +143,8 @@ def add_ControllerServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class ControllerService(object):
-    """Served by every metadata node. Calls that need the active controller fail with NOT_CONTROLLER elsewhere; the error's
-    metadata then names the leader as `leader_id` and `leader_address` where it is known.
+    """Served by every metadata node. Calls that need the active controller fail with NOT_CONTROLLER on the other nodes. If the leader
+    is known, the error's metadata names it in `leader_id` and `leader_address`.
     """
 
     @staticmethod

@@ -47,11 +47,12 @@ class RaftServiceServicer(object):
     """
 
     def SendMessages(self, request_iterator, context):
-        """Carries the messages of one voter to another, in order and at most once. Each voter opens one such stream to each of
-        the others. The server sends the initial metadata `raft-hello: accepted` once it has accepted the hello. Ends with
-        PERMISSION_DENIED when the caller is not a voter of this cluster or is not who its certificate says, INVALID_ARGUMENT
-        when a message is malformed, ABORTED when a newer stream of the same voter replaced this one, UNAVAILABLE when the node
-        stops.
+        """Carries the messages from one voter to another, in order and at most once. Each voter opens one stream to each other voter. The
+        server sends the initial metadata `raft-hello: accepted` once it has accepted the hello. The stream fails with:
+        - PERMISSION_DENIED if the caller is not a voter of this cluster, or does not match its certificate;
+        - INVALID_ARGUMENT if a message is malformed;
+        - ABORTED if a newer stream from the same voter has replaced this one;
+        - UNAVAILABLE if the node is stopping.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

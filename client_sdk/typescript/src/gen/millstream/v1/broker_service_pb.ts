@@ -25,21 +25,21 @@ export const file_millstream_v1_broker_service: GenFile = /*@__PURE__*/
  */
 export type ProduceRequest = Message<"millstream.v1.ProduceRequest"> & {
   /**
-   * Chosen by the client, unique among its unanswered requests on the stream.
+   * Chosen by the client, and unique among its in-flight requests on the stream.
    *
    * @generated from field: uint64 correlation_id = 1;
    */
   correlationId: bigint;
 
   /**
-   * When to answer.
+   * When to acknowledge the request.
    *
    * @generated from field: millstream.v1.Acks acks = 2;
    */
   acks: Acks;
 
   /**
-   * How long to wait for replication before answering TIMED_OUT, milliseconds. Zero: the broker's default.
+   * How long to wait for replication before failing with TIMED_OUT, in milliseconds. Zero: the broker's default.
    *
    * @generated from field: uint32 timeout_ms = 3;
    */
@@ -74,35 +74,35 @@ export type ProducePartition = Message<"millstream.v1.ProducePartition"> & {
   topicId: Uint8Array;
 
   /**
-   * Number of the partition.
+   * Partition number.
    *
    * @generated from field: uint32 partition = 2;
    */
   partition: number;
 
   /**
-   * Leader epoch that the client believes in; a mismatch is refused. Unset: not checked.
+   * The current leader epoch as known to the client. The broker rejects the batches if it differs. Unset: not checked.
    *
    * @generated from field: optional uint32 leader_epoch = 3;
    */
   leaderEpoch?: number;
 
   /**
-   * Append only if the log ends at this offset. Not supported yet: refused with UNSUPPORTED.
+   * Append only if the log end offset has this value. Not supported yet: rejected with UNSUPPORTED.
    *
    * @generated from field: optional uint64 expected_offset = 4;
    */
   expectedOffset?: bigint;
 
   /**
-   * Append only if the partition has seen no larger token. Not supported yet: refused with UNSUPPORTED.
+   * Append only if the partition has not seen a larger token. Not supported yet: rejected with UNSUPPORTED.
    *
    * @generated from field: optional uint64 fencing_token = 5;
    */
   fencingToken?: bigint;
 
   /**
-   * The batches, appended as a whole or not at all. Broker fields must be zero.
+   * The batches, which are appended atomically. The fields that brokers write must be zero.
    *
    * @generated from field: repeated millstream.v1.RecordBatch batches = 15;
    */
@@ -117,13 +117,13 @@ export const ProducePartitionSchema: GenMessage<ProducePartition> = /*@__PURE__*
   messageDesc(file_millstream_v1_broker_service, 1);
 
 /**
- * Answers to any subset of the partitions of several requests.
+ * Results for any subset of the partitions of in-flight requests.
  *
  * @generated from message millstream.v1.ProduceResponse
  */
 export type ProduceResponse = Message<"millstream.v1.ProduceResponse"> & {
   /**
-   * One result per answered (request, partition).
+   * One result for each completed pair of request and partition.
    *
    * @generated from field: repeated millstream.v1.ProduceResult results = 1;
    */
@@ -138,7 +138,7 @@ export const ProduceResponseSchema: GenMessage<ProduceResponse> = /*@__PURE__*/
   messageDesc(file_millstream_v1_broker_service, 2);
 
 /**
- * The fate of the batches for one partition of one request.
+ * The result for one partition of one request.
  *
  * @generated from message millstream.v1.ProduceResult
  */
@@ -158,21 +158,21 @@ export type ProduceResult = Message<"millstream.v1.ProduceResult"> & {
   topicId: Uint8Array;
 
   /**
-   * Number of the partition.
+   * Partition number.
    *
    * @generated from field: uint32 partition = 3;
    */
   partition: number;
 
   /**
-   * Unset: the batches were appended as `acks` asks.
+   * Unset: the batches were appended as `acks` requires.
    *
    * @generated from field: millstream.v1.ErrorReason error = 4;
    */
   error: ErrorReason;
 
   /**
-   * What happened, for people. Empty on success.
+   * Human-readable error message. Empty on success.
    *
    * @generated from field: string message = 5;
    */
@@ -193,21 +193,21 @@ export type ProduceResult = Message<"millstream.v1.ProduceResult"> & {
   appendTimestampMs?: bigint;
 
   /**
-   * First offset of the log. Unset on failure.
+   * Log start offset. Unset on failure.
    *
    * @generated from field: optional uint64 log_start_offset = 8;
    */
   logStartOffset?: bigint;
 
   /**
-   * What the records have survived already.
+   * How durably the records are stored.
    *
    * @generated from field: millstream.v1.Durability durability = 9;
    */
   durability: Durability;
 
   /**
-   * Epoch under which the append was acknowledged; on NOT_LEADER, the newest epoch known.
+   * Leader epoch in which the append was acknowledged. On NOT_LEADER: the newest epoch that the broker knows.
    *
    * @generated from field: uint32 leader_epoch = 10;
    */
@@ -221,14 +221,14 @@ export type ProduceResult = Message<"millstream.v1.ProduceResult"> & {
   retryAfterMs: number;
 
   /**
-   * On failure: true if the batches may have been appended all the same.
+   * On failure: true if the batches may have been appended nevertheless.
    *
    * @generated from field: bool indeterminate = 12;
    */
   indeterminate: boolean;
 
   /**
-   * Whether to try again. Unset without an error.
+   * Whether to retry. Unset on success.
    *
    * @generated from field: millstream.v1.RetryAdvice retry = 13;
    */
@@ -243,7 +243,7 @@ export const ProduceResultSchema: GenMessage<ProduceResult> = /*@__PURE__*/
   messageDesc(file_millstream_v1_broker_service, 3);
 
 /**
- * Changes to what the stream reads, and credit for it.
+ * Changes the partitions that the stream reads, and grants credit.
  *
  * @generated from message millstream.v1.FetchRequest
  */
@@ -256,22 +256,23 @@ export type FetchRequest = Message<"millstream.v1.FetchRequest"> & {
   settings?: FetchSettings;
 
   /**
-   * Partitions to read from a position: added, or moved if the stream reads them already.
+   * Partitions to add to the stream, each with its position. If the stream already reads a partition, this seeks it.
    *
    * @generated from field: repeated millstream.v1.FetchPosition positions = 2;
    */
   positions: FetchPosition[];
 
   /**
-   * Partitions to read no more.
+   * Partitions to remove from the stream.
    *
    * @generated from field: repeated millstream.v1.FetchRemoval removals = 3;
    */
   removals: FetchRemoval[];
 
   /**
-   * Bytes that the broker may push beyond what was granted before, counted as `FetchedPartition.batches` is encoded: each
-   * batch with its tag and length. Give back everything consumed or dropped, or a batch larger than the rest never comes.
+   * Additional bytes that the broker may push. They are counted as `FetchedPartition.batches` is encoded: each batch with its tag
+   * and length. Return the credit for every batch that you consume or drop. Otherwise a batch larger than the remaining credit
+   * never arrives.
    *
    * @generated from field: uint64 credit_bytes = 4;
    */
@@ -292,14 +293,14 @@ export const FetchRequestSchema: GenMessage<FetchRequest> = /*@__PURE__*/
  */
 export type FetchSettings = Message<"millstream.v1.FetchSettings"> & {
   /**
-   * Largest run of batches of one partition in one message, bytes. Zero: the broker's default.
+   * Maximum size of one partition's batches in one message, in bytes. Zero: the broker's default.
    *
    * @generated from field: uint32 max_partition_bytes = 1;
    */
   maxPartitionBytes: number;
 
   /**
-   * Hold a push back until this many bytes are readable, at most for `max_wait_ms`. Zero: push at once.
+   * Delay a push until this many bytes are readable, but for at most `max_wait_ms`. Zero: push immediately.
    *
    * @generated from field: uint32 min_bytes = 2;
    */
@@ -313,8 +314,8 @@ export type FetchSettings = Message<"millstream.v1.FetchSettings"> & {
   maxWaitMs: number;
 
   /**
-   * Rack of the client. If the leader is in another one, it tells the client of a nearer replica: see
-   * `FetchedPartition.nearest_replica_id`. Empty: unknown.
+   * Rack of the client. If the leader is in another rack, it names a closer replica in `FetchedPartition.nearest_replica_id`.
+   * Empty: unknown.
    *
    * @generated from field: string rack = 4;
    */
@@ -342,7 +343,7 @@ export type FetchPosition = Message<"millstream.v1.FetchPosition"> & {
   topicId: Uint8Array;
 
   /**
-   * Number of the partition.
+   * Partition number.
    *
    * @generated from field: uint32 partition = 2;
    */
@@ -356,7 +357,7 @@ export type FetchPosition = Message<"millstream.v1.FetchPosition"> & {
   token: bigint;
 
   /**
-   * Offset of the first record wanted.
+   * Offset of the first record to read.
    *
    * @generated from field: uint64 offset = 4;
    */
@@ -370,14 +371,14 @@ export type FetchPosition = Message<"millstream.v1.FetchPosition"> & {
   lastEpoch?: number;
 
   /**
-   * Leader epoch that the client believes in. Unset: not checked.
+   * The current leader epoch as known to the client. Unset: not checked.
    *
    * @generated from field: optional uint32 leader_epoch = 6;
    */
   leaderEpoch?: number;
 
   /**
-   * Push nothing at or beyond this offset. Unset: no stop.
+   * The broker pushes no records at or beyond this offset. Unset: no limit.
    *
    * @generated from field: optional uint64 stop_offset = 7;
    */
@@ -392,7 +393,7 @@ export const FetchPositionSchema: GenMessage<FetchPosition> = /*@__PURE__*/
   messageDesc(file_millstream_v1_broker_service, 6);
 
 /**
- * A partition to read no more.
+ * A partition to remove from the stream.
  *
  * @generated from message millstream.v1.FetchRemoval
  */
@@ -405,7 +406,7 @@ export type FetchRemoval = Message<"millstream.v1.FetchRemoval"> & {
   topicId: Uint8Array;
 
   /**
-   * Number of the partition.
+   * Partition number.
    *
    * @generated from field: uint32 partition = 2;
    */
@@ -426,7 +427,7 @@ export const FetchRemovalSchema: GenMessage<FetchRemoval> = /*@__PURE__*/
  */
 export type FetchResponse = Message<"millstream.v1.FetchResponse"> & {
   /**
-   * One entry per partition that has something to say.
+   * One entry for each partition that has records, progress or an error.
    *
    * @generated from field: repeated millstream.v1.FetchedPartition partitions = 1;
    */
@@ -441,7 +442,7 @@ export const FetchResponseSchema: GenMessage<FetchResponse> = /*@__PURE__*/
   messageDesc(file_millstream_v1_broker_service, 8);
 
 /**
- * Records, progress or an error of one partition. After an error the stream reads the partition no more until it is added
+ * Records, progress or an error for one partition. After an error, the stream stops reading the partition until the client adds it
  * again.
  *
  * @generated from message millstream.v1.FetchedPartition
@@ -455,7 +456,7 @@ export type FetchedPartition = Message<"millstream.v1.FetchedPartition"> & {
   topicId: Uint8Array;
 
   /**
-   * Number of the partition.
+   * Partition number.
    *
    * @generated from field: uint32 partition = 2;
    */
@@ -476,28 +477,28 @@ export type FetchedPartition = Message<"millstream.v1.FetchedPartition"> & {
   error: ErrorReason;
 
   /**
-   * What happened, for people. Empty without an error.
+   * Human-readable error message. Empty on success.
    *
    * @generated from field: string message = 5;
    */
   message: string;
 
   /**
-   * Offset below which records may be read.
+   * High watermark: records below this offset are readable.
    *
    * @generated from field: uint64 high_watermark = 6;
    */
   highWatermark: bigint;
 
   /**
-   * First offset of the log.
+   * Log start offset.
    *
    * @generated from field: uint64 log_start_offset = 7;
    */
   logStartOffset: bigint;
 
   /**
-   * Leader epoch of the broker that answers.
+   * Current leader epoch on the responding broker.
    *
    * @generated from field: uint32 leader_epoch = 8;
    */
@@ -519,31 +520,32 @@ export type FetchedPartition = Message<"millstream.v1.FetchedPartition"> & {
   logAppendTime: boolean;
 
   /**
-   * Whether to try again. Unset without an error.
+   * Whether to retry. Unset on success.
    *
    * @generated from field: millstream.v1.RetryAdvice retry = 11;
    */
   retry: RetryAdvice;
 
   /**
-   * What this push took of the credit, bytes: grant as much once its batches are consumed or dropped. Zero: nothing; or, if there
-   * are batches, the broker is of a version that did not say it, and took what `FetchRequest.credit_bytes` defines.
+   * The credit that this push used, in bytes. Grant the same amount after you consume or drop its batches. If it is zero although
+   * there are batches, the broker predates this field, and used the amount that `FetchRequest.credit_bytes` defines.
    *
    * @generated from field: uint32 cost_bytes = 13;
    */
   costBytes: number;
 
   /**
-   * Node id of an in-sync replica in the rack of `FetchSettings.rack`, told by the leader with the first push of a position. Records
-   * may be read there as well, on a stream of its own; come back to the leader if it refuses. Unset: there is none.
+   * Node id of an in-sync replica in the rack given by `FetchSettings.rack`. The leader sets it in the first push for a position.
+   * The client may fetch from that replica on a separate stream, and must return to the leader if the replica rejects the fetch.
+   * Unset: there is no such replica.
    *
    * @generated from field: optional uint32 nearest_replica_id = 12;
    */
   nearestReplicaId?: number;
 
   /**
-   * The batches, in offset order. The first may begin before the offset asked for: skip records below it. Control batches are
-   * among them: skip those whole, and go on after their last offset.
+   * The batches, in offset order. The first batch may start before the requested offset, so skip the records below that offset.
+   * Skip control batches entirely, and continue after their last offset.
    *
    * @generated from field: repeated millstream.v1.RecordBatch batches = 15;
    */
@@ -571,8 +573,9 @@ export type PublishRequest = Message<"millstream.v1.PublishRequest"> & {
   topic: string;
 
   /**
-   * Number of the partition. Unset: records with a key go by `Topic.key_partitioner`; those without one, or with an empty one, go
-   * to one partition together, chosen at random for each call. That is how librdkafka and our SDKs spread them.
+   * Partition number. Unset: records with a key are partitioned by `Topic.key_partitioner`, and records with a null or empty key
+   * all go to one partition, which is chosen at random for each call. librdkafka and Millstream's SDKs distribute records in the
+   * same way.
    *
    * @generated from field: optional uint32 partition = 2;
    */
@@ -586,7 +589,7 @@ export type PublishRequest = Message<"millstream.v1.PublishRequest"> & {
   records: PublishRecord[];
 
   /**
-   * When to answer.
+   * When to acknowledge the request.
    *
    * @generated from field: millstream.v1.Acks acks = 4;
    */
@@ -600,7 +603,7 @@ export type PublishRequest = Message<"millstream.v1.PublishRequest"> & {
   timeoutMs: number;
 
   /**
-   * Id of an idempotent producer, from `MetadataService.AllocateProducerId`. Needs `partition` and acks all.
+   * Id of an idempotent producer, from `MetadataService.AllocateProducerId`. Requires `partition` and acks all.
    *
    * @generated from field: uint64 producer_id = 6;
    */
@@ -621,21 +624,21 @@ export type PublishRequest = Message<"millstream.v1.PublishRequest"> & {
   baseSequence: number;
 
   /**
-   * Set when a broker forwards the call to the leader: then it is not forwarded again.
+   * Set by a broker that forwards the call to the leader. The leader does not forward it again.
    *
    * @generated from field: bool forwarded = 9;
    */
   forwarded: boolean;
 
   /**
-   * Append only if the log of `partition` ends at this offset. Not supported yet: refused with UNSUPPORTED.
+   * Append only if the log end offset of `partition` has this value. Not supported yet: rejected with UNSUPPORTED.
    *
    * @generated from field: optional uint64 expected_offset = 10;
    */
   expectedOffset?: bigint;
 
   /**
-   * Append only if the partition has seen no larger token. Not supported yet: refused with UNSUPPORTED.
+   * Append only if the partition has not seen a larger token. Not supported yet: rejected with UNSUPPORTED.
    *
    * @generated from field: optional uint64 fencing_token = 11;
    */
@@ -724,7 +727,7 @@ export const PublishRecordSchema: GenMessage<PublishRecord> = /*@__PURE__*/
   messageDesc(file_millstream_v1_broker_service, 11);
 
 /**
- * Where the records went.
+ * The partitions and offsets of the appended records.
  *
  * @generated from message millstream.v1.PublishResponse
  */
@@ -737,7 +740,7 @@ export type PublishResponse = Message<"millstream.v1.PublishResponse"> & {
   records: PublishedRecord[];
 
   /**
-   * What the records have survived already: the least of any partition.
+   * How durably the records are stored: the lowest level of any partition.
    *
    * @generated from field: millstream.v1.Durability durability = 2;
    */
@@ -752,20 +755,20 @@ export const PublishResponseSchema: GenMessage<PublishResponse> = /*@__PURE__*/
   messageDesc(file_millstream_v1_broker_service, 12);
 
 /**
- * Where one record went.
+ * The partition and offset of one appended record.
  *
  * @generated from message millstream.v1.PublishedRecord
  */
 export type PublishedRecord = Message<"millstream.v1.PublishedRecord"> & {
   /**
-   * Number of the partition.
+   * Partition number.
    *
    * @generated from field: uint32 partition = 1;
    */
   partition: number;
 
   /**
-   * Offset of the record. Unset when a repeated append's offset is no longer known.
+   * Offset of the record. Unset if the request was a duplicate whose offset is no longer known.
    *
    * @generated from field: optional uint64 offset = 2;
    */
@@ -787,7 +790,7 @@ export const PublishedRecordSchema: GenMessage<PublishedRecord> = /*@__PURE__*/
   messageDesc(file_millstream_v1_broker_service, 13);
 
 /**
- * What to read, from where, to where.
+ * The topic, the partitions and the range of records to read.
  *
  * @generated from message millstream.v1.SubscribeRequest
  */
@@ -800,7 +803,7 @@ export type SubscribeRequest = Message<"millstream.v1.SubscribeRequest"> & {
   topic: string;
 
   /**
-   * Numbers of the partitions. Empty: all.
+   * Partition numbers. Empty: all partitions.
    *
    * @generated from field: repeated uint32 partitions = 2;
    */
@@ -814,52 +817,53 @@ export type SubscribeRequest = Message<"millstream.v1.SubscribeRequest"> & {
   start?: Position;
 
   /**
-   * Where to stop (exclusive). Unset: never. `latest` means the end as it is when the call starts. With a time the call goes on until
-   * there is a record that is as new.
+   * Where to stop (exclusive). Unset: never. `latest` means the end at the start of the call. With a timestamp, the call continues
+   * until there is a record with that timestamp or a later one.
    *
    * @generated from field: millstream.v1.Position stop = 4;
    */
   stop?: Position;
 
   /**
-   * Stop after this many records in all. Zero: no limit.
+   * Stop after this many records in total. Zero: no limit.
    *
    * @generated from field: uint64 max_records = 5;
    */
   maxRecords: bigint;
 
   /**
-   * Answer keys and values that are valid UTF-8 as text.
+   * Return keys and values as text if they are valid UTF-8.
    *
    * @generated from field: bool text = 6;
    */
   text: boolean;
 
   /**
-   * Set when a broker forwards the call to the leader: then it is not forwarded again.
+   * Set by a broker that forwards the call to the leader. The leader does not forward it again.
    *
    * @generated from field: bool forwarded = 7;
    */
   forwarded: boolean;
 
   /**
-   * Answer this many records, the newest of all partitions together by their timestamps, and end. Needs neither start nor stop; at
-   * most 10,000. Zero: see `start`.
+   * Return this many records, the newest by timestamp across all partitions, and then end the stream. At most 10,000. It needs
+   * neither `start` nor `stop`. Zero: use `start`.
    *
    * @generated from field: uint32 newest = 8;
    */
   newest: number;
 
   /**
-   * Id that the topic must have, 16 bytes: one that was made again under its name is refused as UNKNOWN_TOPIC. Empty: not checked.
+   * Expected id of the topic, 16 bytes. If the topic was recreated with the same name, the call fails with UNKNOWN_TOPIC. Empty:
+   * not checked.
    *
    * @generated from field: bytes topic_id = 9;
    */
   topicId: Uint8Array;
 
   /**
-   * Leader epoch of the last record read before `start`: a log that no longer has that record, after an unclean election, is refused
-   * as LOG_TRUNCATED. Needs one partition, and an offset as `start`. Unset: not checked.
+   * Leader epoch of the last record read before `start`. If the log no longer has that record after an unclean election, the call
+   * fails with LOG_TRUNCATED. Requires a single partition, and an offset as `start`. Unset: not checked.
    *
    * @generated from field: optional uint32 last_epoch = 10;
    */
@@ -917,7 +921,7 @@ export type Position = Message<"millstream.v1.Position"> & {
     case: "earliest";
   } | {
     /**
-     * The end of what may be read.
+     * The end of the readable records.
      *
      * @generated from field: bool latest = 4;
      */
@@ -925,7 +929,7 @@ export type Position = Message<"millstream.v1.Position"> & {
     case: "latest";
   } | {
     /**
-     * So many records before the end, or the first of the log if it has fewer.
+     * This many records before the end, or the first record if the log has fewer.
      *
      * @generated from field: uint64 last = 5;
      */
@@ -933,8 +937,8 @@ export type Position = Message<"millstream.v1.Position"> & {
     case: "last";
   } | {
     /**
-     * As `timestamp_ms`, but written for people: `2026-01-31T12:00`, `yesterday 14:00`, `-2h` (ago). UTC, unless a zone follows, such
-     * as `+01:00` or `Europe/Berlin`.
+     * Like `timestamp_ms`, but human-readable: `2026-01-31T12:00`, `yesterday 14:00` or `-2h` (two hours ago). The time is UTC
+     * unless a zone follows, such as `+01:00` or `Europe/Berlin`.
      *
      * @generated from field: string time = 6;
      */
@@ -979,14 +983,14 @@ export const SubscribeResponseSchema: GenMessage<SubscribeResponse> = /*@__PURE_
   messageDesc(file_millstream_v1_broker_service, 16);
 
 /**
- * Offsets after the last record sent of a partition that hold no record, for example after compaction. A consumer that has
- * processed that record may commit the end of the gap, so that its lag reaches zero.
+ * A range of offsets without records that follows the last record sent for a partition, for example after compaction. A consumer
+ * that has processed that record may commit the end of the gap, so that its lag reaches zero.
  *
  * @generated from message millstream.v1.SubscribedGap
  */
 export type SubscribedGap = Message<"millstream.v1.SubscribedGap"> & {
   /**
-   * Number of the partition.
+   * Partition number.
    *
    * @generated from field: uint32 partition = 1;
    */
@@ -1021,7 +1025,7 @@ export const SubscribedGapSchema: GenMessage<SubscribedGap> = /*@__PURE__*/
  */
 export type SubscribedRecord = Message<"millstream.v1.SubscribedRecord"> & {
   /**
-   * Number of the partition.
+   * Partition number.
    *
    * @generated from field: uint32 partition = 1;
    */
@@ -1095,7 +1099,7 @@ export type SubscribedRecord = Message<"millstream.v1.SubscribedRecord"> & {
   headers: Header[];
 
   /**
-   * Leader epoch under which the record was appended.
+   * Leader epoch in which the record was appended.
    *
    * @generated from field: uint32 leader_epoch = 9;
    */
@@ -1123,7 +1127,7 @@ export type ListOffsetsRequest = Message<"millstream.v1.ListOffsetsRequest"> & {
   queries: OffsetQuery[];
 
   /**
-   * Set when a broker forwards the call to the leader: then it is not forwarded again.
+   * Set by a broker that forwards the call to the leader. The leader does not forward it again.
    *
    * @generated from field: bool forwarded = 2;
    */
@@ -1158,7 +1162,7 @@ export type OffsetQuery = Message<"millstream.v1.OffsetQuery"> & {
   topicId: Uint8Array;
 
   /**
-   * Number of the partition.
+   * Partition number.
    *
    * @generated from field: uint32 partition = 3;
    */
@@ -1180,13 +1184,13 @@ export const OffsetQuerySchema: GenMessage<OffsetQuery> = /*@__PURE__*/
   messageDesc(file_millstream_v1_broker_service, 20);
 
 /**
- * Answers in the order of the queries.
+ * Results in the order of the queries.
  *
  * @generated from message millstream.v1.ListOffsetsResponse
  */
 export type ListOffsetsResponse = Message<"millstream.v1.ListOffsetsResponse"> & {
   /**
-   * One answer per query.
+   * One result per query.
    *
    * @generated from field: repeated millstream.v1.OffsetAnswer answers = 1;
    */
@@ -1201,7 +1205,7 @@ export const ListOffsetsResponseSchema: GenMessage<ListOffsetsResponse> = /*@__P
   messageDesc(file_millstream_v1_broker_service, 21);
 
 /**
- * An offset, or why it is not known.
+ * An offset, or the error of its lookup.
  *
  * @generated from message millstream.v1.OffsetAnswer
  */
@@ -1221,49 +1225,49 @@ export type OffsetAnswer = Message<"millstream.v1.OffsetAnswer"> & {
   topicId: Uint8Array;
 
   /**
-   * Number of the partition.
+   * Partition number.
    *
    * @generated from field: uint32 partition = 3;
    */
   partition: number;
 
   /**
-   * Why the look-up failed. Unset: no error.
+   * Why the lookup failed. Unset: no error.
    *
    * @generated from field: millstream.v1.ErrorReason error = 4;
    */
   error: ErrorReason;
 
   /**
-   * What happened, for people. Empty without an error.
+   * Human-readable error message. Empty on success.
    *
    * @generated from field: string message = 5;
    */
   message: string;
 
   /**
-   * The offset. Unset on failure, and when no record is as new as the time asked for.
+   * The offset. Unset on failure, and if no record has the requested timestamp or a later one.
    *
    * @generated from field: optional uint64 offset = 6;
    */
   offset?: bigint;
 
   /**
-   * Timestamp of that record, for look-ups by time, milliseconds since 1970 UTC.
+   * For lookups by timestamp: the timestamp of that record, in milliseconds since 1970 UTC.
    *
    * @generated from field: optional int64 timestamp_ms = 7;
    */
   timestampMs?: bigint;
 
   /**
-   * Leader epoch of the broker that answers.
+   * Current leader epoch on the responding broker.
    *
    * @generated from field: uint32 leader_epoch = 8;
    */
   leaderEpoch: number;
 
   /**
-   * Whether to try again. Unset without an error.
+   * Whether to retry. Unset on success.
    *
    * @generated from field: millstream.v1.RetryAdvice retry = 9;
    */
@@ -1278,20 +1282,20 @@ export const OffsetAnswerSchema: GenMessage<OffsetAnswer> = /*@__PURE__*/
   messageDesc(file_millstream_v1_broker_service, 22);
 
 /**
- * Logs whose start is to move.
+ * The partitions whose log start offsets to advance.
  *
  * @generated from message millstream.v1.DeleteRecordsRequest
  */
 export type DeleteRecordsRequest = Message<"millstream.v1.DeleteRecordsRequest"> & {
   /**
-   * The partitions and their new starts.
+   * The partitions and their new log start offsets.
    *
    * @generated from field: repeated millstream.v1.RecordDeletion deletions = 1;
    */
   deletions: RecordDeletion[];
 
   /**
-   * Set when a broker forwards the call to the leader: then it is not forwarded again.
+   * Set by a broker that forwards the call to the leader. The leader does not forward it again.
    *
    * @generated from field: bool forwarded = 2;
    */
@@ -1306,7 +1310,7 @@ export const DeleteRecordsRequestSchema: GenMessage<DeleteRecordsRequest> = /*@_
   messageDesc(file_millstream_v1_broker_service, 23);
 
 /**
- * One log whose start is to move.
+ * One partition whose log start offset to advance.
  *
  * @generated from message millstream.v1.RecordDeletion
  */
@@ -1319,14 +1323,14 @@ export type RecordDeletion = Message<"millstream.v1.RecordDeletion"> & {
   topic: string;
 
   /**
-   * Number of the partition.
+   * Partition number.
    *
    * @generated from field: uint32 partition = 2;
    */
   partition: number;
 
   /**
-   * The new first offset. Unset: the high watermark.
+   * The new log start offset. Unset: the high watermark.
    *
    * @generated from field: optional uint64 before_offset = 3;
    */
@@ -1341,7 +1345,7 @@ export const RecordDeletionSchema: GenMessage<RecordDeletion> = /*@__PURE__*/
   messageDesc(file_millstream_v1_broker_service, 24);
 
 /**
- * Answers in the order of the deletions.
+ * Results in the order of the deletions.
  *
  * @generated from message millstream.v1.DeleteRecordsResponse
  */
@@ -1362,7 +1366,7 @@ export const DeleteRecordsResponseSchema: GenMessage<DeleteRecordsResponse> = /*
   messageDesc(file_millstream_v1_broker_service, 25);
 
 /**
- * The start of a log after a deletion.
+ * The result of one deletion.
  *
  * @generated from message millstream.v1.RecordDeletionResult
  */
@@ -1375,7 +1379,7 @@ export type RecordDeletionResult = Message<"millstream.v1.RecordDeletionResult">
   topic: string;
 
   /**
-   * Number of the partition.
+   * Partition number.
    *
    * @generated from field: uint32 partition = 2;
    */
@@ -1389,21 +1393,21 @@ export type RecordDeletionResult = Message<"millstream.v1.RecordDeletionResult">
   error: ErrorReason;
 
   /**
-   * What happened, for people. Empty without an error.
+   * Human-readable error message. Empty on success.
    *
    * @generated from field: string message = 4;
    */
   message: string;
 
   /**
-   * First offset of the log now.
+   * Log start offset after the deletion.
    *
    * @generated from field: uint64 log_start_offset = 5;
    */
   logStartOffset: bigint;
 
   /**
-   * Whether to try again. Unset without an error.
+   * Whether to retry. Unset on success.
    *
    * @generated from field: millstream.v1.RetryAdvice retry = 6;
    */
@@ -1418,7 +1422,7 @@ export const RecordDeletionResultSchema: GenMessage<RecordDeletionResult> = /*@_
   messageDesc(file_millstream_v1_broker_service, 26);
 
 /**
- * Asks for the log directory of the broker called.
+ * Requests the log directory of the broker that receives the call.
  *
  * @generated from message millstream.v1.DescribeLogDirsRequest
  */
@@ -1445,7 +1449,7 @@ export const DescribeLogDirsRequestSchema: GenMessage<DescribeLogDirsRequest> = 
  */
 export type DescribeLogDirsResponse = Message<"millstream.v1.DescribeLogDirsResponse"> & {
   /**
-   * Id of the broker that answers.
+   * Id of the responding broker.
    *
    * @generated from field: uint32 node_id = 1;
    */
@@ -1501,14 +1505,14 @@ export type LogDir = Message<"millstream.v1.LogDir"> & {
   offlineReason: string;
 
   /**
-   * The logs in it.
+   * The logs in the directory.
    *
    * @generated from field: repeated millstream.v1.LogDirPartition partitions = 5;
    */
   partitions: LogDirPartition[];
 
   /**
-   * Why appends are refused although it is online: its disk has no room. Empty: they are taken.
+   * Why the directory rejects appends although it is online, for example because its disk is full. Empty: it accepts appends.
    *
    * @generated from field: string refusal = 6;
    */
@@ -1543,7 +1547,7 @@ export type LogDirPartition = Message<"millstream.v1.LogDirPartition"> & {
   topicId: Uint8Array;
 
   /**
-   * Number of the partition.
+   * Partition number.
    *
    * @generated from field: uint32 partition = 3;
    */
@@ -1564,21 +1568,21 @@ export type LogDirPartition = Message<"millstream.v1.LogDirPartition"> & {
   segmentCount: number;
 
   /**
-   * First offset.
+   * Log start offset.
    *
    * @generated from field: uint64 log_start_offset = 6;
    */
   logStartOffset: bigint;
 
   /**
-   * Offset after the last record.
+   * Log end offset: the offset after the last record.
    *
    * @generated from field: uint64 log_end_offset = 7;
    */
   logEndOffset: bigint;
 
   /**
-   * Offset after the last record known to be on this disk.
+   * Offset after the last record that is known to be synced to this disk.
    *
    * @generated from field: uint64 synced_end_offset = 8;
    */
@@ -1600,34 +1604,35 @@ export const LogDirPartitionSchema: GenMessage<LogDirPartition> = /*@__PURE__*/
   messageDesc(file_millstream_v1_broker_service, 30);
 
 /**
- * What must have happened before a produce is acknowledged.
+ * When the broker acknowledges a produce request.
  *
  * @generated from enum millstream.v1.Acks
  */
 export enum Acks {
   /**
-   * As `ACKS_ALL`.
+   * The same as `ACKS_ALL`.
    *
    * @generated from enum value: ACKS_UNSPECIFIED = 0;
    */
   UNSPECIFIED = 0,
 
   /**
-   * Nothing; the broker sends no answer.
+   * The broker sends no response.
    *
    * @generated from enum value: ACKS_NONE = 1;
    */
   NONE = 1,
 
   /**
-   * The leader appended it (in fsync mode: and synced it). Records can be lost when the leader fails.
+   * After the leader has appended the records, and synced them if flush.mode is fsync. Records can be lost if the leader fails.
    *
    * @generated from enum value: ACKS_LEADER = 2;
    */
   LEADER = 2,
 
   /**
-   * Every in-sync replica, at least min.insync.replicas of them, has it as durably as flush.mode says.
+   * After every replica in the ISR has stored the records as flush.mode requires. The ISR must have at least min.insync.replicas
+   * members.
    *
    * @generated from enum value: ACKS_ALL = 3;
    */
@@ -1641,13 +1646,13 @@ export const AcksSchema: GenEnum<Acks> = /*@__PURE__*/
   enumDesc(file_millstream_v1_broker_service, 0);
 
 /**
- * What an acknowledged record has survived already.
+ * How durably an acknowledged record is stored.
  *
  * @generated from enum millstream.v1.Durability
  */
 export enum Durability {
   /**
-   * Nothing is promised.
+   * No guarantee.
    *
    * @generated from enum value: DURABILITY_UNSPECIFIED = 0;
    */
@@ -1689,38 +1694,40 @@ export const DurabilitySchema: GenEnum<Durability> = /*@__PURE__*/
   enumDesc(file_millstream_v1_broker_service, 1);
 
 /**
- * The partitions' logs.
+ * Writes and reads the partitions' logs.
  *
- * `Produce` and `Fetch` are the fast path: long-lived streams to the leader of each partition, carrying record batches as
- * they stand on disk. `Publish` and `Subscribe` are for people and for languages without an SDK: any broker serves
- * any partition, plain records in and out.
+ * `Produce` and `Fetch` are the fast path. They are long-lived streams to each partition's leader, and carry record batches in
+ * their on-disk format. `Publish` and `Subscribe` are for command-line tools and for languages without an SDK. They carry plain
+ * records, and any broker serves any partition.
  *
- * Sizes: a `ProduceRequest` or `PublishRequest` has at most 15 MiB (request.max.bytes of the brokers), a record with its key and
- * headers at most 1 MiB before compression (max.message.bytes of the topic), any message 16 MiB. A message of a `Fetch` stream is
- * as large as its largest batch, so let your gRPC library receive 16 MiB there; its default is often 4 MiB.
+ * Size limits: a `ProduceRequest` or `PublishRequest` has at most 15 MiB (the brokers' request.max.bytes). A record with its key
+ * and headers has at most 1 MiB before compression (the topic's max.message.bytes). Any message has at most 16 MiB. A message on a
+ * `Fetch` stream is as large as its largest batch, so configure your gRPC library to receive 16 MiB; its default is often 4 MiB.
  *
- * Fields that the server does not know: calls that change something, here and in the other services, are refused with
- * UNSUPPORTED, because the field may be a condition ("only if …"). Numbers from 1000 on are for hints, which may be ignored.
+ * Unknown fields: in all services, a call that changes state fails with UNSUPPORTED if it has a field that the server does not
+ * know, because that field may be a precondition. Fields numbered 1000 or higher are hints, which a server may ignore.
  *
  * @generated from service millstream.v1.BrokerService
  */
 export const BrokerService: GenService<{
   /**
-   * Appends record batches. Batches of one partition keep their order within a stream; responses may come in any order and
-   * may answer parts of several requests at once. A request with acks none is never answered. The stream ends with
-   * INVALID_REQUEST when a message cannot be parsed; every other error is a partition's own.
+   * Appends record batches. The batches of one partition keep their order within a stream. Responses may arrive in any order, and
+   * one response may cover parts of several requests. A request with acks none gets no response. The stream fails with
+   * INVALID_REQUEST if a message cannot be parsed. All other errors are reported per partition.
    *
-   * An idempotent producer writes every record once, whatever is lost on the way:
-   * - It gets an id from `MetadataService.AllocateProducerId` and uses acks all. It numbers its records by partition, from 0, and
-   *   puts the number of the first one into `RecordBatch.base_sequence`.
-   * - At most five batches of a partition are unanswered at any time: the leader remembers the last five.
-   * - A batch without an answer is sent again as it was, with the same epoch and sequence, to whoever leads by then, and before
-   *   any later batch. If it had been appended, the answer is that of the first time, or DUPLICATE_SEQUENCE: a success too.
-   * - A new epoch is due when a batch is refused with OUT_OF_ORDER_SEQUENCE or UNKNOWN_PRODUCER although all earlier ones are
-   *   stored, and when the producer gives up a batch that has a number. The producer adds one to its epoch by itself, no server is
-   *   asked, and numbers every partition from 0 again. It does so once it knows the fate of every batch in flight: one that may
-   *   have been appended is never sent under another epoch, or it could be stored twice. After epoch 32767 it gets a new id.
-   *   Each partition keeps the epoch for itself, so a producer may also take a new one only in the partition that needs it.
+   * An idempotent producer writes every record exactly once, even if requests or responses are lost:
+   * - The producer gets an id from `MetadataService.AllocateProducerId`, and uses acks all. It numbers its records per partition,
+   *   starting at 0, and puts the number of a batch's first record in `RecordBatch.base_sequence`.
+   * - At most five batches per partition may be in flight, because the leader remembers the last five.
+   * - If a batch gets no response, the producer resends it unchanged to the current leader, with the same epoch and sequence
+   *   number, before any later batch. If the batch was already appended, the result is the original one or DUPLICATE_SEQUENCE. Both
+   *   mean success.
+   * - The producer needs a new epoch if a batch fails with OUT_OF_ORDER_SEQUENCE or UNKNOWN_PRODUCER although all earlier batches
+   *   are stored, or if it abandons a batch that already has a sequence number. It increments the epoch locally, without a request,
+   *   and restarts the sequence numbers of every partition at 0. It first waits for the outcome of every batch in flight. A batch
+   *   that may have been appended must never be sent with another epoch, or it could be stored twice. After epoch 32767, the
+   *   producer gets a new id. Each partition tracks the epoch separately, so a producer may also increment it only for the affected
+   *   partition.
    *
    * @generated from rpc millstream.v1.BrokerService.Produce
    */
@@ -1730,8 +1737,8 @@ export const BrokerService: GenService<{
     output: typeof ProduceResponseSchema;
   },
   /**
-   * Reads record batches. The client adds, moves and removes partitions and grants byte credit; the broker pushes batches as
-   * they become readable, never beyond the credit, but for one batch larger than the credit when nothing is outstanding.
+   * Reads record batches. The client adds, seeks and removes partitions, and grants credit in bytes. The broker pushes batches as
+   * they become readable. It never exceeds the credit, except that it sends one larger batch when no other data is outstanding.
    *
    * @generated from rpc millstream.v1.BrokerService.Fetch
    */
@@ -1741,8 +1748,9 @@ export const BrokerService: GenService<{
     output: typeof FetchResponseSchema;
   },
   /**
-   * Appends plain records; any broker accepts it and forwards it to the leader. At-least-once unless the caller gives a
-   * producer id and sequence. Fails as a whole with the reason of the first record that failed; see `PublishResponse`.
+   * Appends plain records. Any broker accepts the call and forwards it to the leader. Delivery is at least once, unless the caller
+   * provides a producer id and a sequence number. The whole call fails with the reason of the first record that failed; see
+   * `PublishResponse`.
    *
    * @generated from rpc millstream.v1.BrokerService.Publish
    */
@@ -1752,9 +1760,9 @@ export const BrokerService: GenService<{
     output: typeof PublishResponseSchema;
   },
   /**
-   * Streams decoded records of a topic from a start to a stop position; any broker accepts it and forwards it to the leaders.
-   * Order holds within each partition. Ends with OK when the stop position is reached in every partition. A message has some
-   * 256 KiB, or one record that is larger alone (max.message.bytes of the topic).
+   * Streams the decoded records of a topic from a start position to a stop position. Any broker accepts the call and forwards it to
+   * the leaders. Records are in order within each partition. The stream ends with OK when every partition has reached the stop
+   * position. A message has about 256 KiB, or a single record that is larger (up to the topic's max.message.bytes).
    *
    * @generated from rpc millstream.v1.BrokerService.Subscribe
    */
@@ -1764,7 +1772,7 @@ export const BrokerService: GenService<{
     output: typeof SubscribeResponseSchema;
   },
   /**
-   * Looks up offsets by position or time; any broker accepts it and forwards it to the leaders.
+   * Looks up offsets by position or timestamp. Any broker accepts the call and forwards it to the leaders.
    *
    * @generated from rpc millstream.v1.BrokerService.ListOffsets
    */
@@ -1774,7 +1782,8 @@ export const BrokerService: GenService<{
     output: typeof ListOffsetsResponseSchema;
   },
   /**
-   * Moves the start of logs forward: records before it can be read no more. Served by the leader, forwarded by others.
+   * Advances the log start offset of partitions, so that earlier records can no longer be read. Any broker accepts the call and
+   * forwards it to the leaders.
    *
    * @generated from rpc millstream.v1.BrokerService.DeleteRecords
    */
@@ -1784,7 +1793,7 @@ export const BrokerService: GenService<{
     output: typeof DeleteRecordsResponseSchema;
   },
   /**
-   * Describes the log directory of this very broker.
+   * Describes the log directory of the broker that receives the call.
    *
    * @generated from rpc millstream.v1.BrokerService.DescribeLogDirs
    */

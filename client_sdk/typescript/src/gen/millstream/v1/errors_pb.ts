@@ -2,7 +2,7 @@
 // @generated from file millstream/v1/errors.proto (package millstream.v1, syntax proto3)
 /* eslint-disable */
 
-// Reasons why a request, or one partition of it, failed.
+// The reasons why a request, or one partition of a request, failed.
 
 import type { GenEnum, GenFile } from "@bufbuild/protobuf/codegenv2";
 import { enumDesc, fileDesc } from "@bufbuild/protobuf/codegenv2";
@@ -14,19 +14,18 @@ export const file_millstream_v1_errors: GenFile = /*@__PURE__*/
   fileDesc("ChptaWxsc3RyZWFtL3YxL2Vycm9ycy5wcm90bxINbWlsbHN0cmVhbS52MSqZEgoLRXJyb3JSZWFzb24SHAoYRVJST1JfUkVBU09OX1VOU1BFQ0lGSUVEEAASGQoVRVJST1JfUkVBU09OX0lOVEVSTkFMEAESIAocRVJST1JfUkVBU09OX0lOVkFMSURfUkVRVUVTVBACEh4KGkVSUk9SX1JFQVNPTl9VTktOT1dOX1RPUElDEAMSIgoeRVJST1JfUkVBU09OX1VOS05PV05fUEFSVElUSU9OEAQSJQohRVJST1JfUkVBU09OX1RPUElDX0FMUkVBRFlfRVhJU1RTEAUSIwofRVJST1JfUkVBU09OX0lOVkFMSURfVE9QSUNfTkFNRRAGEigKJEVSUk9SX1JFQVNPTl9JTlZBTElEX1BBUlRJVElPTl9DT1VOVBAHEisKJ0VSUk9SX1JFQVNPTl9JTlZBTElEX1JFUExJQ0FUSU9OX0ZBQ1RPUhAIEh8KG0VSUk9SX1JFQVNPTl9JTlZBTElEX0NPTkZJRxAJEhsKF0VSUk9SX1JFQVNPTl9OT1RfTEVBREVSEAoSJQohRVJST1JfUkVBU09OX0xFQURFUl9OT1RfQVZBSUxBQkxFEAsSJAogRVJST1JfUkVBU09OX0ZFTkNFRF9MRUFERVJfRVBPQ0gQDBIlCiFFUlJPUl9SRUFTT05fVU5LTk9XTl9MRUFERVJfRVBPQ0gQDRIkCiBFUlJPUl9SRUFTT05fTk9UX0VOT1VHSF9SRVBMSUNBUxAOEjEKLUVSUk9SX1JFQVNPTl9OT1RfRU5PVUdIX1JFUExJQ0FTX0FGVEVSX0FQUEVORBAPEiEKHUVSUk9SX1JFQVNPTl9SRUNPUkRfVE9PX0xBUkdFEBASIgoeRVJST1JfUkVBU09OX1JFUVVFU1RfVE9PX0xBUkdFEBESHgoaRVJST1JfUkVBU09OX0NPUlJVUFRfQkFUQ0gQEhIiCh5FUlJPUl9SRUFTT05fVU5TVVBQT1JURURfQ09ERUMQExIkCiBFUlJPUl9SRUFTT05fT0ZGU0VUX09VVF9PRl9SQU5HRRAUEiUKIUVSUk9SX1JFQVNPTl9PRkZTRVRfTk9UX0FWQUlMQUJMRRAVEh4KGkVSUk9SX1JFQVNPTl9MT0dfVFJVTkNBVEVEEBYSJgoiRVJST1JfUkVBU09OX09VVF9PRl9PUkRFUl9TRVFVRU5DRRAXEiMKH0VSUk9SX1JFQVNPTl9EVVBMSUNBVEVfU0VRVUVOQ0UQGBIhCh1FUlJPUl9SRUFTT05fVU5LTk9XTl9QUk9EVUNFUhAZEicKI0VSUk9SX1JFQVNPTl9JTlZBTElEX1BST0RVQ0VSX0VQT0NIEBoSGgoWRVJST1JfUkVBU09OX1RIUk9UVExFRBAbEhoKFkVSUk9SX1JFQVNPTl9USU1FRF9PVVQQHBIjCh9FUlJPUl9SRUFTT05fTk9ERV9TSFVUVElOR19ET1dOEB0SHgoaRVJST1JfUkVBU09OX1NUT1JBR0VfRVJST1IQHhIaChZFUlJPUl9SRUFTT05fRElTS19GVUxMEB8SHAoYRVJST1JfUkVBU09OX0xPR19EQU1BR0VEECASHwobRVJST1JfUkVBU09OX05PVF9DT05UUk9MTEVSECESIwofRVJST1JfUkVBU09OX1FVT1JVTV9VTkFWQUlMQUJMRRAiEiAKHEVSUk9SX1JFQVNPTl9VTktOT1dOX1NFU1NJT04QIxIhCh1FUlJPUl9SRUFTT05fVkVSU0lPTl9DT05GTElDVBAkEiEKHUVSUk9SX1JFQVNPTl9TVEFMRV9OT0RFX0VQT0NIECUSHwobRVJST1JfUkVBU09OX05PREVfSURfSU5fVVNFECYSIQodRVJST1JfUkVBU09OX0NMVVNURVJfTUlTTUFUQ0gQJxIgChxFUlJPUl9SRUFTT05fTk9UX0NPT1JESU5BVE9SECgSJAogRVJST1JfUkVBU09OX0NPT1JESU5BVE9SX0xPQURJTkcQKRIfChtFUlJPUl9SRUFTT05fVU5LTk9XTl9NRU1CRVIQKhIkCiBFUlJPUl9SRUFTT05fRkVOQ0VEX01FTUJFUl9FUE9DSBArEiMKH0VSUk9SX1JFQVNPTl9TVEFMRV9NRU1CRVJfRVBPQ0gQLBIgChxFUlJPUl9SRUFTT05fRkVOQ0VEX0lOU1RBTkNFEC0SJAogRVJST1JfUkVBU09OX1VOUkVMRUFTRURfSU5TVEFOQ0UQLhIhCh1FUlJPUl9SRUFTT05fSU5WQUxJRF9HUk9VUF9JRBAvEh4KGkVSUk9SX1JFQVNPTl9VTktOT1dOX0dST1VQEDASIAocRVJST1JfUkVBU09OX0dST1VQX05PVF9FTVBUWRAxEhsKF0VSUk9SX1JFQVNPTl9HUk9VUF9GVUxMEDISJAogRVJST1JfUkVBU09OX05PX0NPTU1JVFRFRF9PRkZTRVQQMxIcChhFUlJPUl9SRUFTT05fVU5TVVBQT1JURUQQNBIiCh5FUlJPUl9SRUFTT05fUEVSTUlTU0lPTl9ERU5JRUQQNRIcChhFUlJPUl9SRUFTT05fVU5BVkFJTEFCTEUQNhIfChtFUlJPUl9SRUFTT05fSU5URVJOQUxfVE9QSUMQNxIlCiFFUlJPUl9SRUFTT05fVU5TVVBQT1JURURfQVNTSUdOT1IQOBImCiJFUlJPUl9SRUFTT05fSU5WQUxJRF9DT01NSVRfT0ZGU0VUEDkSHQoZRVJST1JfUkVBU09OX1VOS05PV05fTk9ERRA6EhwKGEVSUk9SX1JFQVNPTl9OT0RFX0lOX1VTRRA7EiQKIEVSUk9SX1JFQVNPTl9FTEVDVElPTl9OT1RfTkVFREVEEDwSLworRVJST1JfUkVBU09OX0VMSUdJQkxFX0xFQURFUlNfTk9UX0FWQUlMQUJMRRA9EiwKKEVSUk9SX1JFQVNPTl9OT19SRUFTU0lHTk1FTlRfSU5fUFJPR1JFU1MQPhIrCidFUlJPUl9SRUFTT05fSU5WQUxJRF9SRVBMSUNBX0FTU0lHTk1FTlQQPxIgChxFUlJPUl9SRUFTT05fVU5BVVRIRU5USUNBVEVEEEAqewoLUmV0cnlBZHZpY2USHAoYUkVUUllfQURWSUNFX1VOU1BFQ0lGSUVEEAASFgoSUkVUUllfQURWSUNFX05FVkVSEAESFgoSUkVUUllfQURWSUNFX0xBVEVSEAISHgoaUkVUUllfQURWSUNFX0FGVEVSX1JFRlJFU0gQA0JHChFkZXYubWlsbHN0cmVhbS52MVABWjBtaWxsc3RyZWFtLmRldi9zZGsvZ28vbWlsbHN0cmVhbS92MTttaWxsc3RyZWFtdjFiBnByb3RvMw");
 
 /**
- * The whole table of errors. A failed call carries the name without its prefix as `google.rpc.ErrorInfo.reason` (domain
- * `millstream.dev`); a partial failure carries the number beside the partition concerned.
+ * All error reasons. A failed call has the name without its prefix in `google.rpc.ErrorInfo.reason` (domain `millstream.dev`). A
+ * partial failure has the number in the result of the affected partition.
  *
  * "Definite" means that nothing was changed. "Indeterminate" means that the change may have happened or may still happen.
  *
- * `ErrorInfo.metadata` of a failed call has these keys:
- * - `retry`: what to do about it: the name of a `RetryAdvice` without its prefix, such as `LATER`. Always there, but for servers
- *   older than this enum.
+ * The `ErrorInfo.metadata` of a failed call has these keys:
+ * - `retry`: the name of a `RetryAdvice` without its prefix, such as `LATER`. Only servers that predate that enum omit it.
  * - `indeterminate`: `true` if the change may have happened or may still happen. Absent: nothing was changed.
- * - `retry_after_ms`: wait this long before a retry, milliseconds. Absent: the client chooses.
- * - `topic`, `partition`: what the failure is about, if it is about one.
+ * - `retry_after_ms`: how long to wait before a retry, in milliseconds. Absent: the client chooses.
+ * - `topic`, `partition`: the affected topic and partition, if any.
  *
- * Later versions may add reasons and keys. A client that does not know a reason goes by `retry` and `indeterminate`.
+ * Later versions may add reasons and keys. A client that does not know a reason should rely on `retry` and `indeterminate`.
  *
  * @generated from enum millstream.v1.ErrorReason
  */
@@ -39,7 +38,7 @@ export enum ErrorReason {
   UNSPECIFIED = 0,
 
   /**
-   * A bug or an unforeseen condition on the server; indeterminate.
+   * A bug or an unexpected condition on the server; indeterminate.
    *
    * @generated from enum value: ERROR_REASON_INTERNAL = 1;
    */
@@ -60,14 +59,14 @@ export enum ErrorReason {
   UNKNOWN_TOPIC = 3,
 
   /**
-   * The topic has no partition of this number; definite, retriable after a metadata refresh.
+   * The topic has no partition with this number; definite, retriable after a metadata refresh.
    *
    * @generated from enum value: ERROR_REASON_UNKNOWN_PARTITION = 4;
    */
   UNKNOWN_PARTITION = 4,
 
   /**
-   * A topic of this name exists already; definite.
+   * A topic with this name already exists; definite.
    *
    * @generated from enum value: ERROR_REASON_TOPIC_ALREADY_EXISTS = 5;
    */
@@ -81,7 +80,7 @@ export enum ErrorReason {
   INVALID_TOPIC_NAME = 6,
 
   /**
-   * The number of partitions is out of range, or would shrink; definite.
+   * The number of partitions is out of range, or would decrease; definite.
    *
    * @generated from enum value: ERROR_REASON_INVALID_PARTITION_COUNT = 7;
    */
@@ -95,50 +94,50 @@ export enum ErrorReason {
   INVALID_REPLICATION_FACTOR = 8,
 
   /**
-   * A configuration key is unknown or its value is not allowed; definite. The message names the nearest known key.
+   * A setting is unknown or its value is not allowed; definite. The message suggests the most similar known setting.
    *
    * @generated from enum value: ERROR_REASON_INVALID_CONFIG = 9;
    */
   INVALID_CONFIG = 9,
 
   /**
-   * This broker does not lead the partition. Definite when refused before the append, indeterminate when leadership was lost
-   * while waiting for replication (the result then says so in its message); retriable after a metadata refresh.
+   * This broker is not the partition's leader; retriable after a metadata refresh. Definite if the request was rejected before the
+   * append. Indeterminate if the broker lost the leadership while it waited for replication, in which case the message says so.
    *
    * @generated from enum value: ERROR_REASON_NOT_LEADER = 10;
    */
   NOT_LEADER = 10,
 
   /**
-   * The partition has no leader at present; definite, retriable.
+   * The partition currently has no leader; definite, retriable.
    *
    * @generated from enum value: ERROR_REASON_LEADER_NOT_AVAILABLE = 11;
    */
   LEADER_NOT_AVAILABLE = 11,
 
   /**
-   * The request was made under an older leader epoch; definite, retriable after a metadata refresh.
+   * The request has an older leader epoch than the broker; definite, retriable after a metadata refresh.
    *
    * @generated from enum value: ERROR_REASON_FENCED_LEADER_EPOCH = 12;
    */
   FENCED_LEADER_EPOCH = 12,
 
   /**
-   * The request names a leader epoch that this broker has not heard of yet; definite, retriable.
+   * The request has a newer leader epoch than the broker; definite, retriable.
    *
    * @generated from enum value: ERROR_REASON_UNKNOWN_LEADER_EPOCH = 13;
    */
   UNKNOWN_LEADER_EPOCH = 13,
 
   /**
-   * Fewer in-sync replicas than min.insync.replicas; refused before the append; definite, retriable.
+   * The ISR is smaller than min.insync.replicas, so the request was rejected before the append; definite, retriable.
    *
    * @generated from enum value: ERROR_REASON_NOT_ENOUGH_REPLICAS = 14;
    */
   NOT_ENOUGH_REPLICAS = 14,
 
   /**
-   * The in-sync set shrank below min.insync.replicas after the append; indeterminate, retriable.
+   * The ISR shrank below min.insync.replicas after the append; indeterminate, retriable.
    *
    * @generated from enum value: ERROR_REASON_NOT_ENOUGH_REPLICAS_AFTER_APPEND = 15;
    */
@@ -152,64 +151,64 @@ export enum ErrorReason {
   RECORD_TOO_LARGE = 16,
 
   /**
-   * The request exceeds the server's limit; definite. A message of more than 32 MiB is refused by gRPC itself: the call, or the
-   * whole stream, ends with RESOURCE_EXHAUSTED and without details.
+   * The request exceeds the server's size limit; definite. gRPC itself rejects a message larger than 32 MiB: the call, or the whole
+   * stream, then fails with RESOURCE_EXHAUSTED and without error details.
    *
    * @generated from enum value: ERROR_REASON_REQUEST_TOO_LARGE = 17;
    */
   REQUEST_TOO_LARGE = 17,
 
   /**
-   * A checksum does not match, or the batch is not in canonical form, or its counts contradict its payload; definite.
+   * A checksum does not match, the batch is not in canonical form, or its counts contradict its payload; definite.
    *
    * @generated from enum value: ERROR_REASON_CORRUPT_BATCH = 18;
    */
   CORRUPT_BATCH = 18,
 
   /**
-   * The codec is unknown or not available here; definite.
+   * The compression codec is unknown or not available on this node; definite.
    *
    * @generated from enum value: ERROR_REASON_UNSUPPORTED_CODEC = 19;
    */
   UNSUPPORTED_CODEC = 19,
 
   /**
-   * The offset lies outside the log; definite.
+   * The offset is outside the log; definite.
    *
    * @generated from enum value: ERROR_REASON_OFFSET_OUT_OF_RANGE = 20;
    */
   OFFSET_OUT_OF_RANGE = 20,
 
   /**
-   * The offset is ahead of what may be read yet; definite, retriable.
+   * The offset is not readable yet; definite, retriable.
    *
    * @generated from enum value: ERROR_REASON_OFFSET_NOT_AVAILABLE = 21;
    */
   OFFSET_NOT_AVAILABLE = 21,
 
   /**
-   * The log was truncated below the reader's position: what it read there is gone; definite.
+   * The log was truncated below the consumer's position, so records that the consumer has read no longer exist; definite.
    *
    * @generated from enum value: ERROR_REASON_LOG_TRUNCATED = 22;
    */
   LOG_TRUNCATED = 22,
 
   /**
-   * A sequence number is neither a repeat nor the next one; definite.
+   * The sequence number is neither a duplicate nor the next expected one; definite.
    *
    * @generated from enum value: ERROR_REASON_OUT_OF_ORDER_SEQUENCE = 23;
    */
   OUT_OF_ORDER_SEQUENCE = 23,
 
   /**
-   * The batch was appended before, too long ago for its offset to be known; a success without an offset.
+   * The batch was already appended, but too long ago for its offset to be known. Treat this as a success without an offset.
    *
    * @generated from enum value: ERROR_REASON_DUPLICATE_SEQUENCE = 24;
    */
   DUPLICATE_SEQUENCE = 24,
 
   /**
-   * The partition knows nothing of this producer id and the sequence is not zero; definite.
+   * The partition has no state for this producer id, and the sequence number is not zero; definite.
    *
    * @generated from enum value: ERROR_REASON_UNKNOWN_PRODUCER = 25;
    */
@@ -223,49 +222,49 @@ export enum ErrorReason {
   INVALID_PRODUCER_EPOCH = 26,
 
   /**
-   * A limit of the server is reached; definite, retriable after the delay given.
+   * The server has reached one of its limits; definite, retriable after the given delay.
    *
    * @generated from enum value: ERROR_REASON_THROTTLED = 27;
    */
   THROTTLED = 27,
 
   /**
-   * The deadline passed; indeterminate unless the message says otherwise, retriable.
+   * The deadline expired; indeterminate unless the message says otherwise, retriable.
    *
    * @generated from enum value: ERROR_REASON_TIMED_OUT = 28;
    */
   TIMED_OUT = 28,
 
   /**
-   * The node is starting or stopping; definite, retriable elsewhere.
+   * The node is starting or stopping; definite, retriable on another node.
    *
    * @generated from enum value: ERROR_REASON_NODE_SHUTTING_DOWN = 29;
    */
   NODE_SHUTTING_DOWN = 29,
 
   /**
-   * The disk refused a write or a sync; indeterminate.
+   * A disk write or sync failed; indeterminate.
    *
    * @generated from enum value: ERROR_REASON_STORAGE_ERROR = 30;
    */
   STORAGE_ERROR = 30,
 
   /**
-   * No space is left on the disk; definite, retriable after space was made.
+   * The disk is full; definite, retriable once there is free space.
    *
    * @generated from enum value: ERROR_REASON_DISK_FULL = 31;
    */
   DISK_FULL = 31,
 
   /**
-   * The log is damaged below its synced end and no other copy exists; definite until an operator acts.
+   * The log is corrupt below its synced end offset, and no other replica exists; definite until an operator intervenes.
    *
    * @generated from enum value: ERROR_REASON_LOG_DAMAGED = 32;
    */
   LOG_DAMAGED = 32,
 
   /**
-   * This metadata node is not the active controller; definite, retriable at the leader.
+   * This metadata node is not the active controller; definite, retriable on the active controller.
    *
    * @generated from enum value: ERROR_REASON_NOT_CONTROLLER = 33;
    */
@@ -279,7 +278,7 @@ export enum ErrorReason {
   QUORUM_UNAVAILABLE = 34,
 
   /**
-   * The request session is unknown or expired; the request was not executed; definite.
+   * The request session is unknown or has expired, so the request was not executed; definite.
    *
    * @generated from enum value: ERROR_REASON_UNKNOWN_SESSION = 35;
    */
@@ -293,7 +292,7 @@ export enum ErrorReason {
   VERSION_CONFLICT = 36,
 
   /**
-   * A newer incarnation of this node has registered, or its session ended; definite.
+   * A newer incarnation of this node has registered, or the node's session has expired; definite.
    *
    * @generated from enum value: ERROR_REASON_STALE_NODE_EPOCH = 37;
    */
@@ -307,7 +306,7 @@ export enum ErrorReason {
   NODE_ID_IN_USE = 38,
 
   /**
-   * The node belongs to another cluster; definite.
+   * The node belongs to another cluster, or does not support the cluster's metadata version; definite.
    *
    * @generated from enum value: ERROR_REASON_CLUSTER_MISMATCH = 39;
    */
@@ -328,35 +327,35 @@ export enum ErrorReason {
   COORDINATOR_LOADING = 41,
 
   /**
-   * The member id is unknown or its session ended: join again; definite.
+   * The member id is unknown or its session has expired, so the member must rejoin; definite.
    *
    * @generated from enum value: ERROR_REASON_UNKNOWN_MEMBER = 42;
    */
   UNKNOWN_MEMBER = 42,
 
   /**
-   * The member's epoch is not the one that the coordinator knows: join again; definite.
+   * The member's epoch differs from the coordinator's, so the member must rejoin; definite.
    *
    * @generated from enum value: ERROR_REASON_FENCED_MEMBER_EPOCH = 43;
    */
   FENCED_MEMBER_EPOCH = 43,
 
   /**
-   * A commit or heartbeat carries an older member epoch; definite, retriable with the current one.
+   * A commit or heartbeat has an older member epoch; definite, retriable with the current epoch.
    *
    * @generated from enum value: ERROR_REASON_STALE_MEMBER_EPOCH = 44;
    */
   STALE_MEMBER_EPOCH = 44,
 
   /**
-   * Another member holds this group.instance.id and took it over; definite, fatal for the member.
+   * Another member has taken over this group.instance.id; definite, fatal for the member.
    *
    * @generated from enum value: ERROR_REASON_FENCED_INSTANCE = 45;
    */
   FENCED_INSTANCE = 45,
 
   /**
-   * Another live member holds this group.instance.id; definite, retriable after it left.
+   * Another live member uses this group.instance.id; definite, retriable after that member has left.
    *
    * @generated from enum value: ERROR_REASON_UNRELEASED_INSTANCE = 46;
    */
@@ -384,14 +383,14 @@ export enum ErrorReason {
   GROUP_NOT_EMPTY = 49,
 
   /**
-   * The group has as many members as it may have; definite.
+   * The group has reached its maximum number of members; definite.
    *
    * @generated from enum value: ERROR_REASON_GROUP_FULL = 50;
    */
   GROUP_FULL = 50,
 
   /**
-   * No committed offset exists and none may be chosen (auto.offset.reset=none); raised by clients.
+   * There is no committed offset, and auto.offset.reset is none; raised by clients.
    *
    * @generated from enum value: ERROR_REASON_NO_COMMITTED_OFFSET = 51;
    */
@@ -405,7 +404,7 @@ export enum ErrorReason {
   UNSUPPORTED = 52,
 
   /**
-   * The caller may not do this; definite.
+   * The caller is not authorized to do this; definite.
    *
    * @generated from enum value: ERROR_REASON_PERMISSION_DENIED = 53;
    */
@@ -419,49 +418,50 @@ export enum ErrorReason {
   UNAVAILABLE = 54,
 
   /**
-   * The offsets topic or another internal topic may be written by its owner only; definite.
+   * Clients cannot write to `__consumer_offsets` or any other internal topic; definite.
    *
    * @generated from enum value: ERROR_REASON_INTERNAL_TOPIC = 55;
    */
   INTERNAL_TOPIC = 55,
 
   /**
-   * No assignor of this name is known; definite.
+   * No assignor has this name; definite.
    *
    * @generated from enum value: ERROR_REASON_UNSUPPORTED_ASSIGNOR = 56;
    */
   UNSUPPORTED_ASSIGNOR = 56,
 
   /**
-   * The offset to commit lies beyond the end of the log or before a committed one, or the group was reset since; definite.
+   * The offset to commit is beyond the end of the log or before a committed offset, or the group's offsets have been reset in the
+   * meantime; definite.
    *
    * @generated from enum value: ERROR_REASON_INVALID_COMMIT_OFFSET = 57;
    */
   INVALID_COMMIT_OFFSET = 57,
 
   /**
-   * No node is registered under this id; definite.
+   * No node is registered with this id; definite.
    *
    * @generated from enum value: ERROR_REASON_UNKNOWN_NODE = 58;
    */
   UNKNOWN_NODE = 58,
 
   /**
-   * The node is in its session, has replicas or owns shards; definite.
+   * The node has an active session, holds replicas or owns shards; definite.
    *
    * @generated from enum value: ERROR_REASON_NODE_IN_USE = 59;
    */
   NODE_IN_USE = 59,
 
   /**
-   * The partition is led as the election wants it, or by a replica that holds everything; definite.
+   * The partition already has the requested leader, or a leader that has all records; definite.
    *
    * @generated from enum value: ERROR_REASON_ELECTION_NOT_NEEDED = 60;
    */
   ELECTION_NOT_NEEDED = 60,
 
   /**
-   * No replica that may be elected is available; definite, retriable.
+   * No eligible replica is available; definite, retriable.
    *
    * @generated from enum value: ERROR_REASON_ELIGIBLE_LEADERS_NOT_AVAILABLE = 61;
    */
@@ -475,14 +475,14 @@ export enum ErrorReason {
   NO_REASSIGNMENT_IN_PROGRESS = 62,
 
   /**
-   * The replicas are none, repeated, unknown or leaving the cluster; definite.
+   * The list of replicas is empty, has duplicates, or names a broker that is unknown or being decommissioned; definite.
    *
    * @generated from enum value: ERROR_REASON_INVALID_REPLICA_ASSIGNMENT = 63;
    */
   INVALID_REPLICA_ASSIGNMENT = 63,
 
   /**
-   * The caller did not prove who it is; definite. Brokers with TLS let nobody connect without a certificate, so this comes from
+   * The caller is not authenticated; definite. Brokers with TLS reject connections without a certificate, so this error comes from
    * proxies in front of them.
    *
    * @generated from enum value: ERROR_REASON_UNAUTHENTICATED = 64;
@@ -497,38 +497,39 @@ export const ErrorReasonSchema: GenEnum<ErrorReason> = /*@__PURE__*/
   enumDesc(file_millstream_v1_errors, 0);
 
 /**
- * What to do about a failure, for clients that do not want a table of reasons.
+ * How to handle a failure, for clients that do not keep a table of reasons.
  *
- * An indeterminate write that is repeated may take effect twice, unless the server can tell that it is the same: by a producer's
- * sequence or a `RequestId`. With one of these repeat it whatever the advice is, since only then its fate is known.
+ * A retry of an indeterminate write may take effect twice, unless the server can detect the duplicate by a producer's sequence
+ * number or a `RequestId`. If the write has one of these, retry it regardless of the advice, because only the retry reveals its
+ * outcome.
  *
  * @generated from enum millstream.v1.RetryAdvice
  */
 export enum RetryAdvice {
   /**
-   * Nothing failed, or the server is older than this enum: go by the reason.
+   * Nothing failed, or the server predates this enum. In the second case, rely on the reason.
    *
    * @generated from enum value: RETRY_ADVICE_UNSPECIFIED = 0;
    */
   UNSPECIFIED = 0,
 
   /**
-   * The same request would fail again; something has to be changed first.
+   * The same request would fail again.
    *
    * @generated from enum value: RETRY_ADVICE_NEVER = 1;
    */
   NEVER = 1,
 
   /**
-   * The same request may succeed after a pause.
+   * The same request may succeed after a backoff.
    *
    * @generated from enum value: RETRY_ADVICE_LATER = 2;
    */
   LATER = 2,
 
   /**
-   * The same request may succeed once the client has looked up again who serves it: the partition's leader in the metadata, the
-   * group's coordinator by `MetadataService.FindCoordinator`. Put a limit to it: a misspelt topic stays unknown.
+   * The same request may succeed after the client has looked up the partition's leader in the metadata, or the group's coordinator
+   * with `MetadataService.FindCoordinator`. Limit these retries, because a misspelled topic stays unknown.
    *
    * @generated from enum value: RETRY_ADVICE_AFTER_REFRESH = 3;
    */

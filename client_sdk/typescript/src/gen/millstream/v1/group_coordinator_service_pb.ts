@@ -19,13 +19,13 @@ export const file_millstream_v1_group_coordinator_service: GenFile = /*@__PURE__
   fileDesc("Ci1taWxsc3RyZWFtL3YxL2dyb3VwX2Nvb3JkaW5hdG9yX3NlcnZpY2UucHJvdG8SDW1pbGxzdHJlYW0udjEi2wEKDlNlc3Npb25SZXF1ZXN0EhYKDmNvcnJlbGF0aW9uX2lkGAEgASgEEiMKBGpvaW4YAiABKAsyEy5taWxsc3RyZWFtLnYxLkpvaW5IABItCgloZWFydGJlYXQYAyABKAsyGC5taWxsc3RyZWFtLnYxLkhlYXJ0YmVhdEgAEi4KBmNvbW1pdBgEIAEoCzIcLm1pbGxzdHJlYW0udjEuU2Vzc2lvbkNvbW1pdEgAEiUKBWxlYXZlGAUgASgLMhQubWlsbHN0cmVhbS52MS5MZWF2ZUgAQgYKBGtpbmQiowIKD1Nlc3Npb25SZXNwb25zZRIWCg5jb3JyZWxhdGlvbl9pZBgBIAEoBBInCgZqb2luZWQYAiABKAsyFS5taWxsc3RyZWFtLnYxLkpvaW5lZEgAEjQKDWhlYXJ0YmVhdF9hY2sYAyABKAsyGy5taWxsc3RyZWFtLnYxLkhlYXJ0YmVhdEFja0gAEi8KCmFzc2lnbm1lbnQYBCABKAsyGS5taWxsc3RyZWFtLnYxLkFzc2lnbm1lbnRIABI7Cg1jb21taXRfcmVzdWx0GAUgASgLMiIubWlsbHN0cmVhbS52MS5TZXNzaW9uQ29tbWl0UmVzdWx0SAASIwoEbGVmdBgGIAEoCzITLm1pbGxzdHJlYW0udjEuTGVmdEgAQgYKBGtpbmQimQIKBEpvaW4SEAoIZ3JvdXBfaWQYASABKAkSEQoJbWVtYmVyX2lkGAIgASgJEhQKDG1lbWJlcl9lcG9jaBgDIAEoDRITCgtpbnN0YW5jZV9pZBgEIAEoCRIRCgljbGllbnRfaWQYBSABKAkSDAoEcmFjaxgGIAEoCRIOCgZ0b3BpY3MYByADKAkSFQoNdG9waWNfcGF0dGVybhgIIAEoCRIQCghhc3NpZ25vchgJIAEoCRIaChJzZXNzaW9uX3RpbWVvdXRfbXMYCiABKA0SHAoUcmViYWxhbmNlX3RpbWVvdXRfbXMYCyABKA0SLQoFb3duZWQYDCADKAsyHi5taWxsc3RyZWFtLnYxLlRvcGljUGFydGl0aW9ucyJGCg9Ub3BpY1BhcnRpdGlvbnMSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAwSEgoKcGFydGl0aW9ucxgDIAMoDSJsCgZKb2luZWQSEQoJbWVtYmVyX2lkGAEgASgJEhQKDG1lbWJlcl9lcG9jaBgCIAEoDRIdChVoZWFydGJlYXRfaW50ZXJ2YWxfbXMYAyABKA0SGgoSc2Vzc2lvbl90aW1lb3V0X21zGAQgASgNIqEBCglIZWFydGJlYXQSEQoJbWVtYmVyX2lkGAEgASgJEhQKDG1lbWJlcl9lcG9jaBgCIAEoDRItCgVvd25lZBgDIAMoCzIeLm1pbGxzdHJlYW0udjEuVG9waWNQYXJ0aXRpb25zEg4KBnRvcGljcxgEIAMoCRIaCg10b3BpY19wYXR0ZXJuGAUgASgJSACIAQFCEAoOX3RvcGljX3BhdHRlcm4iJAoMSGVhcnRiZWF0QWNrEhQKDG1lbWJlcl9lcG9jaBgBIAEoDSLNAQoKQXNzaWdubWVudBIUCgxtZW1iZXJfZXBvY2gYASABKA0SMgoKcGFydGl0aW9ucxgCIAMoCzIeLm1pbGxzdHJlYW0udjEuVG9waWNQYXJ0aXRpb25zEi8KB3BlbmRpbmcYAyADKAsyHi5taWxsc3RyZWFtLnYxLlRvcGljUGFydGl0aW9ucxIvCgZyZWFzb24YBCABKA4yHy5taWxsc3RyZWFtLnYxLkFzc2lnbm1lbnRSZWFzb24SEwoLZ3JvdXBfZXBvY2gYBSABKA0iZgoNU2Vzc2lvbkNvbW1pdBIRCgltZW1iZXJfaWQYASABKAkSFAoMbWVtYmVyX2Vwb2NoGAIgASgNEiwKB29mZnNldHMYAyADKAsyGy5taWxsc3RyZWFtLnYxLk9mZnNldENvbW1pdCJJChNTZXNzaW9uQ29tbWl0UmVzdWx0EjIKB3Jlc3VsdHMYASADKAsyIS5taWxsc3RyZWFtLnYxLk9mZnNldENvbW1pdFJlc3VsdCJOCgVMZWF2ZRIRCgltZW1iZXJfaWQYASABKAkSEQoJdGVtcG9yYXJ5GAIgASgIEh8KFnBvbGxfaW50ZXJ2YWxfZXhjZWVkZWQY6AcgASgIIgYKBExlZnQiKQoLT2Zmc2V0UmFuZ2USDQoFYmVnaW4YASABKAQSCwoDZW5kGAIgASgEIuUBCgxPZmZzZXRDb21taXQSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAwSEQoJcGFydGl0aW9uGAMgASgNEg4KBm9mZnNldBgEIAEoBBIZCgxsZWFkZXJfZXBvY2gYBSABKA1IAIgBARIQCghtZXRhZGF0YRgGIAEoCRIqCgZyYW5nZXMYByADKAsyGi5taWxsc3RyZWFtLnYxLk9mZnNldFJhbmdlEhgKCmdlbmVyYXRpb24Y6AcgASgNSAGIAQFCDwoNX2xlYWRlcl9lcG9jaEINCgtfZ2VuZXJhdGlvbiLPAQoST2Zmc2V0Q29tbWl0UmVzdWx0Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgMEhEKCXBhcnRpdGlvbhgDIAEoDRIpCgVlcnJvchgEIAEoDjIaLm1pbGxzdHJlYW0udjEuRXJyb3JSZWFzb24SDwoHbWVzc2FnZRgFIAEoCRIpCgVyZXRyeRgGIAEoDjIaLm1pbGxzdHJlYW0udjEuUmV0cnlBZHZpY2USEwoGb2Zmc2V0GAcgASgESACIAQFCCQoHX29mZnNldCJbChNGZXRjaE9mZnNldHNSZXF1ZXN0EhAKCGdyb3VwX2lkGAEgASgJEjIKCnBhcnRpdGlvbnMYAiADKAsyHi5taWxsc3RyZWFtLnYxLlRvcGljUGFydGl0aW9ucyJHChRGZXRjaE9mZnNldHNSZXNwb25zZRIvCgdvZmZzZXRzGAEgAygLMh4ubWlsbHN0cmVhbS52MS5Db21taXR0ZWRPZmZzZXQi8AEKD0NvbW1pdHRlZE9mZnNldBINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoDBIRCglwYXJ0aXRpb24YAyABKA0SDgoGb2Zmc2V0GAQgASgEEhkKDGxlYWRlcl9lcG9jaBgFIAEoDUgAiAEBEhAKCG1ldGFkYXRhGAYgASgJEhsKE2NvbW1pdF90aW1lc3RhbXBfbXMYByABKAMSEgoKZ2VuZXJhdGlvbhgIIAEoDRIqCgZyYW5nZXMYCSADKAsyGi5taWxsc3RyZWFtLnYxLk9mZnNldFJhbmdlQg8KDV9sZWFkZXJfZXBvY2giVgoUQ29tbWl0T2Zmc2V0c1JlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSLAoHb2Zmc2V0cxgCIAMoCzIbLm1pbGxzdHJlYW0udjEuT2Zmc2V0Q29tbWl0IksKFUNvbW1pdE9mZnNldHNSZXNwb25zZRIyCgdyZXN1bHRzGAEgAygLMiEubWlsbHN0cmVhbS52MS5PZmZzZXRDb21taXRSZXN1bHQiigEKE1Jlc2V0T2Zmc2V0c1JlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSLAoHb2Zmc2V0cxgCIAMoCzIbLm1pbGxzdHJlYW0udjEuT2Zmc2V0Q29tbWl0EiMKAnRvGAMgASgLMhcubWlsbHN0cmVhbS52MS5Qb3NpdGlvbhIOCgZ0b3BpY3MYBCADKAkiSgoUUmVzZXRPZmZzZXRzUmVzcG9uc2USMgoHcmVzdWx0cxgBIAMoCzIhLm1pbGxzdHJlYW0udjEuT2Zmc2V0Q29tbWl0UmVzdWx0IlwKFERlbGV0ZU9mZnNldHNSZXF1ZXN0EhAKCGdyb3VwX2lkGAEgASgJEjIKCnBhcnRpdGlvbnMYAiADKAsyHi5taWxsc3RyZWFtLnYxLlRvcGljUGFydGl0aW9ucyIXChVEZWxldGVPZmZzZXRzUmVzcG9uc2UiZQoRTGlzdEdyb3Vwc1JlcXVlc3QSKQoGc3RhdGVzGAEgAygOMhkubWlsbHN0cmVhbS52MS5Hcm91cFN0YXRlEhEKCXBhZ2Vfc2l6ZRgCIAEoDRISCgpwYWdlX3Rva2VuGAMgASgJIloKEkxpc3RHcm91cHNSZXNwb25zZRIrCgZncm91cHMYASADKAsyGy5taWxsc3RyZWFtLnYxLkdyb3VwU3VtbWFyeRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkiYAoMR3JvdXBTdW1tYXJ5EhAKCGdyb3VwX2lkGAEgASgJEigKBXN0YXRlGAIgASgOMhkubWlsbHN0cmVhbS52MS5Hcm91cFN0YXRlEhQKDG1lbWJlcl9jb3VudBgDIAEoDSIoChREZXNjcmliZUdyb3VwUmVxdWVzdBIQCghncm91cF9pZBgBIAEoCSLjAQoVRGVzY3JpYmVHcm91cFJlc3BvbnNlEhAKCGdyb3VwX2lkGAEgASgJEigKBXN0YXRlGAIgASgOMhkubWlsbHN0cmVhbS52MS5Hcm91cFN0YXRlEhMKC2dyb3VwX2Vwb2NoGAMgASgNEhAKCGFzc2lnbm9yGAQgASgJEisKB21lbWJlcnMYBSADKAsyGi5taWxsc3RyZWFtLnYxLkdyb3VwTWVtYmVyEg0KBXNoYXJkGAYgASgNEisKB2hpc3RvcnkYByADKAsyGi5taWxsc3RyZWFtLnYxLkdyb3VwQ2hhbmdlIp8BCgtHcm91cENoYW5nZRIUCgx0aW1lc3RhbXBfbXMYASABKAMSLwoGcmVhc29uGAIgASgOMh8ubWlsbHN0cmVhbS52MS5Bc3NpZ25tZW50UmVhc29uEhMKC2dyb3VwX2Vwb2NoGAMgASgNEhEKCW1lbWJlcl9pZBgEIAEoCRIRCgljbGllbnRfaWQYBSABKAkSDgoGdG9waWNzGAYgAygJIuIBCgtHcm91cE1lbWJlchIRCgltZW1iZXJfaWQYASABKAkSEwoLaW5zdGFuY2VfaWQYAiABKAkSEQoJY2xpZW50X2lkGAMgASgJEhMKC2NsaWVudF9ob3N0GAQgASgJEhQKDG1lbWJlcl9lcG9jaBgFIAEoDRItCgVvd25lZBgGIAMoCzIeLm1pbGxzdHJlYW0udjEuVG9waWNQYXJ0aXRpb25zEi4KBnRhcmdldBgHIAMoCzIeLm1pbGxzdHJlYW0udjEuVG9waWNQYXJ0aXRpb25zEg4KBnRvcGljcxgIIAMoCSImChJEZWxldGVHcm91cFJlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkiFQoTRGVsZXRlR3JvdXBSZXNwb25zZSrvAgoQQXNzaWdubWVudFJlYXNvbhIhCh1BU1NJR05NRU5UX1JFQVNPTl9VTlNQRUNJRklFRBAAEiMKH0FTU0lHTk1FTlRfUkVBU09OX01FTUJFUl9KT0lORUQQARIhCh1BU1NJR05NRU5UX1JFQVNPTl9NRU1CRVJfTEVGVBACEiMKH0FTU0lHTk1FTlRfUkVBU09OX01FTUJFUl9GRU5DRUQQAxIqCiZBU1NJR05NRU5UX1JFQVNPTl9TVUJTQ1JJUFRJT05fQ0hBTkdFRBAEEiQKIEFTU0lHTk1FTlRfUkVBU09OX1RPUElDU19DSEFOR0VEEAUSKAokQVNTSUdOTUVOVF9SRUFTT05fUEFSVElUSU9OX1JFTEVBU0VEEAYSIQodQVNTSUdOTUVOVF9SRUFTT05fUkVDT05ORUNURUQQBxIsCihBU1NJR05NRU5UX1JFQVNPTl9QT0xMX0lOVEVSVkFMX0VYQ0VFREVEEAgqkAEKCkdyb3VwU3RhdGUSGwoXR1JPVVBfU1RBVEVfVU5TUEVDSUZJRUQQABIVChFHUk9VUF9TVEFURV9FTVBUWRABEhkKFUdST1VQX1NUQVRFX0FTU0lHTklORxACEhsKF0dST1VQX1NUQVRFX1JFQ09OQ0lMSU5HEAMSFgoSR1JPVVBfU1RBVEVfU1RBQkxFEAQy5QUKF0dyb3VwQ29vcmRpbmF0b3JTZXJ2aWNlEkwKB1Nlc3Npb24SHS5taWxsc3RyZWFtLnYxLlNlc3Npb25SZXF1ZXN0Gh4ubWlsbHN0cmVhbS52MS5TZXNzaW9uUmVzcG9uc2UoATABElwKDEZldGNoT2Zmc2V0cxIiLm1pbGxzdHJlYW0udjEuRmV0Y2hPZmZzZXRzUmVxdWVzdBojLm1pbGxzdHJlYW0udjEuRmV0Y2hPZmZzZXRzUmVzcG9uc2UiA5ACARJaCg1Db21taXRPZmZzZXRzEiMubWlsbHN0cmVhbS52MS5Db21taXRPZmZzZXRzUmVxdWVzdBokLm1pbGxzdHJlYW0udjEuQ29tbWl0T2Zmc2V0c1Jlc3BvbnNlElcKDFJlc2V0T2Zmc2V0cxIiLm1pbGxzdHJlYW0udjEuUmVzZXRPZmZzZXRzUmVxdWVzdBojLm1pbGxzdHJlYW0udjEuUmVzZXRPZmZzZXRzUmVzcG9uc2USWgoNRGVsZXRlT2Zmc2V0cxIjLm1pbGxzdHJlYW0udjEuRGVsZXRlT2Zmc2V0c1JlcXVlc3QaJC5taWxsc3RyZWFtLnYxLkRlbGV0ZU9mZnNldHNSZXNwb25zZRJWCgpMaXN0R3JvdXBzEiAubWlsbHN0cmVhbS52MS5MaXN0R3JvdXBzUmVxdWVzdBohLm1pbGxzdHJlYW0udjEuTGlzdEdyb3Vwc1Jlc3BvbnNlIgOQAgESXwoNRGVzY3JpYmVHcm91cBIjLm1pbGxzdHJlYW0udjEuRGVzY3JpYmVHcm91cFJlcXVlc3QaJC5taWxsc3RyZWFtLnYxLkRlc2NyaWJlR3JvdXBSZXNwb25zZSIDkAIBElQKC0RlbGV0ZUdyb3VwEiEubWlsbHN0cmVhbS52MS5EZWxldGVHcm91cFJlcXVlc3QaIi5taWxsc3RyZWFtLnYxLkRlbGV0ZUdyb3VwUmVzcG9uc2VCRwoRZGV2Lm1pbGxzdHJlYW0udjFQAVowbWlsbHN0cmVhbS5kZXYvc2RrL2dvL21pbGxzdHJlYW0vdjE7bWlsbHN0cmVhbXYxYgZwcm90bzM", [file_millstream_v1_broker_service, file_millstream_v1_errors]);
 
 /**
- * A message of a member.
+ * A message from a member.
  *
  * @generated from message millstream.v1.SessionRequest
  */
 export type SessionRequest = Message<"millstream.v1.SessionRequest"> & {
   /**
-   * Chosen by the member; echoed by the answer to this message.
+   * Chosen by the member, and echoed in the response to this message.
    *
    * @generated from field: uint64 correlation_id = 1;
    */
@@ -38,7 +38,7 @@ export type SessionRequest = Message<"millstream.v1.SessionRequest"> & {
    */
   kind: {
     /**
-     * Joins, or comes back after a broken stream.
+     * Joins the group, or reconnects after a broken stream.
      *
      * @generated from field: millstream.v1.Join join = 2;
      */
@@ -46,7 +46,7 @@ export type SessionRequest = Message<"millstream.v1.SessionRequest"> & {
     case: "join";
   } | {
     /**
-     * Keeps the session alive and reports what the member owns.
+     * Keeps the session alive, and reports the partitions that the member owns.
      *
      * @generated from field: millstream.v1.Heartbeat heartbeat = 3;
      */
@@ -79,13 +79,13 @@ export const SessionRequestSchema: GenMessage<SessionRequest> = /*@__PURE__*/
   messageDesc(file_millstream_v1_group_coordinator_service, 0);
 
 /**
- * A message of the coordinator.
+ * A message from the coordinator.
  *
  * @generated from message millstream.v1.SessionResponse
  */
 export type SessionResponse = Message<"millstream.v1.SessionResponse"> & {
   /**
-   * Correlation id of the message answered; zero for a push.
+   * Correlation id of the request; zero for a push.
    *
    * @generated from field: uint64 correlation_id = 1;
    */
@@ -98,7 +98,7 @@ export type SessionResponse = Message<"millstream.v1.SessionResponse"> & {
    */
   kind: {
     /**
-     * Answers a join.
+     * The response to a join.
      *
      * @generated from field: millstream.v1.Joined joined = 2;
      */
@@ -106,7 +106,7 @@ export type SessionResponse = Message<"millstream.v1.SessionResponse"> & {
     case: "joined";
   } | {
     /**
-     * Answers a heartbeat.
+     * The response to a heartbeat.
      *
      * @generated from field: millstream.v1.HeartbeatAck heartbeat_ack = 3;
      */
@@ -114,7 +114,7 @@ export type SessionResponse = Message<"millstream.v1.SessionResponse"> & {
     case: "heartbeatAck";
   } | {
     /**
-     * Tells the member what it should own from now on.
+     * The member's new assignment.
      *
      * @generated from field: millstream.v1.Assignment assignment = 4;
      */
@@ -122,7 +122,7 @@ export type SessionResponse = Message<"millstream.v1.SessionResponse"> & {
     case: "assignment";
   } | {
     /**
-     * Answers a commit.
+     * The response to a commit.
      *
      * @generated from field: millstream.v1.SessionCommitResult commit_result = 5;
      */
@@ -130,7 +130,7 @@ export type SessionResponse = Message<"millstream.v1.SessionResponse"> & {
     case: "commitResult";
   } | {
     /**
-     * Answers a leave; the last message of the stream.
+     * The response to a leave. It is the last message of the stream.
      *
      * @generated from field: millstream.v1.Left left = 6;
      */
@@ -160,14 +160,14 @@ export type Join = Message<"millstream.v1.Join"> & {
   groupId: string;
 
   /**
-   * Id that this member had before. Empty: a new member.
+   * The member's previous id. Empty: a new member.
    *
    * @generated from field: string member_id = 2;
    */
   memberId: string;
 
   /**
-   * Epoch that the member had before; zero for a new member.
+   * The member's previous epoch; zero for a new member.
    *
    * @generated from field: uint32 member_epoch = 3;
    */
@@ -181,7 +181,7 @@ export type Join = Message<"millstream.v1.Join"> & {
   instanceId: string;
 
   /**
-   * Name of the client, for people.
+   * Human-readable name of the client.
    *
    * @generated from field: string client_id = 5;
    */
@@ -202,7 +202,7 @@ export type Join = Message<"millstream.v1.Join"> & {
   topics: string[];
 
   /**
-   * Regular expression (RE2 syntax, matched against the whole name) of topics subscribed to as well. Empty: none.
+   * Regular expression for additional topics to subscribe to. It has RE2 syntax, and must match the whole name. Empty: none.
    *
    * @generated from field: string topic_pattern = 8;
    */
@@ -216,21 +216,21 @@ export type Join = Message<"millstream.v1.Join"> & {
   assignor: string;
 
   /**
-   * How long the member may stay silent, milliseconds. Zero: the coordinator's default.
+   * Session timeout, in milliseconds. Zero: the coordinator's default.
    *
    * @generated from field: uint32 session_timeout_ms = 10;
    */
   sessionTimeoutMs: number;
 
   /**
-   * How long the member may take to give up a partition, milliseconds. Zero: the coordinator's default.
+   * How long the member may take to release a revoked partition, in milliseconds. Zero: the coordinator's default.
    *
    * @generated from field: uint32 rebalance_timeout_ms = 11;
    */
   rebalanceTimeoutMs: number;
 
   /**
-   * What the member owns still, when it comes back.
+   * The partitions that the member still owns when it reconnects.
    *
    * @generated from field: repeated millstream.v1.TopicPartitions owned = 12;
    */
@@ -265,7 +265,7 @@ export type TopicPartitions = Message<"millstream.v1.TopicPartitions"> & {
   topicId: Uint8Array;
 
   /**
-   * Numbers of the partitions.
+   * Partition numbers.
    *
    * @generated from field: repeated uint32 partitions = 3;
    */
@@ -280,13 +280,13 @@ export const TopicPartitionsSchema: GenMessage<TopicPartitions> = /*@__PURE__*/
   messageDesc(file_millstream_v1_group_coordinator_service, 3);
 
 /**
- * Answers a join.
+ * The response to a join.
  *
  * @generated from message millstream.v1.Joined
  */
 export type Joined = Message<"millstream.v1.Joined"> & {
   /**
-   * Id of the member from now on.
+   * The member's id.
    *
    * @generated from field: string member_id = 1;
    */
@@ -307,8 +307,8 @@ export type Joined = Message<"millstream.v1.Joined"> & {
   heartbeatIntervalMs: number;
 
   /**
-   * How long the member may stay silent, milliseconds. It must stop using its partitions when this time has passed, by its
-   * own monotonic clock, since it sent the last heartbeat that was answered.
+   * Session timeout, in milliseconds. The member must stop using its partitions when this time has passed since it sent the last
+   * heartbeat that received a response. It measures the time on its own monotonic clock.
    *
    * @generated from field: uint32 session_timeout_ms = 4;
    */
@@ -323,8 +323,9 @@ export const JoinedSchema: GenMessage<Joined> = /*@__PURE__*/
   messageDesc(file_millstream_v1_group_coordinator_service, 4);
 
 /**
- * Keeps the session alive. Sent every `heartbeat_interval_ms`, and at once when what the member owns has changed: others
- * may wait for what it gave up, and it is told nothing new before it has shown that it took what it was given.
+ * Keeps the session alive. The member sends it every `heartbeat_interval_ms`, and immediately when its owned partitions change.
+ * Other members may be waiting for a partition that it released, and it receives no new assignment until it has acknowledged the
+ * previous one.
  *
  * @generated from message millstream.v1.Heartbeat
  */
@@ -344,21 +345,21 @@ export type Heartbeat = Message<"millstream.v1.Heartbeat"> & {
   memberEpoch: number;
 
   /**
-   * Everything that the member owns now. A partition once left out may be granted to another member.
+   * All partitions that the member currently owns. Once a partition is omitted, the coordinator may assign it to another member.
    *
    * @generated from field: repeated millstream.v1.TopicPartitions owned = 3;
    */
   owned: TopicPartitions[];
 
   /**
-   * Names of the topics subscribed to, when they changed. Empty: unchanged.
+   * Names of the subscribed topics, if they changed. Empty: unchanged.
    *
    * @generated from field: repeated string topics = 4;
    */
   topics: string[];
 
   /**
-   * Pattern of topics subscribed to, when it changed. Unset: unchanged.
+   * The subscription pattern, if it changed. Unset: unchanged.
    *
    * @generated from field: optional string topic_pattern = 5;
    */
@@ -373,7 +374,7 @@ export const HeartbeatSchema: GenMessage<Heartbeat> = /*@__PURE__*/
   messageDesc(file_millstream_v1_group_coordinator_service, 5);
 
 /**
- * Answers a heartbeat.
+ * The response to a heartbeat.
  *
  * @generated from message millstream.v1.HeartbeatAck
  */
@@ -394,14 +395,14 @@ export const HeartbeatAckSchema: GenMessage<HeartbeatAck> = /*@__PURE__*/
   messageDesc(file_millstream_v1_group_coordinator_service, 6);
 
 /**
- * What the member should own: partitions that it owns and that are missing here are to be given up (commit, then leave them
- * out of the next heartbeat); all others may be used at once.
+ * The partitions that the member should own. The member may use them immediately. Any other partition that it owns is revoked: the
+ * member commits its offset, and then omits it from the next heartbeat.
  *
  * @generated from message millstream.v1.Assignment
  */
 export type Assignment = Message<"millstream.v1.Assignment"> & {
   /**
-   * Epoch of the member once it owns exactly this; it goes into heartbeats and commits from now on.
+   * The member's epoch once it owns exactly these partitions. The member sends it in all further heartbeats and commits.
    *
    * @generated from field: uint32 member_epoch = 1;
    */
@@ -415,7 +416,7 @@ export type Assignment = Message<"millstream.v1.Assignment"> & {
   partitions: TopicPartitions[];
 
   /**
-   * Partitions that will be granted when their owners let go.
+   * Partitions that the member will receive when their current owners release them.
    *
    * @generated from field: repeated millstream.v1.TopicPartitions pending = 3;
    */
@@ -479,7 +480,7 @@ export const SessionCommitSchema: GenMessage<SessionCommit> = /*@__PURE__*/
   messageDesc(file_millstream_v1_group_coordinator_service, 8);
 
 /**
- * Answers a commit.
+ * The response to a commit.
  *
  * @generated from message millstream.v1.SessionCommitResult
  */
@@ -513,7 +514,7 @@ export type Leave = Message<"millstream.v1.Leave"> & {
   memberId: string;
 
   /**
-   * True for a static member that will come back: its partitions stay reserved until its session times out.
+   * True for a static member that will return. Its partitions stay reserved until its session times out.
    *
    * @generated from field: bool temporary = 2;
    */
@@ -550,7 +551,7 @@ export const LeftSchema: GenMessage<Left> = /*@__PURE__*/
   messageDesc(file_millstream_v1_group_coordinator_service, 11);
 
 /**
- * A run of offsets.
+ * A range of offsets.
  *
  * @generated from message millstream.v1.OffsetRange
  */
@@ -563,7 +564,7 @@ export type OffsetRange = Message<"millstream.v1.OffsetRange"> & {
   begin: bigint;
 
   /**
-   * Offset after the last.
+   * Offset after the last one in the range.
    *
    * @generated from field: uint64 end = 2;
    */
@@ -598,14 +599,14 @@ export type OffsetCommit = Message<"millstream.v1.OffsetCommit"> & {
   topicId: Uint8Array;
 
   /**
-   * Number of the partition.
+   * Partition number.
    *
    * @generated from field: uint32 partition = 3;
    */
   partition: number;
 
   /**
-   * Offset of the next record to process: everything before it is done.
+   * Offset of the next record to process. All earlier records have been processed.
    *
    * @generated from field: uint64 offset = 4;
    */
@@ -619,22 +620,23 @@ export type OffsetCommit = Message<"millstream.v1.OffsetCommit"> & {
   leaderEpoch?: number;
 
   /**
-   * Anything, for the application; at most 4096 characters.
+   * Arbitrary application metadata, at most 4096 characters.
    *
    * @generated from field: string metadata = 6;
    */
   metadata: string;
 
   /**
-   * Offsets beyond `offset` that are done as well, disjoint and ascending. Kept beside it, for clients that use them.
+   * Ranges beyond `offset` that have also been processed, disjoint and ascending. They are stored for clients that use them.
    *
    * @generated from field: repeated millstream.v1.OffsetRange ranges = 7;
    */
   ranges: OffsetRange[];
 
   /**
-   * The `generation` that `FetchOffsets` told when the client began to read, 0 if there was no offset. The commit is refused if the group
-   * was reset since: it may be a late repeat, which would undo the reset. Unset: not checked. For groups without members.
+   * For groups without members: the `generation` that `FetchOffsets` returned when the client started to read, or 0 if there was no
+   * offset. The commit is rejected if the offset has been reset since then, because a late retry would undo the reset. Unset: not
+   * checked.
    *
    * @generated from field: optional uint32 generation = 1000;
    */
@@ -649,7 +651,7 @@ export const OffsetCommitSchema: GenMessage<OffsetCommit> = /*@__PURE__*/
   messageDesc(file_millstream_v1_group_coordinator_service, 13);
 
 /**
- * The fate of an offset to commit.
+ * The result of committing one offset.
  *
  * @generated from message millstream.v1.OffsetCommitResult
  */
@@ -669,7 +671,7 @@ export type OffsetCommitResult = Message<"millstream.v1.OffsetCommitResult"> & {
   topicId: Uint8Array;
 
   /**
-   * Number of the partition.
+   * Partition number.
    *
    * @generated from field: uint32 partition = 3;
    */
@@ -683,21 +685,21 @@ export type OffsetCommitResult = Message<"millstream.v1.OffsetCommitResult"> & {
   error: ErrorReason;
 
   /**
-   * What happened, for people. Empty on success.
+   * Human-readable error message. Empty on success.
    *
    * @generated from field: string message = 5;
    */
   message: string;
 
   /**
-   * Whether to try again. Unset without an error.
+   * Whether to retry. Unset on success.
    *
    * @generated from field: millstream.v1.RetryAdvice retry = 6;
    */
   retry: RetryAdvice;
 
   /**
-   * Where a reset `to` a position moved the group. Unset on failure, and for offsets that the caller named.
+   * For a reset `to` a position: the resulting offset. Unset on failure, and if the caller gave the offset.
    *
    * @generated from field: optional uint64 offset = 7;
    */
@@ -712,7 +714,7 @@ export const OffsetCommitResultSchema: GenMessage<OffsetCommitResult> = /*@__PUR
   messageDesc(file_millstream_v1_group_coordinator_service, 14);
 
 /**
- * Asks for committed offsets.
+ * Requests committed offsets.
  *
  * @generated from message millstream.v1.FetchOffsetsRequest
  */
@@ -725,7 +727,7 @@ export type FetchOffsetsRequest = Message<"millstream.v1.FetchOffsetsRequest"> &
   groupId: string;
 
   /**
-   * The partitions wanted. Empty: all that the group has committed.
+   * The partitions to read. Empty: all partitions with a committed offset.
    *
    * @generated from field: repeated millstream.v1.TopicPartitions partitions = 2;
    */
@@ -746,7 +748,7 @@ export const FetchOffsetsRequestSchema: GenMessage<FetchOffsetsRequest> = /*@__P
  */
 export type FetchOffsetsResponse = Message<"millstream.v1.FetchOffsetsResponse"> & {
   /**
-   * The offsets; a partition without a committed offset is left out.
+   * The offsets. Partitions without a committed offset are omitted.
    *
    * @generated from field: repeated millstream.v1.CommittedOffset offsets = 1;
    */
@@ -781,7 +783,7 @@ export type CommittedOffset = Message<"millstream.v1.CommittedOffset"> & {
   topicId: Uint8Array;
 
   /**
-   * Number of the partition.
+   * Partition number.
    *
    * @generated from field: uint32 partition = 3;
    */
@@ -802,7 +804,7 @@ export type CommittedOffset = Message<"millstream.v1.CommittedOffset"> & {
   leaderEpoch?: number;
 
   /**
-   * What the application stored.
+   * The application's metadata.
    *
    * @generated from field: string metadata = 6;
    */
@@ -816,14 +818,14 @@ export type CommittedOffset = Message<"millstream.v1.CommittedOffset"> & {
   commitTimestampMs: bigint;
 
   /**
-   * Counts the explicit resets of this offset.
+   * Number of explicit resets of this offset.
    *
    * @generated from field: uint32 generation = 8;
    */
   generation: number;
 
   /**
-   * Offsets beyond `offset` that are done as well.
+   * Ranges beyond `offset` that have also been processed.
    *
    * @generated from field: repeated millstream.v1.OffsetRange ranges = 9;
    */
@@ -866,7 +868,7 @@ export const CommitOffsetsRequestSchema: GenMessage<CommitOffsetsRequest> = /*@_
   messageDesc(file_millstream_v1_group_coordinator_service, 18);
 
 /**
- * The fate of the offsets.
+ * The results of the commit.
  *
  * @generated from message millstream.v1.CommitOffsetsResponse
  */
@@ -887,7 +889,7 @@ export const CommitOffsetsResponseSchema: GenMessage<CommitOffsetsResponse> = /*
   messageDesc(file_millstream_v1_group_coordinator_service, 19);
 
 /**
- * Offsets to move.
+ * Offsets to reset.
  *
  * @generated from message millstream.v1.ResetOffsetsRequest
  */
@@ -907,14 +909,15 @@ export type ResetOffsetsRequest = Message<"millstream.v1.ResetOffsetsRequest"> &
   offsets: OffsetCommit[];
 
   /**
-   * Instead of `offsets`: where to move to, in every partition of `topics`. Nothing is moved unless all these offsets are known.
+   * Instead of `offsets`: the position to reset to, in every partition of `topics`. Nothing is reset unless all of these offsets
+   * can be looked up.
    *
    * @generated from field: millstream.v1.Position to = 3;
    */
   to?: Position;
 
   /**
-   * Names of the topics to move `to` there. Empty: all partitions in which the group has committed offsets.
+   * Names of the topics that `to` applies to. Empty: all partitions in which the group has committed offsets.
    *
    * @generated from field: repeated string topics = 4;
    */
@@ -929,7 +932,7 @@ export const ResetOffsetsRequestSchema: GenMessage<ResetOffsetsRequest> = /*@__P
   messageDesc(file_millstream_v1_group_coordinator_service, 20);
 
 /**
- * The fate of the offsets.
+ * The results of the reset.
  *
  * @generated from message millstream.v1.ResetOffsetsResponse
  */
@@ -950,7 +953,7 @@ export const ResetOffsetsResponseSchema: GenMessage<ResetOffsetsResponse> = /*@_
   messageDesc(file_millstream_v1_group_coordinator_service, 21);
 
 /**
- * Offsets to forget.
+ * Offsets to delete.
  *
  * @generated from message millstream.v1.DeleteOffsetsRequest
  */
@@ -978,7 +981,7 @@ export const DeleteOffsetsRequestSchema: GenMessage<DeleteOffsetsRequest> = /*@_
   messageDesc(file_millstream_v1_group_coordinator_service, 22);
 
 /**
- * The offsets are forgotten.
+ * The offsets are deleted.
  *
  * @generated from message millstream.v1.DeleteOffsetsResponse
  */
@@ -993,27 +996,27 @@ export const DeleteOffsetsResponseSchema: GenMessage<DeleteOffsetsResponse> = /*
   messageDesc(file_millstream_v1_group_coordinator_service, 23);
 
 /**
- * Asks for groups.
+ * Requests a page of groups.
  *
  * @generated from message millstream.v1.ListGroupsRequest
  */
 export type ListGroupsRequest = Message<"millstream.v1.ListGroupsRequest"> & {
   /**
-   * States wanted. Empty: all.
+   * States to list. Empty: all states.
    *
    * @generated from field: repeated millstream.v1.GroupState states = 1;
    */
   states: GroupState[];
 
   /**
-   * Most groups to answer. Zero: all.
+   * Maximum number of groups to return. Zero: all.
    *
    * @generated from field: uint32 page_size = 2;
    */
   pageSize: number;
 
   /**
-   * From the previous answer. Empty: the first page.
+   * The `next_page_token` of the previous response. Empty: the first page.
    *
    * @generated from field: string page_token = 3;
    */
@@ -1041,7 +1044,7 @@ export type ListGroupsResponse = Message<"millstream.v1.ListGroupsResponse"> & {
   groups: GroupSummary[];
 
   /**
-   * Asks for the next page. Empty: there is none.
+   * Token for the next page. Empty: this is the last page.
    *
    * @generated from field: string next_page_token = 2;
    */
@@ -1091,7 +1094,7 @@ export const GroupSummarySchema: GenMessage<GroupSummary> = /*@__PURE__*/
   messageDesc(file_millstream_v1_group_coordinator_service, 26);
 
 /**
- * Asks for a group.
+ * Requests a description of a group.
  *
  * @generated from message millstream.v1.DescribeGroupRequest
  */
@@ -1160,7 +1163,7 @@ export type DescribeGroupResponse = Message<"millstream.v1.DescribeGroupResponse
   shard: number;
 
   /**
-   * Why the partitions were shared anew, oldest first: the newest 50 changes since the coordinator took the group over.
+   * The causes of the last 50 rebalances since this coordinator loaded the group, oldest first.
    *
    * @generated from field: repeated millstream.v1.GroupChange history = 7;
    */
@@ -1175,48 +1178,48 @@ export const DescribeGroupResponseSchema: GenMessage<DescribeGroupResponse> = /*
   messageDesc(file_millstream_v1_group_coordinator_service, 28);
 
 /**
- * Why a group shared its partitions anew.
+ * The cause of one rebalance.
  *
  * @generated from message millstream.v1.GroupChange
  */
 export type GroupChange = Message<"millstream.v1.GroupChange"> & {
   /**
-   * When, milliseconds since 1970 UTC.
+   * Time of the change, in milliseconds since 1970 UTC.
    *
    * @generated from field: int64 timestamp_ms = 1;
    */
   timestampMs: bigint;
 
   /**
-   * Why.
+   * The type of the change.
    *
    * @generated from field: millstream.v1.AssignmentReason reason = 2;
    */
   reason: AssignmentReason;
 
   /**
-   * Epoch of the group from then on. Changes within a moment share one.
+   * Group epoch after the change. Changes in quick succession share one epoch.
    *
    * @generated from field: uint32 group_epoch = 3;
    */
   groupEpoch: number;
 
   /**
-   * The member that came, changed or went. Empty if it was none.
+   * Id of the member that joined, changed or left. Empty if no member caused the change.
    *
    * @generated from field: string member_id = 4;
    */
   memberId: string;
 
   /**
-   * Name of its client.
+   * Client id of that member.
    *
    * @generated from field: string client_id = 5;
    */
   clientId: string;
 
   /**
-   * Names of the topics that were created, deleted or grown, at most 20.
+   * Names of the topics that were created or deleted, or got more partitions; at most 20.
    *
    * @generated from field: repeated string topics = 6;
    */
@@ -1244,7 +1247,7 @@ export type GroupMember = Message<"millstream.v1.GroupMember"> & {
   memberId: string;
 
   /**
-   * Id across restarts. Empty: dynamic member.
+   * The group.instance.id of a static member. Empty: dynamic member.
    *
    * @generated from field: string instance_id = 2;
    */
@@ -1272,14 +1275,14 @@ export type GroupMember = Message<"millstream.v1.GroupMember"> & {
   memberEpoch: number;
 
   /**
-   * What the member owns.
+   * The partitions that the member currently owns.
    *
    * @generated from field: repeated millstream.v1.TopicPartitions owned = 6;
    */
   owned: TopicPartitions[];
 
   /**
-   * What the member should own.
+   * The member's target assignment.
    *
    * @generated from field: repeated millstream.v1.TopicPartitions target = 7;
    */
@@ -1301,7 +1304,7 @@ export const GroupMemberSchema: GenMessage<GroupMember> = /*@__PURE__*/
   messageDesc(file_millstream_v1_group_coordinator_service, 30);
 
 /**
- * Asks to delete a group.
+ * The group to delete.
  *
  * @generated from message millstream.v1.DeleteGroupRequest
  */
@@ -1343,7 +1346,7 @@ export const DeleteGroupResponseSchema: GenMessage<DeleteGroupResponse> = /*@__P
  */
 export enum AssignmentReason {
   /**
-   * Not known.
+   * Unknown.
    *
    * @generated from enum value: ASSIGNMENT_REASON_UNSPECIFIED = 0;
    */
@@ -1371,28 +1374,28 @@ export enum AssignmentReason {
   MEMBER_FENCED = 3,
 
   /**
-   * A member subscribed to other topics.
+   * A member changed its subscription.
    *
    * @generated from enum value: ASSIGNMENT_REASON_SUBSCRIPTION_CHANGED = 4;
    */
   SUBSCRIPTION_CHANGED = 4,
 
   /**
-   * A topic was created, deleted or grown.
+   * A topic was created or deleted, or got more partitions.
    *
    * @generated from enum value: ASSIGNMENT_REASON_TOPICS_CHANGED = 5;
    */
   TOPICS_CHANGED = 5,
 
   /**
-   * A partition became free that this member was waiting for.
+   * Another member released a partition that this member was waiting for.
    *
    * @generated from enum value: ASSIGNMENT_REASON_PARTITION_RELEASED = 6;
    */
   PARTITION_RELEASED = 6,
 
   /**
-   * The member came back, or its coordinator changed; nothing else did.
+   * The member reconnected or its coordinator changed. The assignment itself is unchanged.
    *
    * @generated from enum value: ASSIGNMENT_REASON_RECONNECTED = 7;
    */
@@ -1419,21 +1422,21 @@ export const AssignmentReasonSchema: GenEnum<AssignmentReason> = /*@__PURE__*/
  */
 export enum GroupState {
   /**
-   * Not known.
+   * Unknown.
    *
    * @generated from enum value: GROUP_STATE_UNSPECIFIED = 0;
    */
   UNSPECIFIED = 0,
 
   /**
-   * No members; there may be offsets.
+   * The group has no members, but may have committed offsets.
    *
    * @generated from enum value: GROUP_STATE_EMPTY = 1;
    */
   EMPTY = 1,
 
   /**
-   * A new target assignment is being made.
+   * The coordinator is computing a new target assignment.
    *
    * @generated from enum value: GROUP_STATE_ASSIGNING = 2;
    */
@@ -1461,25 +1464,26 @@ export const GroupStateSchema: GenEnum<GroupState> = /*@__PURE__*/
   enumDesc(file_millstream_v1_group_coordinator_service, 1);
 
 /**
- * Consumer groups. Each group belongs to one shard, and that to one coordinator. Every broker and every coordinator accepts every
- * call and passes it on to the owner, streams of members too; it waits some seconds for an owner that is only just taking over.
+ * Consumer groups. Each group belongs to one shard, and each shard to one coordinator. Every broker and coordinator accepts every
+ * call, including the members' streams, and forwards it to the owner. During a failover it waits a few seconds for the new owner.
  *
- * A client with many members saves the hop: it asks `MetadataService.FindCoordinator` for the owner, and sends the metadata
- * `millstream-direct: 1` with its calls. Then a node that is not the owner answers NOT_COORDINATOR, and COORDINATOR_LOADING while
- * the shard is being taken over: look for the owner again.
+ * A client with many members can avoid this hop. It finds the owner with `MetadataService.FindCoordinator`, and sends the metadata
+ * `millstream-direct: 1` with its calls. A node that is not the owner then returns NOT_COORDINATOR, or COORDINATOR_LOADING during a
+ * failover. In both cases, look up the owner again.
  *
  * @generated from service millstream.v1.GroupCoordinatorService
  */
 export const GroupCoordinatorService: GenService<{
   /**
-   * A member's session. The first message is `join`; from then on the member sends heartbeats, also to acknowledge
-   * revocations, and the coordinator pushes assignments. A broken stream ends nothing: the member stays until its session
-   * time-out, and may come back with `join` and its member id. The stream ends with UNKNOWN_MEMBER, FENCED_MEMBER_EPOCH,
-   * FENCED_INSTANCE, UNRELEASED_INSTANCE, GROUP_FULL, INVALID_GROUP_ID or UNSUPPORTED_ASSIGNOR when the member has to act.
+   * A member's session. The first message is `join`. After that, the member sends heartbeats, which also acknowledge revocations,
+   * and the coordinator pushes assignments. A broken stream does not end the session: the member stays in the group until its
+   * session timeout, and may reconnect with `join` and its member id. If the member has to act, the stream fails with
+   * UNKNOWN_MEMBER, FENCED_MEMBER_EPOCH, FENCED_INSTANCE, UNRELEASED_INSTANCE, GROUP_FULL, INVALID_GROUP_ID or
+   * UNSUPPORTED_ASSIGNOR.
    *
-   * A commit whose answer did not come, because the stream broke, may be stored or not. Repeat it as the first commit of the next
-   * stream, before any later one: the same offset stored twice does no harm, and an older one never comes after a newer one. For
-   * the same reason a member has one commit under way at a time.
+   * If the stream breaks before the response to a commit arrives, the commit may or may not be stored. Retry it as the first commit
+   * on the next stream. Storing the same offset twice is harmless, and this order ensures that an older offset never overwrites a
+   * newer one. For the same reason, a member must have only one commit in flight.
    *
    * @generated from rpc millstream.v1.GroupCoordinatorService.Session
    */
@@ -1489,9 +1493,10 @@ export const GroupCoordinatorService: GenService<{
     output: typeof SessionResponseSchema;
   },
   /**
-   * Reads committed offsets. In a partition without one, the reader chooses where to start. A partition that was added after the group
-   * subscribed has offset 0, so that none of its records is skipped. Until the group commits for the first time, that offset is
-   * provisional: it is returned only if the request names the partition, and it is dropped if the group does not commit.
+   * Reads committed offsets. In a partition without a committed offset, the consumer chooses where to start. A partition that was
+   * added after the group subscribed has offset 0, so that none of its records is skipped. Until the group commits for the first
+   * time, that offset is provisional: it is returned only if the request names the partition, and it is dropped if the group does
+   * not commit.
    *
    * @generated from rpc millstream.v1.GroupCoordinatorService.FetchOffsets
    */
@@ -1501,7 +1506,7 @@ export const GroupCoordinatorService: GenService<{
     output: typeof FetchOffsetsResponseSchema;
   },
   /**
-   * Commits offsets for a group without members, as consumers with assigned partitions do. Fails with GROUP_NOT_EMPTY.
+   * Commits offsets for a group without members, as consumers with manually assigned partitions do. Fails with GROUP_NOT_EMPTY.
    *
    * @generated from rpc millstream.v1.GroupCoordinatorService.CommitOffsets
    */
@@ -1511,8 +1516,8 @@ export const GroupCoordinatorService: GenService<{
     output: typeof CommitOffsetsResponseSchema;
   },
   /**
-   * Moves committed offsets, forward or back, to offsets or to a position such as `earliest`, and steps their generation. Fails with
-   * GROUP_NOT_EMPTY.
+   * Resets committed offsets, forward or backward, to given offsets or to a position such as `earliest`, and increments their
+   * generation. Fails with GROUP_NOT_EMPTY.
    *
    * @generated from rpc millstream.v1.GroupCoordinatorService.ResetOffsets
    */
@@ -1522,7 +1527,7 @@ export const GroupCoordinatorService: GenService<{
     output: typeof ResetOffsetsResponseSchema;
   },
   /**
-   * Forgets committed offsets. Fails with GROUP_NOT_EMPTY if a member subscribes to the topic.
+   * Deletes committed offsets. Fails with GROUP_NOT_EMPTY if a member subscribes to the topic.
    *
    * @generated from rpc millstream.v1.GroupCoordinatorService.DeleteOffsets
    */
@@ -1532,7 +1537,7 @@ export const GroupCoordinatorService: GenService<{
     output: typeof DeleteOffsetsResponseSchema;
   },
   /**
-   * Lists all groups; with `millstream-direct`, those of the shards that this very coordinator owns.
+   * Lists all groups. With `millstream-direct`, lists only the groups in the shards that this coordinator owns.
    *
    * @generated from rpc millstream.v1.GroupCoordinatorService.ListGroups
    */

@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file millstream/v1/metadata_service.proto.
  */
 export const file_millstream_v1_metadata_service: GenFile = /*@__PURE__*/
-  fileDesc("CiRtaWxsc3RyZWFtL3YxL21ldGFkYXRhX3NlcnZpY2UucHJvdG8SDW1pbGxzdHJlYW0udjEiMQoJUmVxdWVzdElkEhIKCnNlc3Npb25faWQYASABKAQSEAoIc2VxdWVuY2UYAiABKAQiSgoPUmVhZENvbnNpc3RlbmN5EhUKC21pbl92ZXJzaW9uGAEgASgESAASFgoMbGluZWFyaXphYmxlGAIgASgISABCCAoGZGVtYW5kIskBCgROb2RlEg8KB25vZGVfaWQYASABKA0SJgoFcm9sZXMYAiADKA4yFy5taWxsc3RyZWFtLnYxLk5vZGVSb2xlEgwKBGhvc3QYAyABKAkSDAoEcG9ydBgEIAEoDRIMCgRyYWNrGAUgASgJEg0KBWVwb2NoGAYgASgEEg4KBmZlbmNlZBgHIAEoCBIPCgd2ZXJzaW9uGAggASgJEhUKDXNodXR0aW5nX2Rvd24YCSABKAgSFwoPZGVjb21taXNzaW9uaW5nGAogASgIImUKCkJyb2tlckxvYWQSDwoHbm9kZV9pZBgBIAEoDRIUCgxsZWFkZXJfY291bnQYAiABKA0SFQoNcmVwbGljYV9jb3VudBgDIAEoDRIZChFvdXRfb2Zfc3luY19jb3VudBgEIAEoDSK5AwoJUGFydGl0aW9uEhEKCXBhcnRpdGlvbhgBIAEoDRIWCglsZWFkZXJfaWQYAiABKA1IAIgBARIUCgxsZWFkZXJfZXBvY2gYAyABKA0SFwoPcGFydGl0aW9uX2Vwb2NoGAQgASgNEhMKC3JlcGxpY2FfaWRzGAUgAygNEhsKE2luX3N5bmNfcmVwbGljYV9pZHMYBiADKA0SIwobZWxpZ2libGVfbGVhZGVyX3JlcGxpY2FfaWRzGAcgAygNEhwKFG1pbl9pbl9zeW5jX3JlcGxpY2FzGAggASgNEhgKEHVuZGVyX3JlcGxpY2F0ZWQYCSABKAgSIgoadW5kZXJfbWluX2luX3N5bmNfcmVwbGljYXMYCiABKAgSJgoebGFzdF9rbm93bl9lbGlnaWJsZV9sZWFkZXJfaWRzGAsgAygNEhIKCnJlY292ZXJpbmcYDCABKAgSGwoTZGFtYWdlZF9yZXBsaWNhX2lkcxgNIAMoDRIaChJhZGRpbmdfcmVwbGljYV9pZHMYDiADKA0SHAoUcmVtb3ZpbmdfcmVwbGljYV9pZHMYDyADKA1CDAoKX2xlYWRlcl9pZCKDAgoFVG9waWMSDAoEbmFtZRgBIAEoCRIQCgh0b3BpY19pZBgCIAEoDBIsCgpwYXJ0aXRpb25zGAMgAygLMhgubWlsbHN0cmVhbS52MS5QYXJ0aXRpb24SEAoIaW50ZXJuYWwYBCABKAgSMgoHY29uZmlncxgFIAMoCzIhLm1pbGxzdHJlYW0udjEuVG9waWMuQ29uZmlnc0VudHJ5EjYKD2tleV9wYXJ0aXRpb25lchgGIAEoDjIdLm1pbGxzdHJlYW0udjEuS2V5UGFydGl0aW9uZXIaLgoMQ29uZmlnc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiaAoTV2F0Y2hDbHVzdGVyUmVxdWVzdBIOCgZ0b3BpY3MYASADKAkSEgoKYWxsX3RvcGljcxgCIAEoCBIbChNhY2NlcHRfb3V0X29mX3RvdWNoGAMgASgIEhAKB2hpc3RvcnkY6AcgASgMIocCChRXYXRjaENsdXN0ZXJSZXNwb25zZRIPCgd2ZXJzaW9uGAEgASgEEhAKCGNvbXBsZXRlGAIgASgIEhIKCmNsdXN0ZXJfaWQYAyABKAkSIgoFbm9kZXMYBCADKAsyEy5taWxsc3RyZWFtLnYxLk5vZGUSGAoQcmVtb3ZlZF9ub2RlX2lkcxgFIAMoDRIkCgZ0b3BpY3MYBiADKAsyFC5taWxsc3RyZWFtLnYxLlRvcGljEhkKEXJlbW92ZWRfdG9waWNfaWRzGAcgAygMEhYKDm1pc3NpbmdfdG9waWNzGAggAygJEg8KB2hpc3RvcnkYCSABKAwSEAoIZGl2ZXJnZWQYCiABKAgiZAoWRGVzY3JpYmVDbHVzdGVyUmVxdWVzdBIzCgtjb25zaXN0ZW5jeRgBIAEoCzIeLm1pbGxzdHJlYW0udjEuUmVhZENvbnNpc3RlbmN5EhUKDWluY2x1ZGVfbG9hZHMYAiABKAgi1AEKF0Rlc2NyaWJlQ2x1c3RlclJlc3BvbnNlEhIKCmNsdXN0ZXJfaWQYASABKAkSDwoHdmVyc2lvbhgCIAEoBBIaCg1jb250cm9sbGVyX2lkGAMgASgNSACIAQESGAoQY29udHJvbGxlcl9lcG9jaBgEIAEoBBIiCgVub2RlcxgFIAMoCzITLm1pbGxzdHJlYW0udjEuTm9kZRIoCgVsb2FkcxgGIAMoCzIZLm1pbGxzdHJlYW0udjEuQnJva2VyTG9hZEIQCg5fY29udHJvbGxlcl9pZCKJAQoRTGlzdFRvcGljc1JlcXVlc3QSMwoLY29uc2lzdGVuY3kYASABKAsyHi5taWxsc3RyZWFtLnYxLlJlYWRDb25zaXN0ZW5jeRIRCglwYWdlX3NpemUYAiABKA0SEgoKcGFnZV90b2tlbhgDIAEoCRIYChBpbmNsdWRlX2ludGVybmFsGAQgASgIImQKEkxpc3RUb3BpY3NSZXNwb25zZRIkCgZ0b3BpY3MYASADKAsyFC5taWxsc3RyZWFtLnYxLlRvcGljEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCRIPCgd2ZXJzaW9uGAMgASgEIoYBChVEZXNjcmliZVRvcGljc1JlcXVlc3QSDQoFbmFtZXMYASADKAkSEQoJdG9waWNfaWRzGAIgAygMEjMKC2NvbnNpc3RlbmN5GAMgASgLMh4ubWlsbHN0cmVhbS52MS5SZWFkQ29uc2lzdGVuY3kSFgoOY3JlYXRlX21pc3NpbmcYBCABKAgiTwoWRGVzY3JpYmVUb3BpY3NSZXNwb25zZRIkCgZ0b3BpY3MYASADKAsyFC5taWxsc3RyZWFtLnYxLlRvcGljEg8KB3ZlcnNpb24YAiABKAQiGwoZT3BlblJlcXVlc3RTZXNzaW9uUmVxdWVzdCJBChpPcGVuUmVxdWVzdFNlc3Npb25SZXNwb25zZRISCgpzZXNzaW9uX2lkGAEgASgEEg8KB3ZlcnNpb24YAiABKAQijQIKEkNyZWF0ZVRvcGljUmVxdWVzdBIsCgpyZXF1ZXN0X2lkGAEgASgLMhgubWlsbHN0cmVhbS52MS5SZXF1ZXN0SWQSDAoEbmFtZRgCIAEoCRIXCg9wYXJ0aXRpb25fY291bnQYAyABKA0SGgoScmVwbGljYXRpb25fZmFjdG9yGAQgASgNEj8KB2NvbmZpZ3MYBSADKAsyLi5taWxsc3RyZWFtLnYxLkNyZWF0ZVRvcGljUmVxdWVzdC5Db25maWdzRW50cnkSFQoNdmFsaWRhdGVfb25seRgGIAEoCBouCgxDb25maWdzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASJLChNDcmVhdGVUb3BpY1Jlc3BvbnNlEiMKBXRvcGljGAEgASgLMhQubWlsbHN0cmVhbS52MS5Ub3BpYxIPCgd2ZXJzaW9uGAIgASgEIlQKEkRlbGV0ZVRvcGljUmVxdWVzdBIsCgpyZXF1ZXN0X2lkGAEgASgLMhgubWlsbHN0cmVhbS52MS5SZXF1ZXN0SWQSEAoIdG9waWNfaWQYAiABKAwiJgoTRGVsZXRlVG9waWNSZXNwb25zZRIPCgd2ZXJzaW9uGAEgASgEIokBChdDcmVhdGVQYXJ0aXRpb25zUmVxdWVzdBIsCgpyZXF1ZXN0X2lkGAEgASgLMhgubWlsbHN0cmVhbS52MS5SZXF1ZXN0SWQSEAoIdG9waWNfaWQYAiABKAwSFwoPcGFydGl0aW9uX2NvdW50GAMgASgNEhUKDXZhbGlkYXRlX29ubHkYBCABKAgiUAoYQ3JlYXRlUGFydGl0aW9uc1Jlc3BvbnNlEiMKBXRvcGljGAEgASgLMhQubWlsbHN0cmVhbS52MS5Ub3BpYxIPCgd2ZXJzaW9uGAIgASgEIlwKFkRlc2NyaWJlQ29uZmlnc1JlcXVlc3QSDQoFdG9waWMYASABKAkSMwoLY29uc2lzdGVuY3kYAiABKAsyHi5taWxsc3RyZWFtLnYxLlJlYWRDb25zaXN0ZW5jeSJtCgtDb25maWdFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAkSKwoGc291cmNlGAMgASgOMhsubWlsbHN0cmVhbS52MS5Db25maWdTb3VyY2USFQoNZG9jdW1lbnRhdGlvbhgEIAEoCSJXChdEZXNjcmliZUNvbmZpZ3NSZXNwb25zZRIrCgdlbnRyaWVzGAEgAygLMhoubWlsbHN0cmVhbS52MS5Db25maWdFbnRyeRIPCgd2ZXJzaW9uGAIgASgEIt4BChNBbHRlckNvbmZpZ3NSZXF1ZXN0EiwKCnJlcXVlc3RfaWQYASABKAsyGC5taWxsc3RyZWFtLnYxLlJlcXVlc3RJZBINCgV0b3BpYxgCIAEoCRI4CgNzZXQYAyADKAsyKy5taWxsc3RyZWFtLnYxLkFsdGVyQ29uZmlnc1JlcXVlc3QuU2V0RW50cnkSDQoFdW5zZXQYBCADKAkSFQoNdmFsaWRhdGVfb25seRgFIAEoCBoqCghTZXRFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIicKFEFsdGVyQ29uZmlnc1Jlc3BvbnNlEg8KB3ZlcnNpb24YASABKAQiNQoZQWxsb2NhdGVQcm9kdWNlcklkUmVxdWVzdBIYChB0cmFuc2FjdGlvbmFsX2lkGAEgASgJIkkKGkFsbG9jYXRlUHJvZHVjZXJJZFJlc3BvbnNlEhMKC3Byb2R1Y2VyX2lkGAEgASgEEhYKDnByb2R1Y2VyX2Vwb2NoGAIgASgNIioKFkZpbmRDb29yZGluYXRvclJlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkiYAoXRmluZENvb3JkaW5hdG9yUmVzcG9uc2USIQoEbm9kZRgBIAEoCzITLm1pbGxzdHJlYW0udjEuTm9kZRINCgVzaGFyZBgCIAEoDRITCgtzaGFyZF9lcG9jaBgDIAEoDSIXChVEZXNjcmliZVF1b3J1bVJlcXVlc3QijAEKFkRlc2NyaWJlUXVvcnVtUmVzcG9uc2USFgoJbGVhZGVyX2lkGAEgASgNSACIAQESDAoEdGVybRgCIAEoBBIUCgxjb21taXRfaW5kZXgYAyABKAQSKAoFbm9kZXMYBCADKAsyGS5taWxsc3RyZWFtLnYxLlF1b3J1bU5vZGVCDAoKX2xlYWRlcl9pZCKUAQoKUXVvcnVtTm9kZRIPCgdub2RlX2lkGAEgASgNEg8KB2FkZHJlc3MYAiABKAkSFwoKbGFzdF9pbmRleBgDIAEoBEgAiAEBEhAKA2xhZxgEIAEoBEgBiAEBEhEKCWNvbm5lY3RlZBgFIAEoCBIPCgd2ZXJzaW9uGAYgASgJQg0KC19sYXN0X2luZGV4QgYKBF9sYWciVgoVVW5yZWdpc3Rlck5vZGVSZXF1ZXN0EiwKCnJlcXVlc3RfaWQYASABKAsyGC5taWxsc3RyZWFtLnYxLlJlcXVlc3RJZBIPCgdub2RlX2lkGAIgASgNIikKFlVucmVnaXN0ZXJOb2RlUmVzcG9uc2USDwoHdmVyc2lvbhgBIAEoBCKhAQoTRWxlY3RMZWFkZXJzUmVxdWVzdBIsCgpyZXF1ZXN0X2lkGAEgASgLMhgubWlsbHN0cmVhbS52MS5SZXF1ZXN0SWQSKQoEa2luZBgCIAEoDjIbLm1pbGxzdHJlYW0udjEuRWxlY3Rpb25LaW5kEjEKCnBhcnRpdGlvbnMYAyADKAsyHS5taWxsc3RyZWFtLnYxLkVsZWN0aW9uVGFyZ2V0Il0KDkVsZWN0aW9uVGFyZ2V0EhAKCHRvcGljX2lkGAEgASgMEhEKCXBhcnRpdGlvbhgCIAEoDRIXCgpyZXBsaWNhX2lkGAMgASgNSACIAQFCDQoLX3JlcGxpY2FfaWQiagoURWxlY3RMZWFkZXJzUmVzcG9uc2USLgoHcmVzdWx0cxgBIAMoCzIdLm1pbGxzdHJlYW0udjEuRWxlY3Rpb25SZXN1bHQSDwoHdmVyc2lvbhgCIAEoBBIRCglyZW1haW5pbmcYAyABKA0iwgEKDkVsZWN0aW9uUmVzdWx0EhAKCHRvcGljX2lkGAEgASgMEhEKCXBhcnRpdGlvbhgCIAEoDRIpCgVlcnJvchgDIAEoDjIaLm1pbGxzdHJlYW0udjEuRXJyb3JSZWFzb24SDwoHbWVzc2FnZRgEIAEoCRIWCglsZWFkZXJfaWQYBSABKA1IAIgBARIpCgVyZXRyeRgGIAEoDjIaLm1pbGxzdHJlYW0udjEuUmV0cnlBZHZpY2VCDAoKX2xlYWRlcl9pZCLfAQoiQWx0ZXJQYXJ0aXRpb25SZWFzc2lnbm1lbnRzUmVxdWVzdBIsCgpyZXF1ZXN0X2lkGAEgASgLMhgubWlsbHN0cmVhbS52MS5SZXF1ZXN0SWQSOAoKcGFydGl0aW9ucxgCIAMoCzIkLm1pbGxzdHJlYW0udjEuUGFydGl0aW9uUmVhc3NpZ25tZW50EiEKFHRocm90dGxlX2J5dGVzX3Blcl9zGAMgASgESACIAQESFQoNdmFsaWRhdGVfb25seRgEIAEoCEIXChVfdGhyb3R0bGVfYnl0ZXNfcGVyX3MibQoVUGFydGl0aW9uUmVhc3NpZ25tZW50EhAKCHRvcGljX2lkGAEgASgMEhEKCXBhcnRpdGlvbhgCIAEoDRITCgtyZXBsaWNhX2lkcxgDIAMoDRIaChJyZXBsaWNhdGlvbl9mYWN0b3IYBCABKA0icwojQWx0ZXJQYXJ0aXRpb25SZWFzc2lnbm1lbnRzUmVzcG9uc2USOwoHcmVzdWx0cxgBIAMoCzIqLm1pbGxzdHJlYW0udjEuUGFydGl0aW9uUmVhc3NpZ25tZW50UmVzdWx0Eg8KB3ZlcnNpb24YAiABKAQivgEKG1BhcnRpdGlvblJlYXNzaWdubWVudFJlc3VsdBIQCgh0b3BpY19pZBgBIAEoDBIRCglwYXJ0aXRpb24YAiABKA0SKQoFZXJyb3IYAyABKA4yGi5taWxsc3RyZWFtLnYxLkVycm9yUmVhc29uEg8KB21lc3NhZ2UYBCABKAkSEwoLcmVwbGljYV9pZHMYBSADKA0SKQoFcmV0cnkYBiABKA4yGi5taWxsc3RyZWFtLnYxLlJldHJ5QWR2aWNlIpIBCiFMaXN0UGFydGl0aW9uUmVhc3NpZ25tZW50c1JlcXVlc3QSEQoJdG9waWNfaWRzGAEgAygMEjMKC2NvbnNpc3RlbmN5GAIgASgLMh4ubWlsbHN0cmVhbS52MS5SZWFkQ29uc2lzdGVuY3kSEQoJcGFnZV9zaXplGAMgASgNEhIKCnBhZ2VfdG9rZW4YBCABKAkivAEKIkxpc3RQYXJ0aXRpb25SZWFzc2lnbm1lbnRzUmVzcG9uc2USOQoNcmVhc3NpZ25tZW50cxgBIAMoCzIiLm1pbGxzdHJlYW0udjEuT25nb2luZ1JlYXNzaWdubWVudBIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkSDwoHdmVyc2lvbhgDIAEoBBIcChR0aHJvdHRsZV9ieXRlc19wZXJfcxgEIAEoBBITCgt0b3RhbF9jb3VudBgFIAEoDSK8AQoTT25nb2luZ1JlYXNzaWdubWVudBINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoDBIRCglwYXJ0aXRpb24YAyABKA0SGgoSdGFyZ2V0X3JlcGxpY2FfaWRzGAQgAygNEhoKEmFkZGluZ19yZXBsaWNhX2lkcxgFIAMoDRIcChRyZW1vdmluZ19yZXBsaWNhX2lkcxgGIAMoDRIbChNpbl9zeW5jX3JlcGxpY2FfaWRzGAcgAygNImoKGURlY29tbWlzc2lvbkJyb2tlclJlcXVlc3QSLAoKcmVxdWVzdF9pZBgBIAEoCzIYLm1pbGxzdHJlYW0udjEuUmVxdWVzdElkEg8KB25vZGVfaWQYAiABKA0SDgoGY2FuY2VsGAMgASgIIkQKGkRlY29tbWlzc2lvbkJyb2tlclJlc3BvbnNlEg8KB3ZlcnNpb24YASABKAQSFQoNcmVwbGljYV9jb3VudBgCIAEoDSJTChJEcmFpbkJyb2tlclJlcXVlc3QSLAoKcmVxdWVzdF9pZBgBIAEoCzIYLm1pbGxzdHJlYW0udjEuUmVxdWVzdElkEg8KB25vZGVfaWQYAiABKA0iJgoTRHJhaW5Ccm9rZXJSZXNwb25zZRIPCgd2ZXJzaW9uGAEgASgEKm4KCE5vZGVSb2xlEhkKFU5PREVfUk9MRV9VTlNQRUNJRklFRBAAEhQKEE5PREVfUk9MRV9CUk9LRVIQARIWChJOT0RFX1JPTEVfTUVUQURBVEEQAhIZChVOT0RFX1JPTEVfQ09PUkRJTkFUT1IQAypMCg5LZXlQYXJ0aXRpb25lchIfChtLRVlfUEFSVElUSU9ORVJfVU5TUEVDSUZJRUQQABIZChVLRVlfUEFSVElUSU9ORVJfQ1JDMzIQASp8CgxDb25maWdTb3VyY2USHQoZQ09ORklHX1NPVVJDRV9VTlNQRUNJRklFRBAAEhcKE0NPTkZJR19TT1VSQ0VfVE9QSUMQARIZChVDT05GSUdfU09VUkNFX0NMVVNURVIQAhIZChVDT05GSUdfU09VUkNFX0RFRkFVTFQQAyplCgxFbGVjdGlvbktpbmQSHQoZRUxFQ1RJT05fS0lORF9VTlNQRUNJRklFRBAAEhsKF0VMRUNUSU9OX0tJTkRfUFJFRkVSUkVEEAESGQoVRUxFQ1RJT05fS0lORF9VTkNMRUFOEAIyjw8KD01ldGFkYXRhU2VydmljZRJeCgxXYXRjaENsdXN0ZXISIi5taWxsc3RyZWFtLnYxLldhdGNoQ2x1c3RlclJlcXVlc3QaIy5taWxsc3RyZWFtLnYxLldhdGNoQ2x1c3RlclJlc3BvbnNlIgOQAgEwARJlCg9EZXNjcmliZUNsdXN0ZXISJS5taWxsc3RyZWFtLnYxLkRlc2NyaWJlQ2x1c3RlclJlcXVlc3QaJi5taWxsc3RyZWFtLnYxLkRlc2NyaWJlQ2x1c3RlclJlc3BvbnNlIgOQAgESVgoKTGlzdFRvcGljcxIgLm1pbGxzdHJlYW0udjEuTGlzdFRvcGljc1JlcXVlc3QaIS5taWxsc3RyZWFtLnYxLkxpc3RUb3BpY3NSZXNwb25zZSIDkAIBEmIKDkRlc2NyaWJlVG9waWNzEiQubWlsbHN0cmVhbS52MS5EZXNjcmliZVRvcGljc1JlcXVlc3QaJS5taWxsc3RyZWFtLnYxLkRlc2NyaWJlVG9waWNzUmVzcG9uc2UiA5ACAhJpChJPcGVuUmVxdWVzdFNlc3Npb24SKC5taWxsc3RyZWFtLnYxLk9wZW5SZXF1ZXN0U2Vzc2lvblJlcXVlc3QaKS5taWxsc3RyZWFtLnYxLk9wZW5SZXF1ZXN0U2Vzc2lvblJlc3BvbnNlElQKC0NyZWF0ZVRvcGljEiEubWlsbHN0cmVhbS52MS5DcmVhdGVUb3BpY1JlcXVlc3QaIi5taWxsc3RyZWFtLnYxLkNyZWF0ZVRvcGljUmVzcG9uc2USVAoLRGVsZXRlVG9waWMSIS5taWxsc3RyZWFtLnYxLkRlbGV0ZVRvcGljUmVxdWVzdBoiLm1pbGxzdHJlYW0udjEuRGVsZXRlVG9waWNSZXNwb25zZRJjChBDcmVhdGVQYXJ0aXRpb25zEiYubWlsbHN0cmVhbS52MS5DcmVhdGVQYXJ0aXRpb25zUmVxdWVzdBonLm1pbGxzdHJlYW0udjEuQ3JlYXRlUGFydGl0aW9uc1Jlc3BvbnNlEmUKD0Rlc2NyaWJlQ29uZmlncxIlLm1pbGxzdHJlYW0udjEuRGVzY3JpYmVDb25maWdzUmVxdWVzdBomLm1pbGxzdHJlYW0udjEuRGVzY3JpYmVDb25maWdzUmVzcG9uc2UiA5ACARJXCgxBbHRlckNvbmZpZ3MSIi5taWxsc3RyZWFtLnYxLkFsdGVyQ29uZmlnc1JlcXVlc3QaIy5taWxsc3RyZWFtLnYxLkFsdGVyQ29uZmlnc1Jlc3BvbnNlEmkKEkFsbG9jYXRlUHJvZHVjZXJJZBIoLm1pbGxzdHJlYW0udjEuQWxsb2NhdGVQcm9kdWNlcklkUmVxdWVzdBopLm1pbGxzdHJlYW0udjEuQWxsb2NhdGVQcm9kdWNlcklkUmVzcG9uc2USZQoPRmluZENvb3JkaW5hdG9yEiUubWlsbHN0cmVhbS52MS5GaW5kQ29vcmRpbmF0b3JSZXF1ZXN0GiYubWlsbHN0cmVhbS52MS5GaW5kQ29vcmRpbmF0b3JSZXNwb25zZSIDkAICEmIKDkRlc2NyaWJlUXVvcnVtEiQubWlsbHN0cmVhbS52MS5EZXNjcmliZVF1b3J1bVJlcXVlc3QaJS5taWxsc3RyZWFtLnYxLkRlc2NyaWJlUXVvcnVtUmVzcG9uc2UiA5ACARJdCg5VbnJlZ2lzdGVyTm9kZRIkLm1pbGxzdHJlYW0udjEuVW5yZWdpc3Rlck5vZGVSZXF1ZXN0GiUubWlsbHN0cmVhbS52MS5VbnJlZ2lzdGVyTm9kZVJlc3BvbnNlElcKDEVsZWN0TGVhZGVycxIiLm1pbGxzdHJlYW0udjEuRWxlY3RMZWFkZXJzUmVxdWVzdBojLm1pbGxzdHJlYW0udjEuRWxlY3RMZWFkZXJzUmVzcG9uc2UShAEKG0FsdGVyUGFydGl0aW9uUmVhc3NpZ25tZW50cxIxLm1pbGxzdHJlYW0udjEuQWx0ZXJQYXJ0aXRpb25SZWFzc2lnbm1lbnRzUmVxdWVzdBoyLm1pbGxzdHJlYW0udjEuQWx0ZXJQYXJ0aXRpb25SZWFzc2lnbm1lbnRzUmVzcG9uc2UShgEKGkxpc3RQYXJ0aXRpb25SZWFzc2lnbm1lbnRzEjAubWlsbHN0cmVhbS52MS5MaXN0UGFydGl0aW9uUmVhc3NpZ25tZW50c1JlcXVlc3QaMS5taWxsc3RyZWFtLnYxLkxpc3RQYXJ0aXRpb25SZWFzc2lnbm1lbnRzUmVzcG9uc2UiA5ACARJpChJEZWNvbW1pc3Npb25Ccm9rZXISKC5taWxsc3RyZWFtLnYxLkRlY29tbWlzc2lvbkJyb2tlclJlcXVlc3QaKS5taWxsc3RyZWFtLnYxLkRlY29tbWlzc2lvbkJyb2tlclJlc3BvbnNlElQKC0RyYWluQnJva2VyEiEubWlsbHN0cmVhbS52MS5EcmFpbkJyb2tlclJlcXVlc3QaIi5taWxsc3RyZWFtLnYxLkRyYWluQnJva2VyUmVzcG9uc2VCRwoRZGV2Lm1pbGxzdHJlYW0udjFQAVowbWlsbHN0cmVhbS5kZXYvc2RrL2dvL21pbGxzdHJlYW0vdjE7bWlsbHN0cmVhbXYxYgZwcm90bzM", [file_millstream_v1_errors]);
+  fileDesc("CiRtaWxsc3RyZWFtL3YxL21ldGFkYXRhX3NlcnZpY2UucHJvdG8SDW1pbGxzdHJlYW0udjEiMQoJUmVxdWVzdElkEhIKCnNlc3Npb25faWQYASABKAQSEAoIc2VxdWVuY2UYAiABKAQiSgoPUmVhZENvbnNpc3RlbmN5EhUKC21pbl92ZXJzaW9uGAEgASgESAASFgoMbGluZWFyaXphYmxlGAIgASgISABCCAoGZGVtYW5kIskBCgROb2RlEg8KB25vZGVfaWQYASABKA0SJgoFcm9sZXMYAiADKA4yFy5taWxsc3RyZWFtLnYxLk5vZGVSb2xlEgwKBGhvc3QYAyABKAkSDAoEcG9ydBgEIAEoDRIMCgRyYWNrGAUgASgJEg0KBWVwb2NoGAYgASgEEg4KBmZlbmNlZBgHIAEoCBIPCgd2ZXJzaW9uGAggASgJEhUKDXNodXR0aW5nX2Rvd24YCSABKAgSFwoPZGVjb21taXNzaW9uaW5nGAogASgIImUKCkJyb2tlckxvYWQSDwoHbm9kZV9pZBgBIAEoDRIUCgxsZWFkZXJfY291bnQYAiABKA0SFQoNcmVwbGljYV9jb3VudBgDIAEoDRIZChFvdXRfb2Zfc3luY19jb3VudBgEIAEoDSK5AwoJUGFydGl0aW9uEhEKCXBhcnRpdGlvbhgBIAEoDRIWCglsZWFkZXJfaWQYAiABKA1IAIgBARIUCgxsZWFkZXJfZXBvY2gYAyABKA0SFwoPcGFydGl0aW9uX2Vwb2NoGAQgASgNEhMKC3JlcGxpY2FfaWRzGAUgAygNEhsKE2luX3N5bmNfcmVwbGljYV9pZHMYBiADKA0SIwobZWxpZ2libGVfbGVhZGVyX3JlcGxpY2FfaWRzGAcgAygNEhwKFG1pbl9pbl9zeW5jX3JlcGxpY2FzGAggASgNEhgKEHVuZGVyX3JlcGxpY2F0ZWQYCSABKAgSIgoadW5kZXJfbWluX2luX3N5bmNfcmVwbGljYXMYCiABKAgSJgoebGFzdF9rbm93bl9lbGlnaWJsZV9sZWFkZXJfaWRzGAsgAygNEhIKCnJlY292ZXJpbmcYDCABKAgSGwoTZGFtYWdlZF9yZXBsaWNhX2lkcxgNIAMoDRIaChJhZGRpbmdfcmVwbGljYV9pZHMYDiADKA0SHAoUcmVtb3ZpbmdfcmVwbGljYV9pZHMYDyADKA1CDAoKX2xlYWRlcl9pZCKDAgoFVG9waWMSDAoEbmFtZRgBIAEoCRIQCgh0b3BpY19pZBgCIAEoDBIsCgpwYXJ0aXRpb25zGAMgAygLMhgubWlsbHN0cmVhbS52MS5QYXJ0aXRpb24SEAoIaW50ZXJuYWwYBCABKAgSMgoHY29uZmlncxgFIAMoCzIhLm1pbGxzdHJlYW0udjEuVG9waWMuQ29uZmlnc0VudHJ5EjYKD2tleV9wYXJ0aXRpb25lchgGIAEoDjIdLm1pbGxzdHJlYW0udjEuS2V5UGFydGl0aW9uZXIaLgoMQ29uZmlnc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiaAoTV2F0Y2hDbHVzdGVyUmVxdWVzdBIOCgZ0b3BpY3MYASADKAkSEgoKYWxsX3RvcGljcxgCIAEoCBIbChNhY2NlcHRfb3V0X29mX3RvdWNoGAMgASgIEhAKB2hpc3RvcnkY6AcgASgMIocCChRXYXRjaENsdXN0ZXJSZXNwb25zZRIPCgd2ZXJzaW9uGAEgASgEEhAKCGNvbXBsZXRlGAIgASgIEhIKCmNsdXN0ZXJfaWQYAyABKAkSIgoFbm9kZXMYBCADKAsyEy5taWxsc3RyZWFtLnYxLk5vZGUSGAoQcmVtb3ZlZF9ub2RlX2lkcxgFIAMoDRIkCgZ0b3BpY3MYBiADKAsyFC5taWxsc3RyZWFtLnYxLlRvcGljEhkKEXJlbW92ZWRfdG9waWNfaWRzGAcgAygMEhYKDm1pc3NpbmdfdG9waWNzGAggAygJEg8KB2hpc3RvcnkYCSABKAwSEAoIZGl2ZXJnZWQYCiABKAgiZAoWRGVzY3JpYmVDbHVzdGVyUmVxdWVzdBIzCgtjb25zaXN0ZW5jeRgBIAEoCzIeLm1pbGxzdHJlYW0udjEuUmVhZENvbnNpc3RlbmN5EhUKDWluY2x1ZGVfbG9hZHMYAiABKAgi1AEKF0Rlc2NyaWJlQ2x1c3RlclJlc3BvbnNlEhIKCmNsdXN0ZXJfaWQYASABKAkSDwoHdmVyc2lvbhgCIAEoBBIaCg1jb250cm9sbGVyX2lkGAMgASgNSACIAQESGAoQY29udHJvbGxlcl9lcG9jaBgEIAEoBBIiCgVub2RlcxgFIAMoCzITLm1pbGxzdHJlYW0udjEuTm9kZRIoCgVsb2FkcxgGIAMoCzIZLm1pbGxzdHJlYW0udjEuQnJva2VyTG9hZEIQCg5fY29udHJvbGxlcl9pZCKJAQoRTGlzdFRvcGljc1JlcXVlc3QSMwoLY29uc2lzdGVuY3kYASABKAsyHi5taWxsc3RyZWFtLnYxLlJlYWRDb25zaXN0ZW5jeRIRCglwYWdlX3NpemUYAiABKA0SEgoKcGFnZV90b2tlbhgDIAEoCRIYChBpbmNsdWRlX2ludGVybmFsGAQgASgIImQKEkxpc3RUb3BpY3NSZXNwb25zZRIkCgZ0b3BpY3MYASADKAsyFC5taWxsc3RyZWFtLnYxLlRvcGljEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCRIPCgd2ZXJzaW9uGAMgASgEIoYBChVEZXNjcmliZVRvcGljc1JlcXVlc3QSDQoFbmFtZXMYASADKAkSEQoJdG9waWNfaWRzGAIgAygMEjMKC2NvbnNpc3RlbmN5GAMgASgLMh4ubWlsbHN0cmVhbS52MS5SZWFkQ29uc2lzdGVuY3kSFgoOY3JlYXRlX21pc3NpbmcYBCABKAgiTwoWRGVzY3JpYmVUb3BpY3NSZXNwb25zZRIkCgZ0b3BpY3MYASADKAsyFC5taWxsc3RyZWFtLnYxLlRvcGljEg8KB3ZlcnNpb24YAiABKAQiGwoZT3BlblJlcXVlc3RTZXNzaW9uUmVxdWVzdCJBChpPcGVuUmVxdWVzdFNlc3Npb25SZXNwb25zZRISCgpzZXNzaW9uX2lkGAEgASgEEg8KB3ZlcnNpb24YAiABKAQijQIKEkNyZWF0ZVRvcGljUmVxdWVzdBIsCgpyZXF1ZXN0X2lkGAEgASgLMhgubWlsbHN0cmVhbS52MS5SZXF1ZXN0SWQSDAoEbmFtZRgCIAEoCRIXCg9wYXJ0aXRpb25fY291bnQYAyABKA0SGgoScmVwbGljYXRpb25fZmFjdG9yGAQgASgNEj8KB2NvbmZpZ3MYBSADKAsyLi5taWxsc3RyZWFtLnYxLkNyZWF0ZVRvcGljUmVxdWVzdC5Db25maWdzRW50cnkSFQoNdmFsaWRhdGVfb25seRgGIAEoCBouCgxDb25maWdzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASJLChNDcmVhdGVUb3BpY1Jlc3BvbnNlEiMKBXRvcGljGAEgASgLMhQubWlsbHN0cmVhbS52MS5Ub3BpYxIPCgd2ZXJzaW9uGAIgASgEIlQKEkRlbGV0ZVRvcGljUmVxdWVzdBIsCgpyZXF1ZXN0X2lkGAEgASgLMhgubWlsbHN0cmVhbS52MS5SZXF1ZXN0SWQSEAoIdG9waWNfaWQYAiABKAwiJgoTRGVsZXRlVG9waWNSZXNwb25zZRIPCgd2ZXJzaW9uGAEgASgEIokBChdDcmVhdGVQYXJ0aXRpb25zUmVxdWVzdBIsCgpyZXF1ZXN0X2lkGAEgASgLMhgubWlsbHN0cmVhbS52MS5SZXF1ZXN0SWQSEAoIdG9waWNfaWQYAiABKAwSFwoPcGFydGl0aW9uX2NvdW50GAMgASgNEhUKDXZhbGlkYXRlX29ubHkYBCABKAgiUAoYQ3JlYXRlUGFydGl0aW9uc1Jlc3BvbnNlEiMKBXRvcGljGAEgASgLMhQubWlsbHN0cmVhbS52MS5Ub3BpYxIPCgd2ZXJzaW9uGAIgASgEIlwKFkRlc2NyaWJlQ29uZmlnc1JlcXVlc3QSDQoFdG9waWMYASABKAkSMwoLY29uc2lzdGVuY3kYAiABKAsyHi5taWxsc3RyZWFtLnYxLlJlYWRDb25zaXN0ZW5jeSJtCgtDb25maWdFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAkSKwoGc291cmNlGAMgASgOMhsubWlsbHN0cmVhbS52MS5Db25maWdTb3VyY2USFQoNZG9jdW1lbnRhdGlvbhgEIAEoCSJXChdEZXNjcmliZUNvbmZpZ3NSZXNwb25zZRIrCgdlbnRyaWVzGAEgAygLMhoubWlsbHN0cmVhbS52MS5Db25maWdFbnRyeRIPCgd2ZXJzaW9uGAIgASgEIt4BChNBbHRlckNvbmZpZ3NSZXF1ZXN0EiwKCnJlcXVlc3RfaWQYASABKAsyGC5taWxsc3RyZWFtLnYxLlJlcXVlc3RJZBINCgV0b3BpYxgCIAEoCRI4CgNzZXQYAyADKAsyKy5taWxsc3RyZWFtLnYxLkFsdGVyQ29uZmlnc1JlcXVlc3QuU2V0RW50cnkSDQoFdW5zZXQYBCADKAkSFQoNdmFsaWRhdGVfb25seRgFIAEoCBoqCghTZXRFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIicKFEFsdGVyQ29uZmlnc1Jlc3BvbnNlEg8KB3ZlcnNpb24YASABKAQiNQoZQWxsb2NhdGVQcm9kdWNlcklkUmVxdWVzdBIYChB0cmFuc2FjdGlvbmFsX2lkGAEgASgJIkkKGkFsbG9jYXRlUHJvZHVjZXJJZFJlc3BvbnNlEhMKC3Byb2R1Y2VyX2lkGAEgASgEEhYKDnByb2R1Y2VyX2Vwb2NoGAIgASgNIioKFkZpbmRDb29yZGluYXRvclJlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkiYAoXRmluZENvb3JkaW5hdG9yUmVzcG9uc2USIQoEbm9kZRgBIAEoCzITLm1pbGxzdHJlYW0udjEuTm9kZRINCgVzaGFyZBgCIAEoDRITCgtzaGFyZF9lcG9jaBgDIAEoDSIXChVEZXNjcmliZVF1b3J1bVJlcXVlc3QizQEKFkRlc2NyaWJlUXVvcnVtUmVzcG9uc2USFgoJbGVhZGVyX2lkGAEgASgNSACIAQESDAoEdGVybRgCIAEoBBIUCgxjb21taXRfaW5kZXgYAyABKAQSKAoFbm9kZXMYBCADKAsyGS5taWxsc3RyZWFtLnYxLlF1b3J1bU5vZGUSGAoQbWV0YWRhdGFfdmVyc2lvbhgFIAEoDRIlCh1tZXRhZGF0YV92ZXJzaW9uX2hlbGRfYmFja19ieRgGIAMoCUIMCgpfbGVhZGVyX2lkIpQBCgpRdW9ydW1Ob2RlEg8KB25vZGVfaWQYASABKA0SDwoHYWRkcmVzcxgCIAEoCRIXCgpsYXN0X2luZGV4GAMgASgESACIAQESEAoDbGFnGAQgASgESAGIAQESEQoJY29ubmVjdGVkGAUgASgIEg8KB3ZlcnNpb24YBiABKAlCDQoLX2xhc3RfaW5kZXhCBgoEX2xhZyJWChVVbnJlZ2lzdGVyTm9kZVJlcXVlc3QSLAoKcmVxdWVzdF9pZBgBIAEoCzIYLm1pbGxzdHJlYW0udjEuUmVxdWVzdElkEg8KB25vZGVfaWQYAiABKA0iKQoWVW5yZWdpc3Rlck5vZGVSZXNwb25zZRIPCgd2ZXJzaW9uGAEgASgEIqEBChNFbGVjdExlYWRlcnNSZXF1ZXN0EiwKCnJlcXVlc3RfaWQYASABKAsyGC5taWxsc3RyZWFtLnYxLlJlcXVlc3RJZBIpCgRraW5kGAIgASgOMhsubWlsbHN0cmVhbS52MS5FbGVjdGlvbktpbmQSMQoKcGFydGl0aW9ucxgDIAMoCzIdLm1pbGxzdHJlYW0udjEuRWxlY3Rpb25UYXJnZXQiXQoORWxlY3Rpb25UYXJnZXQSEAoIdG9waWNfaWQYASABKAwSEQoJcGFydGl0aW9uGAIgASgNEhcKCnJlcGxpY2FfaWQYAyABKA1IAIgBAUINCgtfcmVwbGljYV9pZCJqChRFbGVjdExlYWRlcnNSZXNwb25zZRIuCgdyZXN1bHRzGAEgAygLMh0ubWlsbHN0cmVhbS52MS5FbGVjdGlvblJlc3VsdBIPCgd2ZXJzaW9uGAIgASgEEhEKCXJlbWFpbmluZxgDIAEoDSLCAQoORWxlY3Rpb25SZXN1bHQSEAoIdG9waWNfaWQYASABKAwSEQoJcGFydGl0aW9uGAIgASgNEikKBWVycm9yGAMgASgOMhoubWlsbHN0cmVhbS52MS5FcnJvclJlYXNvbhIPCgdtZXNzYWdlGAQgASgJEhYKCWxlYWRlcl9pZBgFIAEoDUgAiAEBEikKBXJldHJ5GAYgASgOMhoubWlsbHN0cmVhbS52MS5SZXRyeUFkdmljZUIMCgpfbGVhZGVyX2lkIt8BCiJBbHRlclBhcnRpdGlvblJlYXNzaWdubWVudHNSZXF1ZXN0EiwKCnJlcXVlc3RfaWQYASABKAsyGC5taWxsc3RyZWFtLnYxLlJlcXVlc3RJZBI4CgpwYXJ0aXRpb25zGAIgAygLMiQubWlsbHN0cmVhbS52MS5QYXJ0aXRpb25SZWFzc2lnbm1lbnQSIQoUdGhyb3R0bGVfYnl0ZXNfcGVyX3MYAyABKARIAIgBARIVCg12YWxpZGF0ZV9vbmx5GAQgASgIQhcKFV90aHJvdHRsZV9ieXRlc19wZXJfcyJtChVQYXJ0aXRpb25SZWFzc2lnbm1lbnQSEAoIdG9waWNfaWQYASABKAwSEQoJcGFydGl0aW9uGAIgASgNEhMKC3JlcGxpY2FfaWRzGAMgAygNEhoKEnJlcGxpY2F0aW9uX2ZhY3RvchgEIAEoDSJzCiNBbHRlclBhcnRpdGlvblJlYXNzaWdubWVudHNSZXNwb25zZRI7CgdyZXN1bHRzGAEgAygLMioubWlsbHN0cmVhbS52MS5QYXJ0aXRpb25SZWFzc2lnbm1lbnRSZXN1bHQSDwoHdmVyc2lvbhgCIAEoBCK+AQobUGFydGl0aW9uUmVhc3NpZ25tZW50UmVzdWx0EhAKCHRvcGljX2lkGAEgASgMEhEKCXBhcnRpdGlvbhgCIAEoDRIpCgVlcnJvchgDIAEoDjIaLm1pbGxzdHJlYW0udjEuRXJyb3JSZWFzb24SDwoHbWVzc2FnZRgEIAEoCRITCgtyZXBsaWNhX2lkcxgFIAMoDRIpCgVyZXRyeRgGIAEoDjIaLm1pbGxzdHJlYW0udjEuUmV0cnlBZHZpY2UikgEKIUxpc3RQYXJ0aXRpb25SZWFzc2lnbm1lbnRzUmVxdWVzdBIRCgl0b3BpY19pZHMYASADKAwSMwoLY29uc2lzdGVuY3kYAiABKAsyHi5taWxsc3RyZWFtLnYxLlJlYWRDb25zaXN0ZW5jeRIRCglwYWdlX3NpemUYAyABKA0SEgoKcGFnZV90b2tlbhgEIAEoCSK8AQoiTGlzdFBhcnRpdGlvblJlYXNzaWdubWVudHNSZXNwb25zZRI5Cg1yZWFzc2lnbm1lbnRzGAEgAygLMiIubWlsbHN0cmVhbS52MS5PbmdvaW5nUmVhc3NpZ25tZW50EhcKD25leHRfcGFnZV90b2tlbhgCIAEoCRIPCgd2ZXJzaW9uGAMgASgEEhwKFHRocm90dGxlX2J5dGVzX3Blcl9zGAQgASgEEhMKC3RvdGFsX2NvdW50GAUgASgNIrwBChNPbmdvaW5nUmVhc3NpZ25tZW50Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgMEhEKCXBhcnRpdGlvbhgDIAEoDRIaChJ0YXJnZXRfcmVwbGljYV9pZHMYBCADKA0SGgoSYWRkaW5nX3JlcGxpY2FfaWRzGAUgAygNEhwKFHJlbW92aW5nX3JlcGxpY2FfaWRzGAYgAygNEhsKE2luX3N5bmNfcmVwbGljYV9pZHMYByADKA0iagoZRGVjb21taXNzaW9uQnJva2VyUmVxdWVzdBIsCgpyZXF1ZXN0X2lkGAEgASgLMhgubWlsbHN0cmVhbS52MS5SZXF1ZXN0SWQSDwoHbm9kZV9pZBgCIAEoDRIOCgZjYW5jZWwYAyABKAgiRAoaRGVjb21taXNzaW9uQnJva2VyUmVzcG9uc2USDwoHdmVyc2lvbhgBIAEoBBIVCg1yZXBsaWNhX2NvdW50GAIgASgNIlMKEkRyYWluQnJva2VyUmVxdWVzdBIsCgpyZXF1ZXN0X2lkGAEgASgLMhgubWlsbHN0cmVhbS52MS5SZXF1ZXN0SWQSDwoHbm9kZV9pZBgCIAEoDSImChNEcmFpbkJyb2tlclJlc3BvbnNlEg8KB3ZlcnNpb24YASABKAQqbgoITm9kZVJvbGUSGQoVTk9ERV9ST0xFX1VOU1BFQ0lGSUVEEAASFAoQTk9ERV9ST0xFX0JST0tFUhABEhYKEk5PREVfUk9MRV9NRVRBREFUQRACEhkKFU5PREVfUk9MRV9DT09SRElOQVRPUhADKkwKDktleVBhcnRpdGlvbmVyEh8KG0tFWV9QQVJUSVRJT05FUl9VTlNQRUNJRklFRBAAEhkKFUtFWV9QQVJUSVRJT05FUl9DUkMzMhABKnwKDENvbmZpZ1NvdXJjZRIdChlDT05GSUdfU09VUkNFX1VOU1BFQ0lGSUVEEAASFwoTQ09ORklHX1NPVVJDRV9UT1BJQxABEhkKFUNPTkZJR19TT1VSQ0VfQ0xVU1RFUhACEhkKFUNPTkZJR19TT1VSQ0VfREVGQVVMVBADKmUKDEVsZWN0aW9uS2luZBIdChlFTEVDVElPTl9LSU5EX1VOU1BFQ0lGSUVEEAASGwoXRUxFQ1RJT05fS0lORF9QUkVGRVJSRUQQARIZChVFTEVDVElPTl9LSU5EX1VOQ0xFQU4QAjKPDwoPTWV0YWRhdGFTZXJ2aWNlEl4KDFdhdGNoQ2x1c3RlchIiLm1pbGxzdHJlYW0udjEuV2F0Y2hDbHVzdGVyUmVxdWVzdBojLm1pbGxzdHJlYW0udjEuV2F0Y2hDbHVzdGVyUmVzcG9uc2UiA5ACATABEmUKD0Rlc2NyaWJlQ2x1c3RlchIlLm1pbGxzdHJlYW0udjEuRGVzY3JpYmVDbHVzdGVyUmVxdWVzdBomLm1pbGxzdHJlYW0udjEuRGVzY3JpYmVDbHVzdGVyUmVzcG9uc2UiA5ACARJWCgpMaXN0VG9waWNzEiAubWlsbHN0cmVhbS52MS5MaXN0VG9waWNzUmVxdWVzdBohLm1pbGxzdHJlYW0udjEuTGlzdFRvcGljc1Jlc3BvbnNlIgOQAgESYgoORGVzY3JpYmVUb3BpY3MSJC5taWxsc3RyZWFtLnYxLkRlc2NyaWJlVG9waWNzUmVxdWVzdBolLm1pbGxzdHJlYW0udjEuRGVzY3JpYmVUb3BpY3NSZXNwb25zZSIDkAICEmkKEk9wZW5SZXF1ZXN0U2Vzc2lvbhIoLm1pbGxzdHJlYW0udjEuT3BlblJlcXVlc3RTZXNzaW9uUmVxdWVzdBopLm1pbGxzdHJlYW0udjEuT3BlblJlcXVlc3RTZXNzaW9uUmVzcG9uc2USVAoLQ3JlYXRlVG9waWMSIS5taWxsc3RyZWFtLnYxLkNyZWF0ZVRvcGljUmVxdWVzdBoiLm1pbGxzdHJlYW0udjEuQ3JlYXRlVG9waWNSZXNwb25zZRJUCgtEZWxldGVUb3BpYxIhLm1pbGxzdHJlYW0udjEuRGVsZXRlVG9waWNSZXF1ZXN0GiIubWlsbHN0cmVhbS52MS5EZWxldGVUb3BpY1Jlc3BvbnNlEmMKEENyZWF0ZVBhcnRpdGlvbnMSJi5taWxsc3RyZWFtLnYxLkNyZWF0ZVBhcnRpdGlvbnNSZXF1ZXN0GicubWlsbHN0cmVhbS52MS5DcmVhdGVQYXJ0aXRpb25zUmVzcG9uc2USZQoPRGVzY3JpYmVDb25maWdzEiUubWlsbHN0cmVhbS52MS5EZXNjcmliZUNvbmZpZ3NSZXF1ZXN0GiYubWlsbHN0cmVhbS52MS5EZXNjcmliZUNvbmZpZ3NSZXNwb25zZSIDkAIBElcKDEFsdGVyQ29uZmlncxIiLm1pbGxzdHJlYW0udjEuQWx0ZXJDb25maWdzUmVxdWVzdBojLm1pbGxzdHJlYW0udjEuQWx0ZXJDb25maWdzUmVzcG9uc2USaQoSQWxsb2NhdGVQcm9kdWNlcklkEigubWlsbHN0cmVhbS52MS5BbGxvY2F0ZVByb2R1Y2VySWRSZXF1ZXN0GikubWlsbHN0cmVhbS52MS5BbGxvY2F0ZVByb2R1Y2VySWRSZXNwb25zZRJlCg9GaW5kQ29vcmRpbmF0b3ISJS5taWxsc3RyZWFtLnYxLkZpbmRDb29yZGluYXRvclJlcXVlc3QaJi5taWxsc3RyZWFtLnYxLkZpbmRDb29yZGluYXRvclJlc3BvbnNlIgOQAgISYgoORGVzY3JpYmVRdW9ydW0SJC5taWxsc3RyZWFtLnYxLkRlc2NyaWJlUXVvcnVtUmVxdWVzdBolLm1pbGxzdHJlYW0udjEuRGVzY3JpYmVRdW9ydW1SZXNwb25zZSIDkAIBEl0KDlVucmVnaXN0ZXJOb2RlEiQubWlsbHN0cmVhbS52MS5VbnJlZ2lzdGVyTm9kZVJlcXVlc3QaJS5taWxsc3RyZWFtLnYxLlVucmVnaXN0ZXJOb2RlUmVzcG9uc2USVwoMRWxlY3RMZWFkZXJzEiIubWlsbHN0cmVhbS52MS5FbGVjdExlYWRlcnNSZXF1ZXN0GiMubWlsbHN0cmVhbS52MS5FbGVjdExlYWRlcnNSZXNwb25zZRKEAQobQWx0ZXJQYXJ0aXRpb25SZWFzc2lnbm1lbnRzEjEubWlsbHN0cmVhbS52MS5BbHRlclBhcnRpdGlvblJlYXNzaWdubWVudHNSZXF1ZXN0GjIubWlsbHN0cmVhbS52MS5BbHRlclBhcnRpdGlvblJlYXNzaWdubWVudHNSZXNwb25zZRKGAQoaTGlzdFBhcnRpdGlvblJlYXNzaWdubWVudHMSMC5taWxsc3RyZWFtLnYxLkxpc3RQYXJ0aXRpb25SZWFzc2lnbm1lbnRzUmVxdWVzdBoxLm1pbGxzdHJlYW0udjEuTGlzdFBhcnRpdGlvblJlYXNzaWdubWVudHNSZXNwb25zZSIDkAIBEmkKEkRlY29tbWlzc2lvbkJyb2tlchIoLm1pbGxzdHJlYW0udjEuRGVjb21taXNzaW9uQnJva2VyUmVxdWVzdBopLm1pbGxzdHJlYW0udjEuRGVjb21taXNzaW9uQnJva2VyUmVzcG9uc2USVAoLRHJhaW5Ccm9rZXISIS5taWxsc3RyZWFtLnYxLkRyYWluQnJva2VyUmVxdWVzdBoiLm1pbGxzdHJlYW0udjEuRHJhaW5Ccm9rZXJSZXNwb25zZUJHChFkZXYubWlsbHN0cmVhbS52MVABWjBtaWxsc3RyZWFtLmRldi9zZGsvZ28vbWlsbHN0cmVhbS92MTttaWxsc3RyZWFtdjFiBnByb3RvMw", [file_millstream_v1_errors]);
 
 /**
  * Identifies one metadata write across all its retries.
@@ -45,19 +45,19 @@ export const RequestIdSchema: GenMessage<RequestId> = /*@__PURE__*/
   messageDesc(file_millstream_v1_metadata_service, 0);
 
 /**
- * How fresh a read must be. Unset: whatever the broker has.
+ * The required consistency of a read. Unset: the broker's current image, which may be stale.
  *
  * @generated from message millstream.v1.ReadConsistency
  */
 export type ReadConsistency = Message<"millstream.v1.ReadConsistency"> & {
   /**
-   * The demand.
+   * The requirement.
    *
    * @generated from oneof millstream.v1.ReadConsistency.demand
    */
   demand: {
     /**
-     * At least this version; waits for it, and fails with TIMED_OUT at the call's deadline.
+     * Wait for at least this version of the image. Fails with TIMED_OUT at the call's deadline.
      *
      * @generated from field: uint64 min_version = 1;
      */
@@ -65,7 +65,8 @@ export type ReadConsistency = Message<"millstream.v1.ReadConsistency"> & {
     case: "minVersion";
   } | {
     /**
-     * Everything acknowledged before the read began: a barrier through the quorum. False is as unset.
+     * Include every write that was acknowledged before the read started. This takes a round trip to the quorum. False is the same
+     * as unset.
      *
      * @generated from field: bool linearizable = 2;
      */
@@ -82,7 +83,7 @@ export const ReadConsistencySchema: GenMessage<ReadConsistency> = /*@__PURE__*/
   messageDesc(file_millstream_v1_metadata_service, 1);
 
 /**
- * A process of the cluster.
+ * A node of the cluster.
  *
  * @generated from message millstream.v1.Node
  */
@@ -95,7 +96,7 @@ export type Node = Message<"millstream.v1.Node"> & {
   nodeId: number;
 
   /**
-   * What the process does.
+   * The node's roles.
    *
    * @generated from field: repeated millstream.v1.NodeRole roles = 2;
    */
@@ -123,14 +124,14 @@ export type Node = Message<"millstream.v1.Node"> & {
   rack: string;
 
   /**
-   * Registration counter; grows with every start of the process. Zero for metadata nodes.
+   * Node epoch. It increases with every start of the process. Zero for metadata nodes.
    *
    * @generated from field: uint64 epoch = 6;
    */
   epoch: bigint;
 
   /**
-   * True when the session is over: the node leads nothing.
+   * True if the node has no active session. A fenced node leads no partition.
    *
    * @generated from field: bool fenced = 7;
    */
@@ -144,14 +145,14 @@ export type Node = Message<"millstream.v1.Node"> & {
   version: string;
 
   /**
-   * True while the node wants to stop or was drained: it leads nothing.
+   * True while the node is shutting down or is drained. It then leads no partition.
    *
    * @generated from field: bool shutting_down = 9;
    */
   shuttingDown: boolean;
 
   /**
-   * True once the broker is to lose all its replicas.
+   * True if the broker is being decommissioned.
    *
    * @generated from field: bool decommissioning = 10;
    */
@@ -166,7 +167,7 @@ export const NodeSchema: GenMessage<Node> = /*@__PURE__*/
   messageDesc(file_millstream_v1_metadata_service, 2);
 
 /**
- * What a broker holds.
+ * The numbers of leaders and replicas on a broker.
  *
  * @generated from message millstream.v1.BrokerLoad
  */
@@ -179,21 +180,21 @@ export type BrokerLoad = Message<"millstream.v1.BrokerLoad"> & {
   nodeId: number;
 
   /**
-   * Partitions that it leads.
+   * Number of partitions that the broker leads.
    *
    * @generated from field: uint32 leader_count = 2;
    */
   leaderCount: number;
 
   /**
-   * Partitions of which it has a replica.
+   * Number of replicas on the broker.
    *
    * @generated from field: uint32 replica_count = 3;
    */
   replicaCount: number;
 
   /**
-   * Replicas that are not in sync.
+   * Number of the broker's replicas that are not in the ISR.
    *
    * @generated from field: uint32 out_of_sync_count = 4;
    */
@@ -208,83 +209,84 @@ export const BrokerLoadSchema: GenMessage<BrokerLoad> = /*@__PURE__*/
   messageDesc(file_millstream_v1_metadata_service, 3);
 
 /**
- * A partition as clients need it.
+ * The state of a partition.
  *
  * @generated from message millstream.v1.Partition
  */
 export type Partition = Message<"millstream.v1.Partition"> & {
   /**
-   * Number, from 0.
+   * Partition number, starting at 0.
    *
    * @generated from field: uint32 partition = 1;
    */
   partition: number;
 
   /**
-   * Node id of the leader. Unset: no leader at present.
+   * Node id of the leader. Unset: the partition currently has no leader.
    *
    * @generated from field: optional uint32 leader_id = 2;
    */
   leaderId?: number;
 
   /**
-   * Counts the changes of leader.
+   * Leader epoch. It increases with every change of leader.
    *
    * @generated from field: uint32 leader_epoch = 3;
    */
   leaderEpoch: number;
 
   /**
-   * Counts all changes of the partition.
+   * Partition epoch. It increases with every change to the partition.
    *
    * @generated from field: uint32 partition_epoch = 4;
    */
   partitionEpoch: number;
 
   /**
-   * Node ids that hold the partition; the first is the preferred leader.
+   * Node ids of the replicas. The first is the preferred leader.
    *
    * @generated from field: repeated uint32 replica_ids = 5;
    */
   replicaIds: number[];
 
   /**
-   * Node ids of the in-sync replicas. Left out of watches.
+   * Node ids of the in-sync replicas (ISR). Watches omit this field and all of the following fields.
    *
    * @generated from field: repeated uint32 in_sync_replica_ids = 6;
    */
   inSyncReplicaIds: number[];
 
   /**
-   * Node ids that may be elected although not in sync. Left out of watches.
+   * Node ids of the eligible leader replicas (ELR), which may be elected although they are not in the ISR.
    *
    * @generated from field: repeated uint32 eligible_leader_replica_ids = 7;
    */
   eligibleLeaderReplicaIds: number[];
 
   /**
-   * In-sync replicas without which acks=all is refused. Left out of watches, as everything below.
+   * The effective min.insync.replicas. Requests with acks=all are rejected if the ISR is smaller.
    *
    * @generated from field: uint32 min_in_sync_replicas = 8;
    */
   minInSyncReplicas: number;
 
   /**
-   * True while a replica is not in sync; those that a reassignment adds do not count.
+   * True while a replica is not in the ISR. Replicas that a reassignment adds do not count.
    *
    * @generated from field: bool under_replicated = 9;
    */
   underReplicated: boolean;
 
   /**
-   * True while acks=all is refused.
+   * True while the ISR is smaller than min.insync.replicas.
    *
    * @generated from field: bool under_min_in_sync_replicas = 10;
    */
   underMinInSyncReplicas: boolean;
 
   /**
-   * Node ids of which one is elected once all told how far their logs reach: all replicas stopped without warning.
+   * Node ids of the last known ELR, after all replicas shut down uncleanly. The controller elects one of them once all of them have
+   * reported their log end offsets.
    *
    * @generated from field: repeated uint32 last_known_eligible_leader_ids = 11;
    */
@@ -298,21 +300,21 @@ export type Partition = Message<"millstream.v1.Partition"> & {
   recovering: boolean;
 
   /**
-   * Node ids whose logs are damaged.
+   * Node ids of the replicas whose logs are corrupt.
    *
    * @generated from field: repeated uint32 damaged_replica_ids = 13;
    */
   damagedReplicaIds: number[];
 
   /**
-   * Node ids that a reassignment adds.
+   * Node ids of the replicas that a reassignment adds.
    *
    * @generated from field: repeated uint32 adding_replica_ids = 14;
    */
   addingReplicaIds: number[];
 
   /**
-   * Node ids that leave when the reassignment is finished.
+   * Node ids of the replicas that are removed when the reassignment completes.
    *
    * @generated from field: repeated uint32 removing_replica_ids = 15;
    */
@@ -340,7 +342,7 @@ export type Topic = Message<"millstream.v1.Topic"> & {
   name: string;
 
   /**
-   * Id, 16 bytes; a topic created again under the same name has another one.
+   * Id, 16 bytes. A topic that is recreated with the same name gets a new id.
    *
    * @generated from field: bytes topic_id = 2;
    */
@@ -354,14 +356,14 @@ export type Topic = Message<"millstream.v1.Topic"> & {
   partitions: Partition[];
 
   /**
-   * True for topics that the system keeps for itself, such as `__consumer_offsets`.
+   * True for internal topics, such as `__consumer_offsets`.
    *
    * @generated from field: bool internal = 4;
    */
   internal: boolean;
 
   /**
-   * Configuration that was set on the topic.
+   * The settings that were set explicitly on the topic.
    *
    * @generated from field: map<string, string> configs = 5;
    */
@@ -389,7 +391,7 @@ export const TopicSchema: GenMessage<Topic> = /*@__PURE__*/
  */
 export type WatchClusterRequest = Message<"millstream.v1.WatchClusterRequest"> & {
   /**
-   * Names of the topics wanted; a name that does not exist yet is reported when it appears. Empty: see `all_topics`.
+   * Names of the topics to watch. A topic that does not exist yet is reported when it is created. Empty: see `all_topics`.
    *
    * @generated from field: repeated string topics = 1;
    */
@@ -403,8 +405,8 @@ export type WatchClusterRequest = Message<"millstream.v1.WatchClusterRequest"> &
   allTopics: boolean;
 
   /**
-   * Be told what this node knows even while it is out of touch with the rest of the cluster, and its news may be old. Without it
-   * such a node answers UNAVAILABLE, also in the middle of a watch: another one may know more. For clients that tried all.
+   * Accept metadata from a node that is disconnected from the rest of the cluster, although it may be stale. Without this flag,
+   * such a node fails the watch with UNAVAILABLE, even after it has started. Set it only after you have tried all nodes.
    *
    * @generated from field: bool accept_out_of_touch = 3;
    */
@@ -426,20 +428,20 @@ export const WatchClusterRequestSchema: GenMessage<WatchClusterRequest> = /*@__P
   messageDesc(file_millstream_v1_metadata_service, 6);
 
 /**
- * A change. The first message holds everything, later ones what changed.
+ * The metadata. The first message has the complete state, and later messages have only changes.
  *
  * @generated from message millstream.v1.WatchClusterResponse
  */
 export type WatchClusterResponse = Message<"millstream.v1.WatchClusterResponse"> & {
   /**
-   * Version of the metadata after this message.
+   * Version of the image after this message.
    *
    * @generated from field: uint64 version = 1;
    */
   version: bigint;
 
   /**
-   * True for the first message: forget what was known.
+   * True for the first message. The client must discard its previous state.
    *
    * @generated from field: bool complete = 2;
    */
@@ -460,21 +462,21 @@ export type WatchClusterResponse = Message<"millstream.v1.WatchClusterResponse">
   nodes: Node[];
 
   /**
-   * Node ids that are gone.
+   * Ids of the nodes that were removed.
    *
    * @generated from field: repeated uint32 removed_node_ids = 5;
    */
   removedNodeIds: number[];
 
   /**
-   * Topics added or changed, whole.
+   * The complete state of the topics that were added or changed.
    *
    * @generated from field: repeated millstream.v1.Topic topics = 6;
    */
   topics: Topic[];
 
   /**
-   * Ids of the topics that are gone.
+   * Ids of the topics that were deleted.
    *
    * @generated from field: repeated bytes removed_topic_ids = 7;
    */
@@ -495,9 +497,9 @@ export type WatchClusterResponse = Message<"millstream.v1.WatchClusterResponse">
   history: Uint8Array;
 
   /**
-   * True in the first message if the cluster was restored from a backup or emptied since the request's `history`. Versions, epochs
-   * and offsets that the client knows are void: it takes this message whatever its version, and does not commit or read on from its
-   * old positions. Without this flag, a lower version only means that the node lags.
+   * True in the first message if the cluster was restored from a backup or emptied since the request's `history`. All versions,
+   * epochs and offsets that the client knows are then invalid. The client must accept this message regardless of its version, and
+   * must not commit or continue reading from its old positions. Without this flag, a lower version only means that the node lags.
    *
    * @generated from field: bool diverged = 10;
    */
@@ -512,20 +514,20 @@ export const WatchClusterResponseSchema: GenMessage<WatchClusterResponse> = /*@_
   messageDesc(file_millstream_v1_metadata_service, 7);
 
 /**
- * Asks for the cluster.
+ * Requests a description of the cluster.
  *
  * @generated from message millstream.v1.DescribeClusterRequest
  */
 export type DescribeClusterRequest = Message<"millstream.v1.DescribeClusterRequest"> & {
   /**
-   * How fresh the answer must be.
+   * Required consistency of the read.
    *
    * @generated from field: millstream.v1.ReadConsistency consistency = 1;
    */
   consistency?: ReadConsistency;
 
   /**
-   * Also count what each broker holds.
+   * Also count the leaders and replicas on each broker.
    *
    * @generated from field: bool include_loads = 2;
    */
@@ -553,7 +555,7 @@ export type DescribeClusterResponse = Message<"millstream.v1.DescribeClusterResp
   clusterId: string;
 
   /**
-   * Version of the metadata.
+   * Version of the image (the cluster's metadata) that this response reflects.
    *
    * @generated from field: uint64 version = 2;
    */
@@ -567,7 +569,7 @@ export type DescribeClusterResponse = Message<"millstream.v1.DescribeClusterResp
   controllerId?: number;
 
   /**
-   * Counts the changes of controller.
+   * Controller epoch. It increases with every controller election.
    *
    * @generated from field: uint64 controller_epoch = 4;
    */
@@ -581,7 +583,7 @@ export type DescribeClusterResponse = Message<"millstream.v1.DescribeClusterResp
   nodes: Node[];
 
   /**
-   * What each broker holds, by node id; only if asked for.
+   * The load of each broker, sorted by node id. Set only with `include_loads`.
    *
    * @generated from field: repeated millstream.v1.BrokerLoad loads = 6;
    */
@@ -596,27 +598,27 @@ export const DescribeClusterResponseSchema: GenMessage<DescribeClusterResponse> 
   messageDesc(file_millstream_v1_metadata_service, 9);
 
 /**
- * Asks for topics.
+ * Requests a page of topics.
  *
  * @generated from message millstream.v1.ListTopicsRequest
  */
 export type ListTopicsRequest = Message<"millstream.v1.ListTopicsRequest"> & {
   /**
-   * How fresh the answer must be.
+   * Required consistency of the read.
    *
    * @generated from field: millstream.v1.ReadConsistency consistency = 1;
    */
   consistency?: ReadConsistency;
 
   /**
-   * Most topics to answer. Zero: 1000.
+   * Maximum number of topics to return. Zero: 1000.
    *
    * @generated from field: uint32 page_size = 2;
    */
   pageSize: number;
 
   /**
-   * From the previous answer. Empty: the first page.
+   * The `next_page_token` of the previous response. Empty: the first page.
    *
    * @generated from field: string page_token = 3;
    */
@@ -644,21 +646,21 @@ export const ListTopicsRequestSchema: GenMessage<ListTopicsRequest> = /*@__PURE_
  */
 export type ListTopicsResponse = Message<"millstream.v1.ListTopicsResponse"> & {
   /**
-   * Topics by name, whole.
+   * The topics with their partitions, sorted by name.
    *
    * @generated from field: repeated millstream.v1.Topic topics = 1;
    */
   topics: Topic[];
 
   /**
-   * Asks for the next page. Empty: there is none.
+   * Token for the next page. Empty: this is the last page.
    *
    * @generated from field: string next_page_token = 2;
    */
   nextPageToken: string;
 
   /**
-   * Version of the metadata.
+   * Version of the image (the cluster's metadata) that this response reflects.
    *
    * @generated from field: uint64 version = 3;
    */
@@ -673,7 +675,7 @@ export const ListTopicsResponseSchema: GenMessage<ListTopicsResponse> = /*@__PUR
   messageDesc(file_millstream_v1_metadata_service, 11);
 
 /**
- * Asks for topics by name or id.
+ * Requests topics by name or id.
  *
  * @generated from message millstream.v1.DescribeTopicsRequest
  */
@@ -693,15 +695,14 @@ export type DescribeTopicsRequest = Message<"millstream.v1.DescribeTopicsRequest
   topicIds: Uint8Array[];
 
   /**
-   * How fresh the answer must be.
+   * Required consistency of the read.
    *
    * @generated from field: millstream.v1.ReadConsistency consistency = 3;
    */
   consistency?: ReadConsistency;
 
   /**
-   * Create the named topics that are missing, with the cluster's defaults. Has no effect where the cluster does not create
-   * topics by itself (auto.create.topics.enable).
+   * Create the named topics that do not exist, with the cluster's defaults. Has no effect unless auto.create.topics.enable is set.
    *
    * @generated from field: bool create_missing = 4;
    */
@@ -716,20 +717,20 @@ export const DescribeTopicsRequestSchema: GenMessage<DescribeTopicsRequest> = /*
   messageDesc(file_millstream_v1_metadata_service, 12);
 
 /**
- * The topics asked for, in order: names, then ids.
+ * The requested topics, in the order of the request: first those by name, then those by id.
  *
  * @generated from message millstream.v1.DescribeTopicsResponse
  */
 export type DescribeTopicsResponse = Message<"millstream.v1.DescribeTopicsResponse"> & {
   /**
-   * The topics, whole.
+   * The topics with their partitions.
    *
    * @generated from field: repeated millstream.v1.Topic topics = 1;
    */
   topics: Topic[];
 
   /**
-   * Version of the metadata.
+   * Version of the image (the cluster's metadata) that this response reflects.
    *
    * @generated from field: uint64 version = 2;
    */
@@ -772,7 +773,7 @@ export type OpenRequestSessionResponse = Message<"millstream.v1.OpenRequestSessi
   sessionId: bigint;
 
   /**
-   * Version of the metadata.
+   * Version of the image (the cluster's metadata) that this response reflects.
    *
    * @generated from field: uint64 version = 2;
    */
@@ -793,7 +794,7 @@ export const OpenRequestSessionResponseSchema: GenMessage<OpenRequestSessionResp
  */
 export type CreateTopicRequest = Message<"millstream.v1.CreateTopicRequest"> & {
   /**
-   * Identifies the request across retries. Unset: a retry after a lost answer may report TOPIC_ALREADY_EXISTS.
+   * Identifies the request across retries. Unset: a retry after a lost response may fail with TOPIC_ALREADY_EXISTS.
    *
    * @generated from field: millstream.v1.RequestId request_id = 1;
    */
@@ -821,14 +822,14 @@ export type CreateTopicRequest = Message<"millstream.v1.CreateTopicRequest"> & {
   replicationFactor: number;
 
   /**
-   * Configuration, Kafka's dotted names.
+   * Topic settings, with Kafka's names.
    *
    * @generated from field: map<string, string> configs = 5;
    */
   configs: { [key: string]: string };
 
   /**
-   * Check everything, create nothing.
+   * Validate the request without creating the topic.
    *
    * @generated from field: bool validate_only = 6;
    */
@@ -856,7 +857,7 @@ export type CreateTopicResponse = Message<"millstream.v1.CreateTopicResponse"> &
   topic?: Topic;
 
   /**
-   * Version of the metadata.
+   * Version of the image (the cluster's metadata) that this response reflects.
    *
    * @generated from field: uint64 version = 2;
    */
@@ -905,7 +906,7 @@ export const DeleteTopicRequestSchema: GenMessage<DeleteTopicRequest> = /*@__PUR
  */
 export type DeleteTopicResponse = Message<"millstream.v1.DeleteTopicResponse"> & {
   /**
-   * Version of the metadata.
+   * Version of the image (the cluster's metadata) that this response reflects.
    *
    * @generated from field: uint64 version = 1;
    */
@@ -920,7 +921,7 @@ export const DeleteTopicResponseSchema: GenMessage<DeleteTopicResponse> = /*@__P
   messageDesc(file_millstream_v1_metadata_service, 19);
 
 /**
- * A topic to grow.
+ * A topic to add partitions to.
  *
  * @generated from message millstream.v1.CreatePartitionsRequest
  */
@@ -940,14 +941,14 @@ export type CreatePartitionsRequest = Message<"millstream.v1.CreatePartitionsReq
   topicId: Uint8Array;
 
   /**
-   * Number of partitions wanted in all.
+   * The new total number of partitions.
    *
    * @generated from field: uint32 partition_count = 3;
    */
   partitionCount: number;
 
   /**
-   * Check everything, change nothing.
+   * Validate the request without applying it.
    *
    * @generated from field: bool validate_only = 4;
    */
@@ -962,7 +963,7 @@ export const CreatePartitionsRequestSchema: GenMessage<CreatePartitionsRequest> 
   messageDesc(file_millstream_v1_metadata_service, 20);
 
 /**
- * The grown topic.
+ * The topic with its new partitions.
  *
  * @generated from message millstream.v1.CreatePartitionsResponse
  */
@@ -975,7 +976,7 @@ export type CreatePartitionsResponse = Message<"millstream.v1.CreatePartitionsRe
   topic?: Topic;
 
   /**
-   * Version of the metadata.
+   * Version of the image (the cluster's metadata) that this response reflects.
    *
    * @generated from field: uint64 version = 2;
    */
@@ -990,7 +991,7 @@ export const CreatePartitionsResponseSchema: GenMessage<CreatePartitionsResponse
   messageDesc(file_millstream_v1_metadata_service, 21);
 
 /**
- * Asks for a topic's configuration.
+ * Requests a topic's configuration.
  *
  * @generated from message millstream.v1.DescribeConfigsRequest
  */
@@ -1003,7 +1004,7 @@ export type DescribeConfigsRequest = Message<"millstream.v1.DescribeConfigsReque
   topic: string;
 
   /**
-   * How fresh the answer must be.
+   * Required consistency of the read.
    *
    * @generated from field: millstream.v1.ReadConsistency consistency = 2;
    */
@@ -1018,20 +1019,20 @@ export const DescribeConfigsRequestSchema: GenMessage<DescribeConfigsRequest> = 
   messageDesc(file_millstream_v1_metadata_service, 22);
 
 /**
- * One configuration key.
+ * One setting.
  *
  * @generated from message millstream.v1.ConfigEntry
  */
 export type ConfigEntry = Message<"millstream.v1.ConfigEntry"> & {
   /**
-   * Key, Kafka's dotted name.
+   * Name of the setting, as in Kafka.
    *
    * @generated from field: string key = 1;
    */
   key: string;
 
   /**
-   * Value in force.
+   * Effective value.
    *
    * @generated from field: string value = 2;
    */
@@ -1045,7 +1046,7 @@ export type ConfigEntry = Message<"millstream.v1.ConfigEntry"> & {
   source: ConfigSource;
 
   /**
-   * What the key does, for people.
+   * Human-readable description of the setting.
    *
    * @generated from field: string documentation = 4;
    */
@@ -1066,14 +1067,14 @@ export const ConfigEntrySchema: GenMessage<ConfigEntry> = /*@__PURE__*/
  */
 export type DescribeConfigsResponse = Message<"millstream.v1.DescribeConfigsResponse"> & {
   /**
-   * All keys, by name.
+   * All settings, sorted by name.
    *
    * @generated from field: repeated millstream.v1.ConfigEntry entries = 1;
    */
   entries: ConfigEntry[];
 
   /**
-   * Version of the metadata.
+   * Version of the image (the cluster's metadata) that this response reflects.
    *
    * @generated from field: uint64 version = 2;
    */
@@ -1108,21 +1109,21 @@ export type AlterConfigsRequest = Message<"millstream.v1.AlterConfigsRequest"> &
   topic: string;
 
   /**
-   * Keys to set.
+   * Settings to set.
    *
    * @generated from field: map<string, string> set = 3;
    */
   set: { [key: string]: string };
 
   /**
-   * Keys to unset.
+   * Names of the settings to unset.
    *
    * @generated from field: repeated string unset = 4;
    */
   unset: string[];
 
   /**
-   * Check everything, change nothing.
+   * Validate the request without applying it.
    *
    * @generated from field: bool validate_only = 5;
    */
@@ -1143,7 +1144,7 @@ export const AlterConfigsRequestSchema: GenMessage<AlterConfigsRequest> = /*@__P
  */
 export type AlterConfigsResponse = Message<"millstream.v1.AlterConfigsResponse"> & {
   /**
-   * Version of the metadata.
+   * Version of the image (the cluster's metadata) that this response reflects.
    *
    * @generated from field: uint64 version = 1;
    */
@@ -1158,13 +1159,13 @@ export const AlterConfigsResponseSchema: GenMessage<AlterConfigsResponse> = /*@_
   messageDesc(file_millstream_v1_metadata_service, 26);
 
 /**
- * Asks for a producer id.
+ * Requests a producer id.
  *
  * @generated from message millstream.v1.AllocateProducerIdRequest
  */
 export type AllocateProducerIdRequest = Message<"millstream.v1.AllocateProducerIdRequest"> & {
   /**
-   * Refused while transactions are not supported, so that nobody believes to have one.
+   * Must be empty. Transactions are not supported, so a request with a transactional id is rejected.
    *
    * @generated from field: string transactional_id = 1;
    */
@@ -1207,7 +1208,7 @@ export const AllocateProducerIdResponseSchema: GenMessage<AllocateProducerIdResp
   messageDesc(file_millstream_v1_metadata_service, 28);
 
 /**
- * Asks for a group's coordinator.
+ * Requests a group's coordinator.
  *
  * @generated from message millstream.v1.FindCoordinatorRequest
  */
@@ -1248,7 +1249,7 @@ export type FindCoordinatorResponse = Message<"millstream.v1.FindCoordinatorResp
   shard: number;
 
   /**
-   * Counts the owners of the shard.
+   * Shard epoch. It increases with every change of the shard's owner.
    *
    * @generated from field: uint32 shard_epoch = 3;
    */
@@ -1263,7 +1264,7 @@ export const FindCoordinatorResponseSchema: GenMessage<FindCoordinatorResponse> 
   messageDesc(file_millstream_v1_metadata_service, 30);
 
 /**
- * Asks for the state of the quorum.
+ * Requests the state of the quorum.
  *
  * @generated from message millstream.v1.DescribeQuorumRequest
  */
@@ -1310,6 +1311,21 @@ export type DescribeQuorumResponse = Message<"millstream.v1.DescribeQuorumRespon
    * @generated from field: repeated millstream.v1.QuorumNode nodes = 4;
    */
   nodes: QuorumNode[];
+
+  /**
+   * The cluster's metadata version, which enables new metadata commands and stored formats. Zero: the responding node runs
+   * release 0.2.0 or older.
+   *
+   * @generated from field: uint32 metadata_version = 5;
+   */
+  metadataVersion: number;
+
+  /**
+   * One sentence for each node that keeps the controller from raising the metadata version. Only the active controller sets it.
+   *
+   * @generated from field: repeated string metadata_version_held_back_by = 6;
+   */
+  metadataVersionHeldBackBy: string[];
 };
 
 /**
@@ -1320,7 +1336,7 @@ export const DescribeQuorumResponseSchema: GenMessage<DescribeQuorumResponse> = 
   messageDesc(file_millstream_v1_metadata_service, 32);
 
 /**
- * One node of the quorum.
+ * One voter of the quorum.
  *
  * @generated from message millstream.v1.QuorumNode
  */
@@ -1340,28 +1356,28 @@ export type QuorumNode = Message<"millstream.v1.QuorumNode"> & {
   address: string;
 
   /**
-   * Index of the last entry known to be in its log. Unset: not known.
+   * Index of the last entry that is known to be in the voter's log. Unset: unknown.
    *
    * @generated from field: optional uint64 last_index = 3;
    */
   lastIndex?: bigint;
 
   /**
-   * Entries behind the leader's last. Unset: not known.
+   * Number of entries by which the voter lags behind the leader. Unset: unknown.
    *
    * @generated from field: optional uint64 lag = 4;
    */
   lag?: bigint;
 
   /**
-   * True if the answering node has a connection to it, or is it.
+   * True if the responding node is this voter or is connected to it.
    *
    * @generated from field: bool connected = 5;
    */
   connected: boolean;
 
   /**
-   * Version of its software. Empty: not known, as of nodes of version 0.1.0.
+   * Version of the voter's software. Empty: unknown, which is always the case for version 0.1.0.
    *
    * @generated from field: string version = 6;
    */
@@ -1376,7 +1392,7 @@ export const QuorumNodeSchema: GenMessage<QuorumNode> = /*@__PURE__*/
   messageDesc(file_millstream_v1_metadata_service, 33);
 
 /**
- * Which registration to forget.
+ * The node to unregister.
  *
  * @generated from message millstream.v1.UnregisterNodeRequest
  */
@@ -1404,13 +1420,13 @@ export const UnregisterNodeRequestSchema: GenMessage<UnregisterNodeRequest> = /*
   messageDesc(file_millstream_v1_metadata_service, 34);
 
 /**
- * The registration is forgotten.
+ * The node is unregistered.
  *
  * @generated from message millstream.v1.UnregisterNodeResponse
  */
 export type UnregisterNodeResponse = Message<"millstream.v1.UnregisterNodeResponse"> & {
   /**
-   * Version of the metadata.
+   * Version of the image (the cluster's metadata) that this response reflects.
    *
    * @generated from field: uint64 version = 1;
    */
@@ -1438,14 +1454,14 @@ export type ElectLeadersRequest = Message<"millstream.v1.ElectLeadersRequest"> &
   requestId?: RequestId;
 
   /**
-   * What is wanted.
+   * The type of the elections.
    *
    * @generated from field: millstream.v1.ElectionKind kind = 2;
    */
   kind: ElectionKind;
 
   /**
-   * The partitions. Empty: all that need it.
+   * The partitions. Empty: all partitions that need this type of election.
    *
    * @generated from field: repeated millstream.v1.ElectionTarget partitions = 3;
    */
@@ -1473,15 +1489,15 @@ export type ElectionTarget = Message<"millstream.v1.ElectionTarget"> & {
   topicId: Uint8Array;
 
   /**
-   * Number of the partition.
+   * Partition number.
    *
    * @generated from field: uint32 partition = 2;
    */
   partition: number;
 
   /**
-   * Node id of the replica to elect, of unclean elections only. Needed for a replica with a damaged log, which then cuts the log
-   * where the damage begins. Unset: the replica with the longest log, as far as that is known.
+   * For unclean elections only: node id of the replica to elect. It is required to elect a replica with a corrupt log, which then
+   * truncates its log at the start of the corruption. Unset: the replica with the longest known log.
    *
    * @generated from field: optional uint32 replica_id = 3;
    */
@@ -1496,27 +1512,27 @@ export const ElectionTargetSchema: GenMessage<ElectionTarget> = /*@__PURE__*/
   messageDesc(file_millstream_v1_metadata_service, 37);
 
 /**
- * What became of the elections.
+ * The results of the elections.
  *
  * @generated from message millstream.v1.ElectLeadersResponse
  */
 export type ElectLeadersResponse = Message<"millstream.v1.ElectLeadersResponse"> & {
   /**
-   * One for each partition named; if none was named, one for each that was changed.
+   * One result for each requested partition. If the request named none, one result for each partition that changed.
    *
    * @generated from field: repeated millstream.v1.ElectionResult results = 1;
    */
   results: ElectionResult[];
 
   /**
-   * Version of the metadata.
+   * Version of the image (the cluster's metadata) that this response reflects.
    *
    * @generated from field: uint64 version = 2;
    */
   version: bigint;
 
   /**
-   * Partitions beyond those of the answer that need the election: call again.
+   * Number of further partitions that need an election. If it is not zero, call again.
    *
    * @generated from field: uint32 remaining = 3;
    */
@@ -1531,7 +1547,7 @@ export const ElectLeadersResponseSchema: GenMessage<ElectLeadersResponse> = /*@_
   messageDesc(file_millstream_v1_metadata_service, 38);
 
 /**
- * What became of one election.
+ * The result of one election.
  *
  * @generated from message millstream.v1.ElectionResult
  */
@@ -1544,21 +1560,21 @@ export type ElectionResult = Message<"millstream.v1.ElectionResult"> & {
   topicId: Uint8Array;
 
   /**
-   * Number of the partition.
+   * Partition number.
    *
    * @generated from field: uint32 partition = 2;
    */
   partition: number;
 
   /**
-   * Why not. Unset: the leader was elected.
+   * Why the election failed. Unset: the leader was elected.
    *
    * @generated from field: millstream.v1.ErrorReason error = 3;
    */
   error: ErrorReason;
 
   /**
-   * Says the error in words.
+   * Human-readable error message. Empty on success.
    *
    * @generated from field: string message = 4;
    */
@@ -1572,7 +1588,7 @@ export type ElectionResult = Message<"millstream.v1.ElectionResult"> & {
   leaderId?: number;
 
   /**
-   * Whether to try again. Unset without an error.
+   * Whether to retry. Unset on success.
    *
    * @generated from field: millstream.v1.RetryAdvice retry = 6;
    */
@@ -1587,7 +1603,7 @@ export const ElectionResultSchema: GenMessage<ElectionResult> = /*@__PURE__*/
   messageDesc(file_millstream_v1_metadata_service, 39);
 
 /**
- * Which partitions to move.
+ * The partitions to reassign.
  *
  * @generated from message millstream.v1.AlterPartitionReassignmentsRequest
  */
@@ -1607,15 +1623,15 @@ export type AlterPartitionReassignmentsRequest = Message<"millstream.v1.AlterPar
   partitions: PartitionReassignment[];
 
   /**
-   * Bytes per second that each leader copies to replicas that are being added, in all reassignments. Zero: no limit. Unset: as it
-   * is.
+   * Bytes per second that each leader sends to replicas that are being added, across all reassignments. Zero: no limit. Unset:
+   * unchanged.
    *
    * @generated from field: optional uint64 throttle_bytes_per_s = 3;
    */
   throttleBytesPerS?: bigint;
 
   /**
-   * Check everything, change nothing; the results show the replicas that would be.
+   * Validate the request without applying it. The results show the replicas that would be chosen.
    *
    * @generated from field: bool validate_only = 4;
    */
@@ -1630,7 +1646,7 @@ export const AlterPartitionReassignmentsRequestSchema: GenMessage<AlterPartition
   messageDesc(file_millstream_v1_metadata_service, 40);
 
 /**
- * Where one partition is to go.
+ * The target replicas of one partition.
  *
  * @generated from message millstream.v1.PartitionReassignment
  */
@@ -1643,7 +1659,7 @@ export type PartitionReassignment = Message<"millstream.v1.PartitionReassignment
   topicId: Uint8Array;
 
   /**
-   * Number of the partition.
+   * Partition number.
    *
    * @generated from field: uint32 partition = 2;
    */
@@ -1657,8 +1673,9 @@ export type PartitionReassignment = Message<"millstream.v1.PartitionReassignment
   replicaIds: number[];
 
   /**
-   * Without `replica_ids`: this many replicas, chosen by load and rack; those that are there stay first. Zero: stop the
-   * reassignment, and keep the replicas from before; added ones that are in sync stay until enough of those are.
+   * Used if `replica_ids` is empty: the number of replicas, which the controller chooses by load and rack. Existing replicas stay
+   * first. Zero: cancel the reassignment and return to the original replicas. Added replicas that are in the ISR remain until
+   * enough of the original ones are in it.
    *
    * @generated from field: uint32 replication_factor = 4;
    */
@@ -1673,20 +1690,20 @@ export const PartitionReassignmentSchema: GenMessage<PartitionReassignment> = /*
   messageDesc(file_millstream_v1_metadata_service, 41);
 
 /**
- * What became of the partitions.
+ * The results of the reassignment requests.
  *
  * @generated from message millstream.v1.AlterPartitionReassignmentsResponse
  */
 export type AlterPartitionReassignmentsResponse = Message<"millstream.v1.AlterPartitionReassignmentsResponse"> & {
   /**
-   * One for each partition, in the order of the request.
+   * One result for each partition, in the order of the request.
    *
    * @generated from field: repeated millstream.v1.PartitionReassignmentResult results = 1;
    */
   results: PartitionReassignmentResult[];
 
   /**
-   * Version of the metadata.
+   * Version of the image (the cluster's metadata) that this response reflects.
    *
    * @generated from field: uint64 version = 2;
    */
@@ -1701,7 +1718,7 @@ export const AlterPartitionReassignmentsResponseSchema: GenMessage<AlterPartitio
   messageDesc(file_millstream_v1_metadata_service, 42);
 
 /**
- * What became of one partition.
+ * The result for one partition.
  *
  * @generated from message millstream.v1.PartitionReassignmentResult
  */
@@ -1714,35 +1731,35 @@ export type PartitionReassignmentResult = Message<"millstream.v1.PartitionReassi
   topicId: Uint8Array;
 
   /**
-   * Number of the partition.
+   * Partition number.
    *
    * @generated from field: uint32 partition = 2;
    */
   partition: number;
 
   /**
-   * Why not. Unset: done.
+   * Why the request failed for this partition. Unset: it was accepted.
    *
    * @generated from field: millstream.v1.ErrorReason error = 3;
    */
   error: ErrorReason;
 
   /**
-   * Says the error in words.
+   * Human-readable error message. Empty on success.
    *
    * @generated from field: string message = 4;
    */
   message: string;
 
   /**
-   * Node ids in the end.
+   * Node ids of the target replicas.
    *
    * @generated from field: repeated uint32 replica_ids = 5;
    */
   replicaIds: number[];
 
   /**
-   * Whether to try again. Unset without an error.
+   * Whether to retry. Unset on success.
    *
    * @generated from field: millstream.v1.RetryAdvice retry = 6;
    */
@@ -1757,34 +1774,34 @@ export const PartitionReassignmentResultSchema: GenMessage<PartitionReassignment
   messageDesc(file_millstream_v1_metadata_service, 43);
 
 /**
- * Asks for reassignments.
+ * Requests a page of reassignments.
  *
  * @generated from message millstream.v1.ListPartitionReassignmentsRequest
  */
 export type ListPartitionReassignmentsRequest = Message<"millstream.v1.ListPartitionReassignmentsRequest"> & {
   /**
-   * Ids of the topics wanted. Empty: all.
+   * Ids of the topics to list. Empty: all topics.
    *
    * @generated from field: repeated bytes topic_ids = 1;
    */
   topicIds: Uint8Array[];
 
   /**
-   * How fresh the answer must be.
+   * Required consistency of the read.
    *
    * @generated from field: millstream.v1.ReadConsistency consistency = 2;
    */
   consistency?: ReadConsistency;
 
   /**
-   * Most partitions to answer. Zero: 1000.
+   * Maximum number of partitions to return. Zero: 1000.
    *
    * @generated from field: uint32 page_size = 3;
    */
   pageSize: number;
 
   /**
-   * From the previous answer. Empty: the first page.
+   * The `next_page_token` of the previous response. Empty: the first page.
    *
    * @generated from field: string page_token = 4;
    */
@@ -1805,35 +1822,35 @@ export const ListPartitionReassignmentsRequestSchema: GenMessage<ListPartitionRe
  */
 export type ListPartitionReassignmentsResponse = Message<"millstream.v1.ListPartitionReassignmentsResponse"> & {
   /**
-   * The partitions that are being moved, by topic name and number.
+   * The partitions that are being reassigned, sorted by topic name and partition number.
    *
    * @generated from field: repeated millstream.v1.OngoingReassignment reassignments = 1;
    */
   reassignments: OngoingReassignment[];
 
   /**
-   * Asks for the next page. Empty: there is none.
+   * Token for the next page. Empty: this is the last page.
    *
    * @generated from field: string next_page_token = 2;
    */
   nextPageToken: string;
 
   /**
-   * Version of the metadata.
+   * Version of the image (the cluster's metadata) that this response reflects.
    *
    * @generated from field: uint64 version = 3;
    */
   version: bigint;
 
   /**
-   * Bytes per second that each leader copies to replicas that are being added. Zero: no limit.
+   * Bytes per second that each leader sends to replicas that are being added. Zero: no limit.
    *
    * @generated from field: uint64 throttle_bytes_per_s = 4;
    */
   throttleBytesPerS: bigint;
 
   /**
-   * Partitions that are being moved, in all.
+   * Total number of partitions that are being reassigned.
    *
    * @generated from field: uint32 total_count = 5;
    */
@@ -1848,7 +1865,7 @@ export const ListPartitionReassignmentsResponseSchema: GenMessage<ListPartitionR
   messageDesc(file_millstream_v1_metadata_service, 45);
 
 /**
- * A partition that is being moved. It is finished when all of `target_replica_ids` are in sync, and nobody else.
+ * A reassignment in progress. It is complete when the ISR consists of exactly the `target_replica_ids`.
  *
  * @generated from message millstream.v1.OngoingReassignment
  */
@@ -1868,28 +1885,28 @@ export type OngoingReassignment = Message<"millstream.v1.OngoingReassignment"> &
   topicId: Uint8Array;
 
   /**
-   * Number of the partition.
+   * Partition number.
    *
    * @generated from field: uint32 partition = 3;
    */
   partition: number;
 
   /**
-   * Node ids in the end.
+   * Node ids of the target replicas.
    *
    * @generated from field: repeated uint32 target_replica_ids = 4;
    */
   targetReplicaIds: number[];
 
   /**
-   * Node ids that are added.
+   * Node ids of the replicas that are being added.
    *
    * @generated from field: repeated uint32 adding_replica_ids = 5;
    */
   addingReplicaIds: number[];
 
   /**
-   * Node ids that leave in the end.
+   * Node ids of the replicas that are removed at the end.
    *
    * @generated from field: repeated uint32 removing_replica_ids = 6;
    */
@@ -1911,7 +1928,7 @@ export const OngoingReassignmentSchema: GenMessage<OngoingReassignment> = /*@__P
   messageDesc(file_millstream_v1_metadata_service, 46);
 
 /**
- * Which broker to take out of the cluster.
+ * The broker to decommission.
  *
  * @generated from message millstream.v1.DecommissionBrokerRequest
  */
@@ -1931,7 +1948,7 @@ export type DecommissionBrokerRequest = Message<"millstream.v1.DecommissionBroke
   nodeId: number;
 
   /**
-   * Stop it: the broker may have new replicas again; reassignments that were begun go on.
+   * Cancel the decommissioning. The broker can get new replicas again. Reassignments that have already started continue.
    *
    * @generated from field: bool cancel = 3;
    */
@@ -1952,14 +1969,14 @@ export const DecommissionBrokerRequestSchema: GenMessage<DecommissionBrokerReque
  */
 export type DecommissionBrokerResponse = Message<"millstream.v1.DecommissionBrokerResponse"> & {
   /**
-   * Version of the metadata.
+   * Version of the image (the cluster's metadata) that this response reflects.
    *
    * @generated from field: uint64 version = 1;
    */
   version: bigint;
 
   /**
-   * Replicas that the broker had at that moment; `DescribeCluster` tells how many are left.
+   * Number of replicas on the broker at the time of the request. `DescribeCluster` reports how many remain.
    *
    * @generated from field: uint32 replica_count = 2;
    */
@@ -2002,13 +2019,13 @@ export const DrainBrokerRequestSchema: GenMessage<DrainBrokerRequest> = /*@__PUR
   messageDesc(file_millstream_v1_metadata_service, 49);
 
 /**
- * The node leads nothing.
+ * The node no longer leads any partition.
  *
  * @generated from message millstream.v1.DrainBrokerResponse
  */
 export type DrainBrokerResponse = Message<"millstream.v1.DrainBrokerResponse"> & {
   /**
-   * Version of the metadata.
+   * Version of the image (the cluster's metadata) that this response reflects.
    *
    * @generated from field: uint64 version = 1;
    */
@@ -2023,27 +2040,27 @@ export const DrainBrokerResponseSchema: GenMessage<DrainBrokerResponse> = /*@__P
   messageDesc(file_millstream_v1_metadata_service, 50);
 
 /**
- * What a process does in the cluster.
+ * The role of a node in the cluster.
  *
  * @generated from enum millstream.v1.NodeRole
  */
 export enum NodeRole {
   /**
-   * Not known.
+   * Unknown.
    *
    * @generated from enum value: NODE_ROLE_UNSPECIFIED = 0;
    */
   UNSPECIFIED = 0,
 
   /**
-   * Holds partitions.
+   * Stores partitions.
    *
    * @generated from enum value: NODE_ROLE_BROKER = 1;
    */
   BROKER = 1,
 
   /**
-   * Is one of the metadata quorum.
+   * Is a voter in the metadata quorum.
    *
    * @generated from enum value: NODE_ROLE_METADATA = 2;
    */
@@ -2064,21 +2081,22 @@ export const NodeRoleSchema: GenEnum<NodeRole> = /*@__PURE__*/
   enumDesc(file_millstream_v1_metadata_service, 0);
 
 /**
- * How the key of a record chooses its partition. All who write to a topic do the same, or the records of one key lose their order.
+ * How a record's key determines its partition. All producers of a topic must use the same partitioner, or records with the same key
+ * lose their order.
  *
  * @generated from enum millstream.v1.KeyPartitioner
  */
 export enum KeyPartitioner {
   /**
-   * The server is of a version that did not say it: `KEY_PARTITIONER_CRC32`.
+   * The server predates this field. Use `KEY_PARTITIONER_CRC32`.
    *
    * @generated from enum value: KEY_PARTITIONER_UNSPECIFIED = 0;
    */
   UNSPECIFIED = 0,
 
   /**
-   * CRC-32 of the key's bytes (as in zlib and Ethernet: that of "123456789" is 0xCBF43926), an unsigned number, modulo the number
-   * of partitions. Without a key, or with an empty one, any partition will do; stay with one until a batch is full.
+   * The unsigned CRC-32 of the key's bytes, modulo the number of partitions. It is the CRC-32 of zlib and Ethernet: "123456789"
+   * gives 0xCBF43926. A record with a null or empty key may go to any partition; keep to one partition until a batch is full.
    *
    * @generated from enum value: KEY_PARTITIONER_CRC32 = 1;
    */
@@ -2098,7 +2116,7 @@ export const KeyPartitionerSchema: GenEnum<KeyPartitioner> = /*@__PURE__*/
  */
 export enum ConfigSource {
   /**
-   * Not known.
+   * Unknown.
    *
    * @generated from enum value: CONFIG_SOURCE_UNSPECIFIED = 0;
    */
@@ -2133,27 +2151,27 @@ export const ConfigSourceSchema: GenEnum<ConfigSource> = /*@__PURE__*/
   enumDesc(file_millstream_v1_metadata_service, 2);
 
 /**
- * Which leader an election wants.
+ * The type of a leader election.
  *
  * @generated from enum millstream.v1.ElectionKind
  */
 export enum ElectionKind {
   /**
-   * Refused.
+   * Invalid: the request is rejected.
    *
    * @generated from enum value: ELECTION_KIND_UNSPECIFIED = 0;
    */
   UNSPECIFIED = 0,
 
   /**
-   * The first replica, if it is in sync.
+   * Elect the first replica, if it is in the ISR.
    *
    * @generated from enum value: ELECTION_KIND_PREFERRED = 1;
    */
   PREFERRED = 1,
 
   /**
-   * Any replica of a partition that has no leader, although acknowledged records may be lost.
+   * Elect any replica of a partition that has no leader. Acknowledged records may be lost.
    *
    * @generated from enum value: ELECTION_KIND_UNCLEAN = 2;
    */
@@ -2167,11 +2185,11 @@ export const ElectionKindSchema: GenEnum<ElectionKind> = /*@__PURE__*/
   enumDesc(file_millstream_v1_metadata_service, 3);
 
 /**
- * The cluster's metadata. Every broker answers every call: reads and watches from its own copy, writes by forwarding them,
- * unchanged, to the active controller.
+ * The cluster's metadata. Every broker serves every call. It serves reads and watches from its own image of the metadata, and
+ * forwards writes unchanged to the active controller.
  *
- * Writes return the `version` of the metadata that holds their effect. A read with `min_version` sees at least that
- * version; a read with `linearizable` sees everything acknowledged before it began; other reads may be slightly old.
+ * A write returns the `version` of the image that contains its effect. A read with `min_version` sees at least that version. A read
+ * with `linearizable` sees every write that was acknowledged before the read started. Other reads may be slightly stale.
  *
  * @generated from service millstream.v1.MetadataService
  */
@@ -2238,7 +2256,7 @@ export const MetadataService: GenService<{
     output: typeof CreateTopicResponseSchema;
   },
   /**
-   * Deletes a topic by id, so that a late retry never deletes a later topic of the same name. Fails with UNKNOWN_TOPIC.
+   * Deletes a topic by id, so that a late retry never deletes a recreated topic with the same name. Fails with UNKNOWN_TOPIC.
    *
    * @generated from rpc millstream.v1.MetadataService.DeleteTopic
    */
@@ -2258,7 +2276,7 @@ export const MetadataService: GenService<{
     output: typeof CreatePartitionsResponseSchema;
   },
   /**
-   * Describes the configuration of a topic: every key with its value and where the value comes from.
+   * Describes the configuration of a topic: every setting with its value and its source.
    *
    * @generated from rpc millstream.v1.MetadataService.DescribeConfigs
    */
@@ -2268,7 +2286,7 @@ export const MetadataService: GenService<{
     output: typeof DescribeConfigsResponseSchema;
   },
   /**
-   * Sets and unsets configuration keys of a topic, all of them or none. Fails with UNKNOWN_TOPIC or INVALID_CONFIG.
+   * Sets and unsets settings of a topic atomically. Fails with UNKNOWN_TOPIC or INVALID_CONFIG.
    *
    * @generated from rpc millstream.v1.MetadataService.AlterConfigs
    */
@@ -2298,7 +2316,7 @@ export const MetadataService: GenService<{
     output: typeof FindCoordinatorResponseSchema;
   },
   /**
-   * Describes the metadata quorum: leader, term, and the log of each node.
+   * Describes the metadata quorum: its leader and term, the log of each voter, and the cluster's metadata version.
    *
    * @generated from rpc millstream.v1.MetadataService.DescribeQuorum
    */
@@ -2308,8 +2326,8 @@ export const MetadataService: GenService<{
     output: typeof DescribeQuorumResponseSchema;
   },
   /**
-   * Forgets the registration of a broker or coordinator that will not come back. Fails with UNKNOWN_NODE, and with NODE_IN_USE
-   * while the node is in its session, has replicas or owns shards.
+   * Removes the registration of a broker or coordinator that will not return. Fails with UNKNOWN_NODE, or with NODE_IN_USE while
+   * the node has an active session, holds replicas or owns shards.
    *
    * @generated from rpc millstream.v1.MetadataService.UnregisterNode
    */
@@ -2319,8 +2337,8 @@ export const MetadataService: GenService<{
     output: typeof UnregisterNodeResponseSchema;
   },
   /**
-   * Elects leaders: the preferred replicas where they are in sync, or, as an order that may lose records, replicas that are not.
-   * Answers by partition; at most 1000 partitions are changed by one call.
+   * Runs preferred or unclean leader elections. An unclean election may lose records. Returns a result for each partition. One call
+   * changes at most 1000 partitions.
    *
    * @generated from rpc millstream.v1.MetadataService.ElectLeaders
    */
@@ -2330,7 +2348,7 @@ export const MetadataService: GenService<{
     output: typeof ElectLeadersResponseSchema;
   },
   /**
-   * Moves partitions to other replicas, or stops moving them. Answers by partition; at most 1000 are taken.
+   * Starts or cancels partition reassignments. Returns a result for each partition. One call accepts at most 1000 partitions.
    *
    * @generated from rpc millstream.v1.MetadataService.AlterPartitionReassignments
    */
@@ -2340,7 +2358,7 @@ export const MetadataService: GenService<{
     output: typeof AlterPartitionReassignmentsResponseSchema;
   },
   /**
-   * Lists the partitions that are being moved, and how far they are.
+   * Lists the reassignments in progress.
    *
    * @generated from rpc millstream.v1.MetadataService.ListPartitionReassignments
    */
@@ -2350,8 +2368,8 @@ export const MetadataService: GenService<{
     output: typeof ListPartitionReassignmentsResponseSchema;
   },
   /**
-   * Takes a broker out of the cluster: it gets no new replicas, and the controller moves all that it has to others, a batch at a
-   * time. Fails with UNKNOWN_NODE, and with INVALID_REPLICATION_FACTOR if the brokers left are too few.
+   * Decommissions a broker. It gets no new replicas, and the controller reassigns its replicas to other brokers in batches. Fails
+   * with UNKNOWN_NODE, or with INVALID_REPLICATION_FACTOR if too few brokers would remain.
    *
    * @generated from rpc millstream.v1.MetadataService.DecommissionBroker
    */
@@ -2361,7 +2379,7 @@ export const MetadataService: GenService<{
     output: typeof DecommissionBrokerResponseSchema;
   },
   /**
-   * Moves all leaders and shards away from a node, which leads nothing until it is started again. Fails with UNKNOWN_NODE.
+   * Moves all partition leaderships and shards away from a node, which gets none until it restarts. Fails with UNKNOWN_NODE.
    *
    * @generated from rpc millstream.v1.MetadataService.DrainBroker
    */

@@ -2,7 +2,7 @@
 // @generated from file millstream/v1/record.proto (package millstream.v1, syntax proto3)
 /* eslint-disable */
 
-// The one format from producer to disk to consumer.
+// The record batch format, which is the same for producers, on disk and for consumers.
 
 import type { GenEnum, GenFile, GenMessage } from "@bufbuild/protobuf/codegenv2";
 import { enumDesc, fileDesc, messageDesc } from "@bufbuild/protobuf/codegenv2";
@@ -15,15 +15,15 @@ export const file_millstream_v1_record: GenFile = /*@__PURE__*/
   fileDesc("ChptaWxsc3RyZWFtL3YxL3JlY29yZC5wcm90bxINbWlsbHN0cmVhbS52MSKzBQoLUmVjb3JkQmF0Y2gSFwoKaGVhZGVyX2NyYxgBIAEoB0gAiAEBEh4KEXN5bmNlZF9lbmRfb2Zmc2V0GAIgASgGSAGIAQESGAoLYmFzZV9vZmZzZXQYAyABKAZIAogBARIZCgxsZWFkZXJfZXBvY2gYBCABKAdIA4gBARIgChNhcHBlbmRfdGltZXN0YW1wX21zGAUgASgGSASIAQESEAoDY3JjGAYgASgHSAWIAQESFwoKYXR0cmlidXRlcxgHIAEoB0gGiAEBEh4KEWxhc3Rfb2Zmc2V0X2RlbHRhGAggASgHSAeIAQESGQoMcmVjb3JkX2NvdW50GAkgASgHSAiIAQESHgoRYmFzZV90aW1lc3RhbXBfbXMYCiABKBBICYgBARIdChBtYXhfdGltZXN0YW1wX21zGAsgASgQSAqIAQESGAoLcHJvZHVjZXJfaWQYDCABKAZIC4gBARIbCg5wcm9kdWNlcl9lcG9jaBgNIAEoB0gMiAEBEhoKDWJhc2Vfc2VxdWVuY2UYDiABKAdIDYgBARIUCgdwYXlsb2FkGA8gASgMSA6IAQFCDQoLX2hlYWRlcl9jcmNCFAoSX3N5bmNlZF9lbmRfb2Zmc2V0Qg4KDF9iYXNlX29mZnNldEIPCg1fbGVhZGVyX2Vwb2NoQhYKFF9hcHBlbmRfdGltZXN0YW1wX21zQgYKBF9jcmNCDQoLX2F0dHJpYnV0ZXNCFAoSX2xhc3Rfb2Zmc2V0X2RlbHRhQg8KDV9yZWNvcmRfY291bnRCFAoSX2Jhc2VfdGltZXN0YW1wX21zQhMKEV9tYXhfdGltZXN0YW1wX21zQg4KDF9wcm9kdWNlcl9pZEIRCg9fcHJvZHVjZXJfZXBvY2hCEAoOX2Jhc2Vfc2VxdWVuY2VCCgoIX3BheWxvYWQi2AEKB1JlY29yZHMSEAoIa2V5X2VuZHMYASADKAcSDAoEa2V5cxgCIAEoDBIRCgludWxsX2tleXMYAyADKAcSEgoKdmFsdWVfZW5kcxgEIAMoBxIOCgZ2YWx1ZXMYBSABKAwSEwoLbnVsbF92YWx1ZXMYBiADKAcSGwoTdGltZXN0YW1wX2RlbHRhc19tcxgHIAMoDxItCgdoZWFkZXJzGAggASgLMhwubWlsbHN0cmVhbS52MS5IZWFkZXJDb2x1bW5zEhUKDW9mZnNldF9kZWx0YXMYCSADKAcifwoNSGVhZGVyQ29sdW1ucxITCgtyZWNvcmRfZW5kcxgBIAMoBxIRCgluYW1lX2VuZHMYAiADKAcSDQoFbmFtZXMYAyABKAwSEgoKdmFsdWVfZW5kcxgEIAMoBxIOCgZ2YWx1ZXMYBSABKAwSEwoLbnVsbF92YWx1ZXMYBiADKAciNgoHU2VnbWVudBIrCgdiYXRjaGVzGA8gAygLMhoubWlsbHN0cmVhbS52MS5SZWNvcmRCYXRjaCI0CgZIZWFkZXISDAoEbmFtZRgBIAEoCRISCgV2YWx1ZRgCIAEoDEgAiAEBQggKBl92YWx1ZSpfCgVDb2RlYxIVChFDT0RFQ19VTlNQRUNJRklFRBAAEg4KCkNPREVDX0daSVAQARIQCgxDT0RFQ19TTkFQUFkQAhINCglDT0RFQ19MWjQQAxIOCgpDT0RFQ19aU1REEARCRwoRZGV2Lm1pbGxzdHJlYW0udjFQAVowbWlsbHN0cmVhbS5kZXYvc2RrL2dvL21pbGxzdHJlYW0vdjE7bWlsbHN0cmVhbXYxYgZwcm90bzM");
 
 /**
- * The unit of produce, storage, replication and fetch: encoded, compressed and checksummed once, by the producer.
+ * The unit of producing, storing, replicating and fetching. The producer encodes, compresses and checksums it once.
  *
- * A batch is accepted only in canonical form: every field present (also when zero), in the order of the field numbers,
- * nothing else. Fields 1 to 14 have fixed width, so they stand at fixed positions: 94 bytes of header, then the payload's
- * tag (0x7a) and its length as the shortest varint, then the payload.
- * Field numbers 1 to 15 are all taken; what a later version needs goes into free bits of `attributes` or into the payload.
+ * A batch is accepted only in canonical form: every field is present (even if zero), in the order of the field numbers, and there
+ * are no other fields. Fields 1 to 14 have a fixed width and therefore fixed positions: 94 bytes of header, then the payload's tag
+ * (0x7a) and its length as the shortest varint, then the payload. Field numbers 1 to 15 are all in use, so later versions must use
+ * free bits of `attributes` or extend the payload.
  *
- * A batch has at most 1,048,576 records, and its payload at most 16 MiB when it is decompressed. Readers stop there, whatever the
- * batch says of itself.
+ * A batch has at most 1,048,576 records, and its decompressed payload has at most 16 MiB. Readers enforce these limits regardless
+ * of the values in the header.
  *
  * @generated from message millstream.v1.RecordBatch
  */
@@ -36,8 +36,8 @@ export type RecordBatch = Message<"millstream.v1.RecordBatch"> & {
   headerCrc?: number;
 
   /**
-   * The replica's own synced log end offset when it appended this batch; recovery uses it to tell a torn tail from rot.
-   * Written by each replica; zero in a produce request.
+   * The replica's synced log end offset at the time that it appended this batch. Recovery uses it to distinguish a torn write from
+   * corruption. Written by each replica; zero in a produce request.
    *
    * @generated from field: optional fixed64 synced_end_offset = 2;
    */
@@ -65,23 +65,24 @@ export type RecordBatch = Message<"millstream.v1.RecordBatch"> & {
   appendTimestampMs?: bigint;
 
   /**
-   * CRC-32C (Castagnoli) over the encoded bytes of fields 7 to 15, tags and length included: everything from byte 42 of the batch
-   * to its end, the payload as it is sent, that is, compressed. Written by the producer, so readers verify what the producer
-   * wrote. A broker computes it again only if it changes that part, as when it recompresses or compacts the batch.
+   * CRC-32C (Castagnoli) over the encoded bytes of fields 7 to 15, including tags and length. This covers everything from byte 42
+   * to the end of the batch, with the payload in its compressed form. Written by the producer, so that consumers verify the data
+   * end to end. A broker recomputes it only if it changes these bytes, for example when it recompresses or compacts the batch.
    *
    * @generated from field: optional fixed32 crc = 6;
    */
   crc?: number;
 
   /**
-   * Bits 0 to 2: codec (`Codec`). Bit 4: transactional. Bit 5: control batch. All other bits are zero, but for bit 7 in
-   * segment files: the payload is then a record batch of Kafka's. Clients neither send nor get that; brokers convert it.
+   * Bits 0 to 2: codec (`Codec`). Bit 4: transactional. Bit 5: control batch. All other bits are zero, except that in segment files
+   * bit 7 marks a payload that is a Kafka record batch. Clients never send or receive that bit, because brokers convert such
+   * batches.
    *
-   * A control batch holds marks of the system instead of records. Only servers write them. Readers skip them whole, payload and
-   * all: their offsets are used up, so the next record has the offset after `last_offset_delta`.
+   * A control batch contains system markers instead of records. Only servers write control batches. A reader skips the whole batch,
+   * including its offsets, so the next record has the offset after `last_offset_delta`.
    *
-   * A set bit that a reader does not know comes from a newer version, and may change what the payload means. The reader must not
-   * decode the payload, nor skip the batch: it stops there and says that it is too old. Brokers refuse such a batch.
+   * An unknown bit comes from a newer version, and may change the meaning of the payload. A reader must neither decode nor skip
+   * such a batch. It must stop and report that it needs an upgrade. Brokers reject such a batch.
    *
    * @generated from field: optional fixed32 attributes = 7;
    */
@@ -123,24 +124,23 @@ export type RecordBatch = Message<"millstream.v1.RecordBatch"> & {
   producerId?: bigint;
 
   /**
-   * Epoch of that producer id; zero when the producer is not idempotent. 1 without a producer id: compaction joined several batches
-   * into this one.
+   * Epoch of the producer id; zero if the producer is not idempotent. The value 1 without a producer id means that compaction
+   * merged several batches into this one.
    *
    * @generated from field: optional fixed32 producer_epoch = 13;
    */
   producerEpoch?: number;
 
   /**
-   * Sequence number of the first record within (producer id, partition), 0 to 2^31 - 1, wrapping to 0.
-   * Readers ignore bit 31: the leader sets it, and computes `crc` again, if the topic's message.timestamp.type is not the one
-   * that the topic began with.
+   * Sequence number of the first record for this producer id and partition, from 0 to 2^31 - 1, wrapping to 0. Readers ignore bit
+   * 31. The leader sets that bit, and recomputes `crc`, if the topic's message.timestamp.type differs from its initial value.
    *
    * @generated from field: optional fixed32 base_sequence = 14;
    */
   baseSequence?: number;
 
   /**
-   * A serialised `Records`, compressed as `attributes` says.
+   * A serialised `Records` message, compressed with the codec in `attributes`.
    *
    * @generated from field: optional bytes payload = 15;
    */
@@ -155,9 +155,9 @@ export const RecordBatchSchema: GenMessage<RecordBatch> = /*@__PURE__*/
   messageDesc(file_millstream_v1_record, 0);
 
 /**
- * The records of a batch as columns, laid out as Apache Arrow lays out variable-size binary arrays.
- * Every `*_ends` column holds cumulative end positions in the buffer beside it; the value of record i stands at
- * [ends[i-1], ends[i]), with ends[-1] = 0. A null has zero length and its index in the column of nulls.
+ * The records of a batch in columns, with the layout of Apache Arrow's variable-size binary arrays. Each `*_ends` column holds
+ * cumulative end positions in the corresponding buffer: the value of record i is at [ends[i-1], ends[i]), where ends[-1] = 0. A
+ * null has length zero, and its index is listed in the corresponding `null_*` column.
  *
  * @generated from message millstream.v1.Records
  */
@@ -170,7 +170,7 @@ export type Records = Message<"millstream.v1.Records"> & {
   keyEnds: number[];
 
   /**
-   * All keys, one after another.
+   * All keys, concatenated.
    *
    * @generated from field: bytes keys = 2;
    */
@@ -191,7 +191,7 @@ export type Records = Message<"millstream.v1.Records"> & {
   valueEnds: number[];
 
   /**
-   * All values, one after another.
+   * All values, concatenated.
    *
    * @generated from field: bytes values = 5;
    */
@@ -235,7 +235,7 @@ export const RecordsSchema: GenMessage<Records> = /*@__PURE__*/
   messageDesc(file_millstream_v1_record, 1);
 
 /**
- * Headers of the records of a batch as columns. Names are UTF-8 and may repeat within a record; order is kept.
+ * The headers of a batch's records, in columns. Names are UTF-8, and need not be unique within a record. The order is preserved.
  *
  * @generated from message millstream.v1.HeaderColumns
  */
@@ -255,7 +255,7 @@ export type HeaderColumns = Message<"millstream.v1.HeaderColumns"> & {
   nameEnds: number[];
 
   /**
-   * All names, one after another.
+   * All names, concatenated.
    *
    * @generated from field: bytes names = 3;
    */
@@ -269,7 +269,7 @@ export type HeaderColumns = Message<"millstream.v1.HeaderColumns"> & {
   valueEnds: number[];
 
   /**
-   * All values, one after another.
+   * All values, concatenated.
    *
    * @generated from field: bytes values = 5;
    */
@@ -291,8 +291,8 @@ export const HeaderColumnsSchema: GenMessage<HeaderColumns> = /*@__PURE__*/
   messageDesc(file_millstream_v1_record, 2);
 
 /**
- * A segment file: its bytes are one serialised message of this type. A run of batches in a file is therefore, byte for
- * byte, the tail of a serialised `FetchedPartition`.
+ * A segment file is one serialised message of this type. A sequence of batches in the file is therefore byte for byte the end of a
+ * serialised `FetchedPartition`.
  *
  * @generated from message millstream.v1.Segment
  */
@@ -354,21 +354,21 @@ export enum Codec {
   UNSPECIFIED = 0,
 
   /**
-   * Gzip format (RFC 1952); one member, or several that follow one another.
+   * Gzip format (RFC 1952): one member, or several concatenated members.
    *
    * @generated from enum value: CODEC_GZIP = 1;
    */
   GZIP = 1,
 
   /**
-   * Snappy, one raw block: without a frame around it.
+   * Snappy: one raw block, without framing.
    *
    * @generated from enum value: CODEC_SNAPPY = 2;
    */
   SNAPPY = 2,
 
   /**
-   * LZ4 frame format; one frame, or several that follow one another.
+   * LZ4 frame format: one frame, or several concatenated frames.
    *
    * @generated from enum value: CODEC_LZ4 = 3;
    */
