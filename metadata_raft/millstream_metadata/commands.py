@@ -4,10 +4,10 @@ Every node must get the same result, so no clock, randomness or configuration is
 is atomic: all its commands take effect, or none. A rejection is a result, not an exception.
 Three checks come before a command is applied:
 
-- exactly once: a request id that was answered before gets the same answer again, and a request of
-  an unknown or expired session is refused, never executed (invariant 1b);
+- exactly once: a request id that was executed before gets the same response again, and a request of
+  an unknown or expired session is rejected, never executed (invariant 1b);
 - one controller: an entry carries the controller epoch in which it was decided, and entries of a
-  former controller are refused (invariant 1a);
+  former controller are rejected (invariant 1a);
 - the feature gate: the cluster's metadata version must include the command.
 """
 
@@ -32,13 +32,13 @@ from millstream_protocol.v1 import metadata_command_pb2 as pb
 
 SESSIONS_MAX = 10_000
 REPLIES_PER_SESSION_MAX = 16
-# These kinds of answers have no version field of their own, only the one of ExecuteResponse.
+# These kinds of responses have no version field of their own, only the one of ExecuteResponse.
 REPLIES_WITHOUT_VERSION = frozenset({"allocate_producer_id", "altered_partitions"})
 
 
 @dataclass(frozen=True, slots=True)
 class Applied:
-    """What an entry did. A refused or repeated entry does not change the image."""
+    """What an entry did. A rejected or duplicate entry does not change the image."""
 
     image: Image
     delta: Delta
@@ -94,10 +94,10 @@ def _apply(image: Image, entry: pb.MetadataEntry) -> Applied:
 
 
 def answered(image: Image, session_id: int, sequence: int) -> bytes | None:
-    """The answer that a request got before; None if it was not executed yet.
+    """The response that a request got before; None if it was not executed yet.
 
     Raises ServiceError UNKNOWN_SESSION for a session that is not open, and INVALID_REQUEST for a
-    sequence whose answer was dropped. Such requests are never executed.
+    sequence whose response was dropped. Such requests are never executed.
     """
     session = image.sessions.get(session_id)
     if session is None:

@@ -92,8 +92,8 @@ def apply_register_node(builder: ImageBuilder, command: pb.RegisterNode) -> None
 
 
 def _give_up_cut_logs(builder: ImageBuilder, command: pb.RegisterNode) -> None:
-    # What recovery cut may have been acknowledged, so the replica leaves the ISR and the ELR
-    # whatever else the registration proves (invariant 7).
+    # Records that recovery truncated may have been acknowledged, so the replica leaves the ISR and
+    # the ELR whatever else the registration proves (invariant 7).
     for log in command.cut_logs:
         partitions = builder.partitions(log.topic_id)
         if log.partition < len(partitions):
@@ -185,7 +185,7 @@ def _registered(builder: ImageBuilder, node_id: int, node_epoch: int) -> NodeSta
 
 def _in_session(builder: ImageBuilder, command: pb.FenceNode | pb.UnfenceNode) -> NodeState:
     """The node, if it is still in the session that the command was decided for. Raises ServiceError
-    if that session has ended: the node may be in a new one, with its own time-out."""
+    if that session has ended: the node may be in a new one, with its own timeout."""
     node = _registered(builder, command.node_id, command.node_epoch)
     if command.registered_version != node.registered_version:
         raise ServiceError(

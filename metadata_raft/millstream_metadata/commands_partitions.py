@@ -1,5 +1,5 @@
 """Commands that change one partition each. A command names the partition epoch that it expects,
-and is refused if the partition has another one (invariant 1)."""
+and is rejected if the partition has another one (invariant 1)."""
 
 from typing import Any
 
@@ -38,7 +38,7 @@ def apply_change_partition(builder: ImageBuilder, command: pb.ChangePartition) -
 
 
 def apply_remove_damaged_replica(builder: ImageBuilder, command: pb.RemoveDamagedReplica) -> None:
-    """Take a replica whose log is damaged out of every set (invariants 6 and 34)."""
+    """Take a replica whose log is corrupt out of every set (invariants 6 and 34)."""
     partition = _expected(builder, command)
     node_id = _own_replica(builder, partition, command.replica)
     builder.put_partition(

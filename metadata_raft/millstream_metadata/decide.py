@@ -2,7 +2,7 @@
 
 Pure: random values (a topic id) and the node's configuration (the defaults) are arguments. A
 decision changes nothing. Its commands do, once they are committed. They carry the epochs and
-versions that the decision was based on, so ``apply_entry`` refuses them if these have changed.
+versions that the decision was based on, so ``apply_entry`` rejects them if these have changed.
 """
 
 from collections.abc import Callable, Mapping

@@ -72,7 +72,7 @@ def balancing(
     image: Image, refusing: Collection[int] = ()
 ) -> tuple[command_pb.MetadataCommand, ...]:
     """The next batch of elections that give partitions back to their preferred leaders, except to
-    the nodes in ``refusing``, whose disks refuse appends."""
+    the nodes in ``refusing``, whose disks reject appends."""
     found = (
         (topic, partition)
         for topic, partition in unbalanced(image)
@@ -86,7 +86,7 @@ def balancing(
 
 def relieving(image: Image, refusing: Collection[int]) -> tuple[command_pb.MetadataCommand, ...]:
     """The next batch of elections that replace leaders on the nodes in ``refusing``, whose disks
-    refuse appends. A leader stays if no other replica is in sync: it can still be read from."""
+    reject appends. A leader stays if no other replica is in sync: it can still be read from."""
     return tuple(
         _election(topic, partition, leader_id, unclean=False)
         for topic, partition, leader_id in islice(_relief(image, refusing), ELECTIONS_MAX)
@@ -198,8 +198,8 @@ def _unclean_leader(image: Image, partition: PartitionState, chosen: int | None)
 
 def _best(image: Image, partition: PartitionState) -> int:
     """The available replica that probably lacks the fewest records; 0 if there is none. A replica
-    with a damaged log is never chosen: leading would cut its log, and only an operator may order
-    that, by naming the replica (invariant 34)."""
+    with a corrupt log is never chosen: leading would truncate its log, and only an operator may
+    order that, by naming the replica (invariant 34)."""
     available = [
         one
         for one in partition.replicas
@@ -236,6 +236,6 @@ def _election(
 
 
 def set_error(result: Any, refused: ServiceError) -> None:
-    """Write a refusal into the fields ``error`` (an ErrorReason) and ``message`` of a result."""
+    """Write a rejection into the fields ``error`` (an ErrorReason) and ``message`` of a result."""
     result.error = refused.reason.number
     result.message = refused.message

@@ -1,8 +1,8 @@
 """Decisions on what leaders and restarted brokers report about replicas. Pure, like ``decide.py``.
 
-Each request names many partitions, and the answer has one result for each. An entry takes effect as
-a whole or not at all: if one partition changes between decision and command, the request is decided
-again.
+Each request names many partitions, and the response has one result for each. An entry takes effect
+as a whole or not at all: if one partition changes between decision and command, the request is
+decided again.
 """
 
 from collections.abc import Callable, Iterable
@@ -69,7 +69,7 @@ def report_recovered_logs(
 def report_damaged_logs(
     image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults
 ) -> Decision:
-    """Take replicas with damaged logs out of ISR, ELR and LastKnownELR (invariants 6 and 34)."""
+    """Take replicas with corrupt logs out of ISR, ELR and LastKnownELR (invariants 6 and 34)."""
     sender = _sender(image, body)
 
     def decide(log: Any, partition: PartitionState) -> command_pb.MetadataCommand | str:
@@ -133,7 +133,7 @@ def _by_partition(image: Image, changes: Any, decide: _Decide) -> Decision:
 
 
 def _why_not(image: Image, sender: NodeState, proposal: Any, partition: PartitionState) -> str:
-    """The reason to refuse a proposal, "" if there is none (invariant 4)."""
+    """The reason to reject a proposal, "" if there is none (invariant 4)."""
     if proposal.leader_epoch < partition.leader_epoch:
         return Reason.FENCED_LEADER_EPOCH
     if proposal.leader_epoch > partition.leader_epoch:

@@ -11,7 +11,8 @@ from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 
 Commands = tuple[command_pb.MetadataCommand, ...]
 
-# Most cut logs in one registration. It keeps the command far below the size limit of an entry.
+# Maximum number of truncated logs in one registration. It keeps the command far below the size
+# limit of an entry.
 CUT_LOGS_MAX = 10_000
 # Numbers of ``millstream.v1.NodeRole``.
 ROLE_NAMES = {1: "broker", 2: "metadata", 3: "coordinator"}
@@ -27,7 +28,7 @@ def decide_registration(
     """The commands that register a node; none if this incarnation is registered already.
 
     If another incarnation is still in its session, it is fenced first if it is known to be dead.
-    Otherwise the registration is refused with NODE_ID_IN_USE (invariant 3). Raises ServiceError.
+    Otherwise the registration is rejected with NODE_ID_IN_USE (invariant 3). Raises ServiceError.
     """
     if registration.cluster_id != image.cluster_id:
         raise ServiceError(
@@ -56,8 +57,8 @@ def decide_registration(
                 f"{known.address} until that node's session ends",
             )
         commands.append(fence(known))
-    # The command has to fit into an entry. If too many logs were cut, none is named, and the node
-    # registers without proof, so that all of its replicas leave the ISR and the ELR.
+    # The command has to fit into an entry. If too many logs were truncated, none is named, and the
+    # node registers without proof, so that all of its replicas leave the ISR and the ELR.
     tells_all = len(registration.cut_logs) <= CUT_LOGS_MAX
     commands.append(
         command_pb.MetadataCommand(

@@ -36,8 +36,8 @@ def without_draining_leader(
     partition: PartitionState, node_id: int, nodes: Nodes
 ) -> PartitionState:
     """The partition after one of its nodes began to drain. The node only loses the lead. It stays
-    in the ISR because it may not know this yet, and then answers clients until its session ends.
-    The new leader removes the node from the ISR once the node copies from it (see
+    in the ISR because it may not know this yet, and then serves clients until its session ends.
+    The new leader removes the node from the ISR once the node replicates from it (see
     ``reassignments.py``)."""
     if partition.leader_id != node_id:
         return partition
@@ -66,7 +66,7 @@ def without_damaged_replica(
 
 
 def with_damaged_log(partition: PartitionState, node_id: int, nodes: Nodes) -> PartitionState:
-    """The partition after a replica found damage in its log. The replica leaves ISR, ELR and
+    """The partition after a replica found corruption in its log. The replica leaves ISR, ELR and
     LastKnownELR at once, even if it is the only one, and returns by copying from a leader
     (invariants 6 and 34).
 
@@ -119,8 +119,8 @@ def after_lost_place(partition: PartitionState, node_id: int, nodes: Nodes) -> P
     (invariant 7).
 
     The replica leaves ISR and ELR. If the ISR is empty, it enters LastKnownELR, even if an eligible
-    replica is left: if that one loses its place too, both logs must be compared, because after a
-    power cut in page-cache mode either may be the longer one. No leader was elected in between,
+    replica is left: if that one leaves the ELR too, both logs must be compared, because after a
+    power loss in page-cache mode either may be the longer one. No leader was elected in between,
     because an election empties LastKnownELR.
     """
     isr, elr = _without(partition.isr, node_id), _without(partition.elr, node_id)

@@ -50,7 +50,7 @@ class NodeState:
     # Version of the image that first had this registration, or the end of its last session. The
     # node stays fenced until its own image has at least this version.
     registered_version: int = 0
-    # Session time-out granted to the node, milliseconds. A new controller must wait as long as an
+    # Session timeout granted to the node, milliseconds. A new controller must wait as long as an
     # earlier one granted, or it could fence a node that is still in its session.
     session_timeout_ms: int = 0
     # The broker gets no new replicas, and its replicas are moved away.
@@ -143,7 +143,7 @@ class PartitionState:
     recovering: bool = False
     # How far the logs of members of ``last_known_elr`` reach, as reported since they registered.
     recovered_logs: tuple[RecoveredLog, ...] = ()
-    # Replicas with damaged logs, until they are in sync again. They lead only if an operator names
+    # Replicas with corrupt logs, until they are in sync again. They lead only if an operator names
     # them (invariant 34).
     damaged: tuple[int, ...] = ()
     # None: the partition is not being moved.
@@ -259,7 +259,7 @@ class RequestSession:
     """The last replies to one client, for exactly-once writes (invariant 1b)."""
 
     session_id: int
-    # Highest sequence whose reply was dropped. Requests up to this sequence are refused.
+    # Highest sequence whose reply was dropped. Requests up to this sequence are rejected.
     forgotten_sequence: int = 0
     # (sequence, serialised ExecuteResponse), oldest reply first.
     replies: tuple[tuple[int, bytes], ...] = ()
@@ -295,7 +295,7 @@ class Image:
     # By shard number, one per partition of ``__consumer_offsets``.
     shards: tuple[ShardLease, ...] = ()
     sessions: Mapping[int, RequestSession] = field(default_factory=dict)
-    # Bytes per second that a leader copies to replicas that are being added; 0: no limit.
+    # Bytes per second that a leader sends to replicas that are being added; 0: no limit.
     reassignment_bytes_per_s: int = 0
 
     def topic(self, name: str) -> TopicState | None:

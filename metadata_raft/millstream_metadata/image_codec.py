@@ -208,7 +208,7 @@ def _partition_of(
     number = record.number
     encoded = record.SerializeToString()
     # The bytes after the number are the serialised shape. Reading every field of thousands of
-    # records would block a voter that gets a snapshot for as long as an election time-out.
+    # records would block a voter that gets a snapshot for as long as an election timeout.
     encoded_shape = encoded[len(_numbered(number, b"")) :]
     shape = shapes.get(encoded_shape)
     if shape is None:

@@ -1,13 +1,14 @@
 """Moves of partitions to other replicas. Pure, like ``elections.py``.
 
 New replicas are added first. The old ones leave only when all replicas of the target are in sync,
-so no acknowledged record ever has fewer copies. The end of a move raises the leader epoch
+so no acknowledged record ever has fewer replicas. The end of a move raises the leader epoch
 (invariant 2).
 
-A leader that is not in the target loses the lead first, but stays in the ISR: it answers clients
-until it learns of the change or its session ends (invariant 3). As long as the high watermark waits
-for it, nothing is committed that its answers lack. So nothing here removes a replica from the ISR.
-The new leader does that, once the replica copies from it; see ``in_sync_changes``.
+A leader that is not in the target loses the leadership first, but stays in the ISR: it serves
+clients until it learns of the change or its session ends (invariant 3). As long as the high
+watermark waits for it, nothing is committed that its responses lack. So nothing here removes a
+replica from the ISR. The new leader does that, once the replica replicates from it; see
+``in_sync_changes``.
 """
 
 from dataclasses import replace

@@ -1,9 +1,9 @@
 """Follows the metadata image at one metadata node, and switches to another one if necessary.
 
 A node that hangs sends nothing, not even the pulse of a watch without changes. A node that is cut
-off from the quorum still sends pulses, but the controller reports newer versions in its answers to
-heartbeats. In both cases this node follows another one after ``image_timeout_ms``. The image does
-not go back to an older version by that (invariant 3).
+off from the quorum still sends pulses, but the controller reports newer versions in its responses
+to heartbeats. In both cases this node follows another one after ``image_timeout_ms``. The image
+does not go back to an older version by that (invariant 3).
 """
 
 import asyncio
@@ -33,7 +33,7 @@ _PULSES = 3
 
 
 class ImageFollower:
-    """Keeps one ``WatchImage`` stream open, to any metadata node that answers."""
+    """Keeps one ``WatchImage`` stream open, to any metadata node that responds."""
 
     def __init__(
         self,

@@ -1,6 +1,6 @@
 """This node's session with the active controller.
 
-The session is measured by this node's monotonic clock, from the *send* of the last answered
+The session is measured by this node's monotonic clock, from the *send* of the last acknowledged
 heartbeat (invariant 3; see ``session_lease``). So this node always stops before the controller
 considers the session over. A node whose disk hangs sends no heartbeats, or it would stay a leader
 although it cannot write.
@@ -70,9 +70,9 @@ class NodeSessionClient:
         self._lag = ImageLag(config.image_timeout_ms)
         self._switch_followed_node = switch_followed_node
         self.node_epoch = 0
-        # True after the controller answered that this node may stop.
+        # True after the controller responded that this node may stop.
         self.may_stop = False
-        # Why the last registration was refused; None if it was not.
+        # Why the last registration was rejected; None if it was not.
         self.refusal: ServiceError | None = None
 
     def in_session(self) -> bool:
@@ -170,7 +170,7 @@ class NodeSessionClient:
                 await self._registration.on_registered(registered.node_epoch)
             self.node_epoch = registered.node_epoch
             _log.info("registered with the controller", node_epoch=registered.node_epoch)
-        # The first heartbeat tells the controller that this image has the registration (invariant
+        # The first heartbeat shows the controller that this image has the registration (invariant
         # 3).
         await self._follow_up_to(registered, address)
 
@@ -191,7 +191,7 @@ class NodeSessionClient:
     ) -> None:
         async for heartbeat in self._heartbeats(registered):
             if len(sent) >= _HEARTBEATS_IN_FLIGHT_MAX:
-                return  # no answers arrive; the reader ends the stream
+                return  # no responses arrive; the reader ends the stream
             sent[heartbeat.sequence] = self._clock.monotonic_ms()
             await call.write(pb.NodeSessionRequest(heartbeat=heartbeat))
 

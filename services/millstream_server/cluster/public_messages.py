@@ -8,7 +8,7 @@ from millstream_metadata.stored_configs import as_set
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_server.runtime.network.addresses import split_address
 
-# Largest size of one answer; larger ones are split. gRPC libraries accept 4 MiB by default.
+# Largest size of one response; larger ones are split. gRPC libraries accept 4 MiB by default.
 MESSAGE_BYTES = 2 * 1024 * 1024
 _PAGE_SIZE_DEFAULT = 1_000
 _PAGE_SIZE_MAX = 10_000
@@ -120,8 +120,8 @@ def topic_page(
 
 
 def hydrate_reply(response: pb.ExecuteResponse, image: Image) -> None:
-    """Add the full topic to an answer for which the quorum stored only its id and name. If the
-    topic was deleted meanwhile, the answer keeps just these."""
+    """Add the full topic to a response for which the quorum stored only its id and name. If the
+    topic was deleted meanwhile, the response keeps just these."""
     kind = response.WhichOneof("kind")
     if kind not in ("create_topic", "create_partitions"):
         return

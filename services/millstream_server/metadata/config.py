@@ -14,7 +14,7 @@ class MetadataConfig:
     # The quorum: (node id, "host:port"), the same list on every node.
     voters: tuple[tuple[int, str], ...]
     # Time without a heartbeat after which a node is fenced, unless its registration asks for
-    # another one. A longer timeout delays fail-over; a shorter one fences nodes during garbage
+    # another one. A longer timeout delays failover; a shorter one fences nodes during garbage
     # collection.
     session_timeout_ms: int = 3_000
     # Limits for the session timeout that a registration asks for.
@@ -23,14 +23,14 @@ class MetadataConfig:
     # Sent to the nodes. Several heartbeats must fit into a session, or one lost heartbeat fences
     # the node.
     heartbeat_interval_ms: int = 500
-    # How long a heartbeat may wait for others, so that one round through the quorum answers all of
-    # them. Each round costs a sync of the journal. Nodes count their session from the send.
+    # How long a heartbeat may wait for others, so that one round trip to the quorum acknowledges
+    # all of them. Each round costs a sync of the journal. Nodes count their session from the send.
     heartbeat_gather_ms: int = 100
     # The outcome of a proposal that is not committed within this time is unknown.
     proposal_timeout_ms: int = 5_000
     # How often a write is decided again because the image changed before its commit.
     conflict_retries_max: int = 10
-    # Most writes that may wait for their decision; more are refused with THROTTLED.
+    # Most writes that may wait for their decision; more are rejected with THROTTLED.
     executes_pending_max: int = 1_000
     # Request sessions that were not used for this long are ended; clients are promised an hour.
     request_session_idle_ms: int = 3_600_000
@@ -51,7 +51,7 @@ class MetadataConfig:
     # Whether preferred leaders become leaders again, and how often that is checked
     # (auto.leader.rebalance.enable, leader.imbalance.check.interval.seconds).
     auto_leader_rebalance: bool = True
-    # How often leadership is moved away from brokers whose disks refuse appends.
+    # How often leadership is moved away from brokers whose disks reject appends.
     relieve_interval_ms: int = 500
     leader_imbalance_check_interval_ms: int = 300_000
     # How often partitions are moved away from decommissioned brokers, and how many partitions of

@@ -2,7 +2,7 @@
 
 A new leader first commits ``ControllerElected``. It decides nothing before that took effect, and
 all its decisions carry the epoch that it got (invariant 1a). Writes are decided one after another
-on the newest image. Writes that cannot conflict are exempt and share rounds through the quorum.
+on the newest image. Writes that cannot conflict are exempt and share round trips to the quorum.
 """
 
 import asyncio
@@ -132,7 +132,7 @@ class Controller:
     ) -> command_pb.MetadataEntryResult:
         """Commit commands in this controller's epoch; ``image`` has their effect on return.
 
-        Raises ServiceError with the reason of a refusal. The reason is UNSUPPORTED if a command
+        Raises ServiceError with the reason of a rejection. The reason is UNSUPPORTED if a command
         needs a higher metadata version. After NOT_CONTROLLER and THROTTLED nothing was changed;
         after QUORUM_UNAVAILABLE the outcome is unknown.
         """
@@ -177,7 +177,7 @@ class Controller:
         return self.image.version
 
     async def _decide_and_commit(self, request: pb.ExecuteRequest) -> pb.ExecuteResponse:
-        # A deposed controller may decide on an old image. So a refusal, or an answer without a
+        # A deposed controller may decide on an old image. So a rejection, or a response without a
         # commit, is only returned for an image that a barrier has shown to be current.
         proven = False
         for _ in range(self._config.conflict_retries_max):

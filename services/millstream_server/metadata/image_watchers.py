@@ -93,7 +93,7 @@ class ImageWatchers:
             self._watchers.pop(watcher, None)
 
     def _snapshot_of(self, image: Image) -> list[pb.WatchImageResponse]:
-        # Kept for the next follower: after a fail-over all of them connect at once.
+        # Kept for the next follower: after a failover all of them connect at once.
         if self._snapshot is None or self._snapshot[0] != image.version:
             self._snapshot = (image.version, encode_image(image))
         chunks = list(image_chunks(self._snapshot[1], self._chunk_bytes))

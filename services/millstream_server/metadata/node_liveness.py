@@ -1,7 +1,7 @@
 """Registrations, heartbeats and fencing on the active controller.
 
 Session deadlines are measured by this node's monotonic clock, but only a committed command ends a
-session (invariants 1a and 3). A heartbeat is answered after a round through the quorum that began
+session (invariants 1a and 3). A heartbeat is answered after a round trip to the quorum that began
 after its receipt; heartbeats received close together share a round.
 """
 
@@ -106,7 +106,7 @@ class NodeLiveness:
         # Sessions whose end was proposed to the quorum and may still be committed. They are not
         # renewed, in whatever order the quorum commits (invariant 3).
         self._ending: set[_Session] = set()
-        # Node id -> epoch of the nodes whose last heartbeat said that their disk refuses appends.
+        # Node id -> epoch of the nodes whose last heartbeat said that their disk rejects appends.
         self.refusing_disks: dict[int, int] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self._gathered: asyncio.Task[int] | None = None
@@ -189,7 +189,7 @@ class NodeLiveness:
     async def heartbeat(
         self, stream: NodeSessionStream, heartbeat: pb.NodeHeartbeat
     ) -> pb.NodeHeartbeatAck:
-        """Renew a session. The answer follows a round through the quorum. Raises ServiceError."""
+        """Renew a session. The response follows a round trip to the quorum. Raises ServiceError."""
         received_ms = self._clock.monotonic_ms()
         node = self._registered(stream)
         if heartbeat.node_epoch != stream.node_epoch:
@@ -228,7 +228,7 @@ class NodeLiveness:
         """Fence the nodes that sent no heartbeat within their session timeout."""
         self._watch_all_live()
         for node_id, node_epoch in self.sessions.expired(self._clock.monotonic_ms()):
-            # Fencing the nodes before took a round through the quorum; a heartbeat may have
+            # Fencing the nodes before took a round trip to the quorum; a heartbeat may have
             # arrived.
             if (node_id, node_epoch) not in self.sessions.expired(self._clock.monotonic_ms()):
                 continue

@@ -1,6 +1,6 @@
 """Changes that the active controller makes to partitions on its own.
 
-It makes preferred leaders leaders again, moves leadership away from brokers whose disks refuse
+It makes preferred leaders leaders again, moves leadership away from brokers whose disks reject
 appends, and moves replicas away from decommissioned brokers. It also logs and counts elections
 after which records may be missing.
 """
@@ -38,7 +38,7 @@ class PartitionUpkeep:
         metrics: MetadataMetrics,
         refusing: Collection[int],
     ) -> None:
-        """``refusing`` is a live view of the nodes whose disks refuse appends."""
+        """``refusing`` is a live view of the nodes whose disks reject appends."""
         self._controller = controller
         self._refusing = refusing
         self._config = config
@@ -66,7 +66,7 @@ class PartitionUpkeep:
         await self._commit_batches(partial(balancing, refusing=self._refusing))
 
     async def relieve_full_disks(self) -> None:
-        """Elect other leaders for partitions whose leader's disk refuses appends. Raises
+        """Elect other leaders for partitions whose leader's disk rejects appends. Raises
         ServiceError."""
         if self._refusing:
             await self._commit_batches(partial(relieving, refusing=self._refusing))
