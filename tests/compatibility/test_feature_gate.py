@@ -95,6 +95,12 @@ def test_a_new_metadata_command_waits_until_all_nodes_are_upgraded(tmp_path: Pat
             switch(cluster, NEW, held)
             wait_until_held_back_by(cluster, coordinator, "setting")
             topics_after_creating(cluster, "b")
+            with Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
+                quorum = admin.describe_quorum()
+            assert quorum.metadata_version == 1
+            assert quorum.metadata_version_held_back_by == (
+                f"node {coordinator.node_id} has metadata.version.max=1",
+            )
 
             switch(cluster, old, *plan.nodes)
             assert topics_after_creating(cluster, "c") == set("abc")

@@ -108,6 +108,8 @@ class ControllerServicer:
             quorum.leader_id = status.leader_id
         quorum.term = status.term
         quorum.commit_index = status.commit_index
+        quorum.metadata_version = self._controller.image.metadata_version
+        quorum.metadata_version_held_back_by.extend(map(str, self._controller.version_limits()))
         versions = self._versions()
         for node_id, address in sorted(self._config.voters):
             node = quorum.nodes.add(node_id=node_id, address=address)
