@@ -1,6 +1,7 @@
 """Raises the cluster's metadata version once all members support a higher one."""
 
 import asyncio
+import contextlib
 
 import structlog
 
@@ -24,6 +25,7 @@ class VersionUpgrade:
         self._controller = controller
         self._interval_ms = interval_ms
         self._task: asyncio.Task[None] | None = None
+        self._nodes_changed = asyncio.Event()
         controller.on_activity(self._activity_changed)
         replicated.subscribe(self._image_changed)
 
@@ -36,6 +38,7 @@ class VersionUpgrade:
         controller = self._controller
         logged: list[VersionLimit] = []
         while controller.image.metadata_version < LATEST_VERSION:
+            self._nodes_changed.clear()
             try:
                 if await controller.decide_and_commit(
                     lambda image: decide_raise(image, controller.version_limits())
@@ -51,9 +54,14 @@ class VersionUpgrade:
                     reason="; ".join(map(str, limits)),
                 )
             logged = limits
-            await asyncio.sleep(self._interval_ms / 1000)
+            # Connections open without a change of the image, so the wait has a limit.
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(self._interval_ms / 1000):
+                    await self._nodes_changed.wait()
 
     def _image_changed(self, delta: Delta) -> None:
+        if delta.changed_node_ids or delta.removed_nodes:
+            self._nodes_changed.set()
         before, after = delta.previous.metadata_version, delta.image.metadata_version
         if after != before and self._controller.is_active:
             _log.info("metadata version raised", metadata_version=after, previous=before)
