@@ -55,7 +55,7 @@ _RESERVED_DESCRIPTORS = 40
 _LOOK_S = 0.1
 ExecutorFactory = Callable[[str], Executor]
 # The action for operators if the node epoch cannot be written to disk, by error reason.
-_ACTIONS = {Reason.DISK_FULL: "make room on the disk: the node goes on by itself"}
+_ACTIONS = {Reason.DISK_FULL: "free up disk space; the node then resumes automatically"}
 
 
 class BrokerApp:
@@ -167,7 +167,7 @@ class BrokerApp:
                 _log.error(
                     "the broker serves nothing until its disk takes the node epoch",
                     reason=str(error),
-                    action=_ACTIONS.get(error.reason, "look after the disk, then restart the node"),
+                    action=_ACTIONS.get(error.reason, "repair the disk, then restart the node"),
                 )
             raise ServiceError(error.reason, str(error)) from None
         self._epoch_trouble = ""

@@ -209,7 +209,7 @@ class Machine(ABC):
     def dial(
         self, process: Process, node_id: int, address: str, options: Any
     ) -> "grpc.aio.Channel":
-        """See ``runtime.channels.Dial``."""
+        """See ``runtime.network.channels.Dial``."""
         channel: Any = SimChannel(self.world.network, process, address, options)
         return channel  # type: ignore[no-any-return]
 
@@ -322,7 +322,7 @@ class BrokerMachine(Machine):
 
 
 class SimReconnectProbe:
-    """See ``runtime.reconnect_probe``."""
+    """See ``runtime.network.reconnect_probe``."""
 
     def __init__(self, world: "World", host: str) -> None:
         self._world = world

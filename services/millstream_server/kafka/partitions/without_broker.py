@@ -21,7 +21,7 @@ _CODE = ErrorCode.NOT_LEADER_OR_FOLLOWER
 def reject_produce(request: produce.ProduceRequest, exchange: Exchange) -> None:
     """Fail every partition of a Produce request."""
     if not request.acks:
-        exchange.connection.refuse("records were sent to a node that is no broker")
+        exchange.connection.refuse("records were sent to a node that is not a broker")
     exchange.answer(all_refused(request, _CODE) if request.acks else None)
 
 

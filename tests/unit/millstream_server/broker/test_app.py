@@ -260,7 +260,7 @@ async def test_a_full_disk_that_does_not_take_the_node_epoch_is_told_once_in_a_s
             assert caught.value.reason == "DISK_FULL"
     (line,) = [one for one in lines if one["log_level"] == "error"]
     assert "no space in" in line["reason"]
-    assert line["action"].startswith("make room")
+    assert line["action"].startswith("free up disk space")
     assert "exc_info" not in line
     files.write_error = 0
     await register(9)

@@ -60,7 +60,7 @@ class Api(Generic[Request, Response]):
             # Ignore trailing bytes, as Kafka does. librdkafka sends some.
             return client_id, self.readers[version](data, at, room)[0]
         except (struct.error, IndexError):
-            raise MalformedRequestError("it is cut off") from None
+            raise MalformedRequestError("it is truncated") from None
         except UnicodeDecodeError:
             raise MalformedRequestError("a string is not UTF-8") from None
 

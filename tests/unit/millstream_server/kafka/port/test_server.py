@@ -167,7 +167,7 @@ async def test_sasl_gets_its_own_error_and_a_line_in_the_log(open_port):
         (bare(26, 0), "the request EndTxn is not supported"),
         (bare(999, 0), "the request 999 is not supported"),
         (bare(0, 2), "version 2 of Produce is not supported, only 3 to 13"),
-        (bare(14, 0), "a request SyncGroup of version 0 is malformed: it is cut off"),
+        (bare(14, 0), "a request SyncGroup of version 0 is malformed: it is truncated"),
     ],
 )
 async def test_what_is_no_request_closes_its_connection_with_the_reason(open_port, data, reason):
