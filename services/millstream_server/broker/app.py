@@ -149,9 +149,9 @@ class BrokerApp:
             disk_refuses=self._disk_refuses,
         )
 
-    def refusal(self) -> str:
+    def rejection_reason(self) -> str:
         """Return why appends are rejected for lack of space, or an empty string if they are not."""
-        return self.replicas.context.disk.refusal if hasattr(self, "replicas") else ""
+        return self.replicas.context.disk.rejection_reason if hasattr(self, "replicas") else ""
 
     def _disk_refuses(self) -> bool:
         return hasattr(self, "replicas") and self.replicas.context.disk.refuses
@@ -249,7 +249,9 @@ class BrokerApp:
     async def wait_in_sync(self, timeout_ms: int) -> None:
         """Wait until this node's replicas have rejoined their ISRs after the start, or until the
         timeout. Replicas that fall behind later are ignored."""
-        left = await self._outwait(still_copying, timeout_ms, "replicas have to copy first")
+        left = await self._wait_for_partitions(
+            still_copying, timeout_ms, "replicas have to copy first"
+        )
         if left:
             _log.warning(
                 "ready, though replicas still copy", partition_count=left, waited_ms=timeout_ms
@@ -260,7 +262,9 @@ class BrokerApp:
         until the timeout. Partitions that waiting cannot fix are ignored."""
         if not self._tasks or not self._cluster.in_session():
             return
-        left = await self._outwait(short_without, timeout_ms, "others have to copy first")
+        left = await self._wait_for_partitions(
+            short_without, timeout_ms, "others have to copy first"
+        )
         if left:
             _log.warning(
                 "stopping, though partitions are left with too few replicas in sync",
@@ -268,7 +272,7 @@ class BrokerApp:
                 waited_ms=timeout_ms,
             )
 
-    async def _outwait(
+    async def _wait_for_partitions(
         self, count: Callable[[Image, int], int], timeout_ms: int, reason: str
     ) -> int:
         """Wait until ``count`` finds no partitions in the image, or until the timeout. Return the

@@ -86,7 +86,7 @@ class Node:
             self._metrics,
             lambda: self._ready,
             lambda: self._started,
-            lambda: "" if self._broker is None else self._broker.refusal(),
+            lambda: "" if self._broker is None else self._broker.rejection_reason(),
         )
         self._loop_lag = LoopLag(self._metrics)
         self._budget = TimeBudget()

@@ -49,7 +49,7 @@ async def describe_log_dirs(
                 free_bytes=free,
                 offline_reason=str(offline) if offline is not None else "",
                 partitions=partitions,
-                refusal=context.disk.refusal,
+                refusal=context.disk.rejection_reason,
             )
         ],
     )

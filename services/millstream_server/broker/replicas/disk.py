@@ -80,7 +80,7 @@ class DiskRoom:
         )
         return changed
 
-    def refusal(self, now_ms: int) -> str:
+    def rejection_reason(self, now_ms: int) -> str:
         """Return why client appends are rejected, or an empty string if they are accepted."""
         return self._low or (self._full if self.refuses(now_ms) else "")
 
@@ -144,9 +144,9 @@ class Disk:
         return self._room.refuses(self._clock.monotonic_ms())
 
     @property
-    def refusal(self) -> str:
+    def rejection_reason(self) -> str:
         """Why appends are rejected for lack of space, or an empty string if they are not."""
-        return self._room.refusal(self._clock.monotonic_ms())
+        return self._room.rejection_reason(self._clock.monotonic_ms())
 
     def note_refusal(self, error: StorageError) -> bool:
         """Record the error and return True if it was caused by a lack of space or permissions."""
