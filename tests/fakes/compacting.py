@@ -8,8 +8,9 @@ from millstream.record import (
     iterate_frames,
     parse_header,
 )
-from millstream_server.storage import IncomingBatch, Log
 from millstream_server.storage.batches.payloads import columns_of, uncompressed
+from millstream_server.storage.log.log import Log
+from millstream_server.storage.model.appends import IncomingBatch
 from tests.fakes.storage import Appender
 
 # (offset, key, value)

@@ -7,15 +7,12 @@ from typing import Any
 
 from millstream.record import build_batch, encode_records, iterate_frames, parse_header
 from millstream_server.runtime.system.interfaces import Files, T
-from millstream_server.storage import (
-    DirectoryConfig,
-    DirectoryWriter,
-    IncomingBatch,
-    Log,
-    LogConfig,
-    LogDirectory,
-    StorageError,
-)
+from millstream_server.storage.directory import LogDirectory
+from millstream_server.storage.log.log import Log
+from millstream_server.storage.model.appends import IncomingBatch
+from millstream_server.storage.model.config import DirectoryConfig, LogConfig
+from millstream_server.storage.model.errors import StorageError
+from millstream_server.storage.writer import DirectoryWriter
 from tests.fakes.manual_clock import ManualClock
 from tests.fakes.memory_files import MemoryFiles
 

@@ -16,16 +16,12 @@ from random import SystemRandom
 
 from millstream.record import build_batch, encode_records, parse_header
 from millstream_server.runtime.system.production import SystemClock, SystemFiles, ThreadExecutor
-from millstream_server.storage import (
-    DirectoryConfig,
-    DirectoryWriter,
-    FlushMode,
-    IncomingBatch,
-    Log,
-    LogConfig,
-    LogDirectory,
-    StorageError,
-)
+from millstream_server.storage.directory import LogDirectory
+from millstream_server.storage.log.log import Log
+from millstream_server.storage.model.appends import IncomingBatch
+from millstream_server.storage.model.config import DirectoryConfig, FlushMode, LogConfig
+from millstream_server.storage.model.errors import StorageError
+from millstream_server.storage.writer import DirectoryWriter
 
 RECORD = b'{"level": "info", "message": "request served", "path": "/v1/items", "ms": 12.5, "n": 1}'
 RECORD_BYTES = 100

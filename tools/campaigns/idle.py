@@ -2,6 +2,8 @@
 of a broker with idle clients.
 
 Each is measured for SECONDS, after five seconds of settling. CLIENTS is the number of clients.
+
+The result also has the CPU time that each process had used when the node or cluster became ready.
 """
 
 import asyncio
@@ -58,12 +60,14 @@ def main() -> int:
     with tempfile.TemporaryDirectory(prefix="millstream-idle-") as folder:
         node = EmbeddedNode(Path(folder) / "embedded")
         node.start()
+        start_cpu_s = {"embedded": cpu_seconds(node.pid)}
         progress(f"watching the embedded node for {seconds} s")
         embedded = watch({"embedded": node.pid}, seconds)["embedded"]
         node.stop()
         with LocalCluster.create(Path(folder) / "cluster") as cluster:
             cluster.start()
             pids = {each.name: cluster.pid(each.name) or 0 for each in cluster.plan.nodes}
+            start_cpu_s |= {name: cpu_seconds(pid) for name, pid in pids.items()}
             progress(f"watching a cluster of {len(pids)} processes for {seconds} s")
             processes = watch(pids, seconds)
             progress(f"watching a broker with {clients} clients for {seconds} s")
@@ -75,7 +79,7 @@ def main() -> int:
     print_result(
         {"embedded": embedded, "cluster_cpu_percent": total, "cluster": processes}
         | {"broker_without_clients": processes[broker.name], "broker_with_clients": with_clients}
-        | {"clients": clients, "seconds": seconds}
+        | {"start_cpu_s": start_cpu_s, "clients": clients, "seconds": seconds}
     )
     return 0
 

@@ -1,11 +1,17 @@
-"""A node: creates the roles of a process, connects them, and starts and stops them."""
+"""A node: creates the roles of a process, connects them, and starts and stops them.
+
+Imports take most of the time that a node needs to start. So each role, and the Kafka port, is
+imported only if the node has it.
+"""
+
+from __future__ import annotations
 
 import asyncio
 import random
 from collections.abc import Awaitable
 from functools import partial
 from importlib import metadata
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import structlog
 from prometheus_client import CollectorRegistry, Gauge, Info, ProcessCollector
@@ -15,20 +21,12 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_raft.directory_errors import REPLACE_DISK, RaftDirectoryError
 from millstream_raft.fail_stop import exit_process
 from millstream_raft.interfaces import FailStop
-from millstream_server.broker.app import BrokerApp
-from millstream_server.cluster.group_front import GroupFront
 from millstream_server.cluster.metadata_plane import NodeRegistration
 from millstream_server.cluster.metadata_servicer import MetadataServicer
 from millstream_server.cluster.view import ClusterView
-from millstream_server.coordinator.app import CoordinatorApp
-from millstream_server.kafka.port.exchange import DirectRoute
-from millstream_server.kafka.port.limits import Limits
-from millstream_server.kafka.port.server import KafkaServer
-from millstream_server.metadata.app import MetadataApp, quorum_on_disk
 from millstream_server.node import settings
 from millstream_server.node.config import NodeConfig
 from millstream_server.node.data_folder import DataFolder, DataFolderError, FolderIdentity
-from millstream_server.node.recovery_report import RecoveryReport
 from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.monitoring.admin_server import AdminServer
 from millstream_server.runtime.monitoring.loop_lag import LoopLag
@@ -48,6 +46,14 @@ from millstream_server.runtime.system.descriptors import DescriptorWatch, raise_
 from millstream_server.runtime.system.interfaces import Clock, Files
 from millstream_server.runtime.web.front import WebFront
 from millstream_server.storage.model.errors import StorageError
+
+if TYPE_CHECKING:
+    from millstream_server.broker.app import BrokerApp
+    from millstream_server.cluster.group_front import GroupFront
+    from millstream_server.coordinator.app import CoordinatorApp
+    from millstream_server.kafka.port.exchange import DirectRoute
+    from millstream_server.kafka.port.server import KafkaServer
+    from millstream_server.metadata.app import MetadataApp
 
 _log = structlog.get_logger()
 _Result = TypeVar("_Result")
@@ -244,6 +250,9 @@ class Node:
         config = self._config
         if not config.speaks_kafka:
             return None
+        from millstream_server.kafka.port.limits import Limits
+        from millstream_server.kafka.port.server import KafkaServer
+
         try:
             kafka = KafkaServer(
                 config.kafka_listener,
@@ -309,6 +318,8 @@ class Node:
             listener, config.node_id, self._tls.dial if self._tls is not None else dial_plaintext
         )
         if "metadata" in identity.roles:
+            from millstream_server.metadata.app import MetadataApp, quorum_on_disk
+
             metadata_config = settings.metadata_config(config, voters)
             quorum = quorum_on_disk(
                 metadata_config,
@@ -324,6 +335,9 @@ class Node:
             self._metadata = MetadataApp(metadata_config, identity, quorum, **ports)
         registration = NodeRegistration() if "coordinator" in identity.roles else None
         if "broker" in identity.roles:
+            from millstream_server.broker.app import BrokerApp
+            from millstream_server.node.recovery_report import RecoveryReport
+
             self._broker = BrokerApp(
                 settings.broker_config(config, self._descriptor_limit),
                 identity,
@@ -348,6 +362,8 @@ class Node:
         if self._broker is not None:
             self._broker.attach(self._view)
         if "coordinator" in identity.roles:
+            from millstream_server.coordinator.app import CoordinatorApp
+
             self._coordinator = CoordinatorApp(
                 settings.coordinator_config(config),
                 identity,
@@ -357,6 +373,8 @@ class Node:
             )
 
         if self._broker is not None or self._coordinator is not None:
+            from millstream_server.cluster.group_front import GroupFront
+
             self._groups = GroupFront(
                 self._view,
                 identity.node_id,
@@ -366,7 +384,6 @@ class Node:
             )
 
     def _kafka_routes(self, view: ClusterView) -> list[DirectRoute]:
-        # Only a node with a Kafka port should pay for loading all of Kafka's messages.
         from millstream_server.kafka.routes import node_routes
 
         config = settings.cluster_config(self._config)

@@ -138,8 +138,8 @@ def _default(field, given):
     if field.array:
         return "None" if given is None else "()"
     if field.structure is not None:
-        made = f"dataclasses.field(default_factory={field.structure.__name__})"
-        return "None" if field.nullable or field.tag is not None else made
+        empty = f"{field.structure.__name__}()"
+        return "None" if field.nullable or field.tag is not None else empty
     if isinstance(given, datetime.timedelta):
         return str(given // datetime.timedelta(milliseconds=1))
     if isinstance(given, bool | str):

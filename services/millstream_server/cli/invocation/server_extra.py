@@ -4,6 +4,7 @@ import importlib.util
 from typing import TYPE_CHECKING, Any
 
 from millstream_server.cli.invocation.failures import CommandError, UsageError
+from millstream_server.runtime.system.imports import import_without
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -37,6 +38,9 @@ def load_node_config(
 ) -> "LoadedConfig":
     """Load a node's configuration. Raises UsageError if it is invalid."""
     require_server()
+    # structlog uses rich only to colour tracebacks, which a node logs as plain text. Importing it
+    # would take a tenth of the node's start.
+    import_without("structlog", "rich")
     from millstream_server.node.config_sources import ConfigError, load_config
 
     try:

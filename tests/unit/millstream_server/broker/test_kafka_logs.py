@@ -18,17 +18,13 @@ from millstream_server.broker.replicas.conversions import Conversions
 from millstream_server.broker.replicas.runs import measure
 from millstream_server.cli.segments.inspection import inspect_segment
 from millstream_server.cli.segments.records import batch_records
-from millstream_server.storage import (
-    Decision,
-    DiskFullError,
-    IncomingBatch,
-    LogConfig,
-    LogDamagedError,
-    NewerFormatError,
-)
 from millstream_server.storage.batches.kafka_batches import unwrap
 from millstream_server.storage.checkpoints import folder_checkpoints
+from millstream_server.storage.model.appends import IncomingBatch
+from millstream_server.storage.model.config import LogConfig
+from millstream_server.storage.model.errors import DiskFullError, LogDamagedError, NewerFormatError
 from millstream_server.storage.model.follower import take_frames
+from millstream_server.storage.model.producers import Decision
 from tests.fakes.compacting import compact
 from tests.fakes.kafka_batches import (
     MIB,

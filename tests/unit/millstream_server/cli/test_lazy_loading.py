@@ -6,6 +6,8 @@ import sys
 
 import pytest
 
+from millstream_server.local_cluster import ReservedPorts
+
 _COMMANDS = "millstream_server.cli.commands."
 _RUN_AND_LIST_MODULES = """
 import json, sys
@@ -20,6 +22,20 @@ from millstream_server.node import run
 run_node = run.run_node
 run.run_node = lambda *arguments: run_node(*arguments, lambda: os.kill(os.getpid(), signal.SIGTERM))
 """
+# A broker or coordinator without a quorum never becomes ready, so this stops it once it serves.
+_STOP_WHEN_STARTED = """
+import asyncio, os, signal
+from millstream_server.node.node import Node
+async def stop(node):
+    os.kill(os.getpid(), signal.SIGTERM)
+    await asyncio.Event().wait()
+Node.become_ready = stop
+"""
+_MODULES_BY_ROLE = {
+    "broker": {"millstream_server.broker.app", "millstream_server.storage.directory"},
+    "coordinator": {"millstream_server.coordinator.app", "re2"},
+    "metadata": {"millstream_server.metadata.app", "pysyncobj"},
+}
 
 
 def imported_by(*arguments, prelude=""):
@@ -39,7 +55,10 @@ def command_modules(modules):
 def test_serve_imports_no_other_command_and_no_client(tmp_path):
     folder = ("--data", str(tmp_path))
     ports = ("--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0")
-    assert command_modules(imported_by("format", *folder)) == {"node"}
+    modules = imported_by("format", *folder)
+    assert command_modules(modules) == {"node"}
+    assert "structlog" in modules
+    assert "rich" not in modules
     modules = imported_by("serve", *folder, *ports, prelude=_STOP_WHEN_READY)
     assert command_modules(modules) == {"node"}
     assert "millstream_server.storage" in modules
@@ -54,6 +73,20 @@ def test_serve_imports_no_other_command_and_no_client(tmp_path):
         "millstream_server.cli.segments",
         "millstream_server.local_cluster",
     }
+
+
+@pytest.mark.parametrize("role", _MODULES_BY_ROLE)
+def test_a_node_imports_only_its_roles(role, tmp_path):
+    node = ["--data", str(tmp_path), "--roles", role, "--cluster-id", "lazy"]
+    ports = ["--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"]
+    with ReservedPorts() as reserved:
+        if role == "metadata":
+            imported_by("format", *node)
+        else:
+            node += ["--voters", f"2@127.0.0.1:{reserved.take_all([0])[0]}"]
+        modules = imported_by("serve", *node, *ports, prelude=_STOP_WHEN_STARTED)
+    assert modules & set().union(*_MODULES_BY_ROLE.values()) == _MODULES_BY_ROLE[role]
+    assert "millstream_server.kafka" not in modules
 
 
 @pytest.mark.parametrize(

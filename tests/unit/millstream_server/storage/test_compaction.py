@@ -5,7 +5,7 @@ from random import Random
 
 import pytest
 
-from millstream_server.storage import LogConfig
+from millstream_server.storage.model.config import LogConfig
 from tests.fakes.compacting import Keyed, Row, compact, keyed_batch, rows_of
 from tests.fakes.killed_job import runs_to_its_end
 from tests.fakes.storage import Appender

@@ -4,7 +4,7 @@ from itertools import product
 
 import pytest
 
-from millstream_server.storage import LogConfig
+from millstream_server.storage.model.config import LogConfig
 from tests.fakes.compacting import compact, keyed_batch, rows_of
 from tests.fakes.storage import Appender
 

@@ -6,7 +6,7 @@ from errno import ENOSPC
 
 import pytest
 
-from millstream_server.storage import StorageError
+from millstream_server.storage.model.errors import StorageError
 from tests.fakes.compacting import compact, keyed_batch, rows_of
 from tests.fakes.memory_files import Fault
 from tests.fakes.storage import Appender

@@ -8,7 +8,8 @@ from dataclasses import replace
 import pytest
 
 from millstream.record import iterate_frames, parse_header
-from millstream_server.storage import FlushMode, LogConfig, LogDamagedError, StorageError
+from millstream_server.storage.model.config import FlushMode, LogConfig
+from millstream_server.storage.model.errors import LogDamagedError, StorageError
 from tests.fakes.memory_files import MemoryFiles
 from tests.fakes.storage import TOPIC_ID, Appender, make_batch
 

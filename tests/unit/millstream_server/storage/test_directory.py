@@ -8,18 +8,16 @@ import pytest
 
 from millstream_server.runtime.system.checkpoint import read_checkpoint, write_checkpoint
 from millstream_server.runtime.system.production import SystemFiles
-from millstream_server.storage import (
-    DirectoryConfig,
+from millstream_server.storage.directory import LogDirectory, RecoveryProgress
+from millstream_server.storage.model.config import DirectoryConfig, LogConfig
+from millstream_server.storage.model.errors import (
     DirectoryMismatchError,
     DirectoryOfflineError,
     DiskFullError,
     ForeignClusterError,
     ForeignNodeError,
-    LogConfig,
-    LogDirectory,
     LogGoneError,
     NewerFormatError,
-    RecoveryProgress,
 )
 from tests.fakes.manual_clock import ManualClock
 from tests.fakes.memory_files import Fault, MemoryFiles

@@ -4,12 +4,11 @@ import errno
 
 import pytest
 
-from millstream_server.storage import (
+from millstream_server.storage.model.config import FlushMode, LogConfig
+from millstream_server.storage.model.errors import (
     DirectoryOfflineError,
     DiskFullError,
     DiskRefusedError,
-    FlushMode,
-    LogConfig,
     StorageError,
 )
 from tests.fakes.memory_files import Fault, MemoryFiles

@@ -1,6 +1,6 @@
 """flush.messages and flush.ms in page-cache mode."""
 
-from millstream_server.storage import FlushMode, LogConfig
+from millstream_server.storage.model.config import FlushMode, LogConfig
 from tests.fakes.storage import Appender
 
 

@@ -3,7 +3,8 @@
 import pytest
 
 from millstream.record import iterate_frames, parse_header
-from millstream_server.storage import LogConfig, MalformedAppendError, StaleEpochError
+from millstream_server.storage.model.config import LogConfig
+from millstream_server.storage.model.errors import MalformedAppendError, StaleEpochError
 from millstream_server.storage.model.follower import take_frames
 from tests.fakes.storage import Appender, make_batch
 

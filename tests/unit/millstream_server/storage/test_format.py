@@ -23,7 +23,7 @@ from millstream.record import (
     verify_batch,
 )
 from millstream.v1 import record_pb2
-from millstream_server.storage import IncomingBatch
+from millstream_server.storage.model.appends import IncomingBatch
 from tests.fakes.storage import Appender
 
 GOLDEN = Path(__file__).parent / "golden"

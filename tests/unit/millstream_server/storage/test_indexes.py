@@ -9,7 +9,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from millstream_server.runtime.system.interfaces import File
-from millstream_server.storage import LogConfig, OffsetOutOfRangeError
+from millstream_server.storage.model.config import LogConfig
+from millstream_server.storage.model.errors import OffsetOutOfRangeError
 from millstream_server.storage.segment.index_file import CorruptIndexError
 from millstream_server.storage.segment.offset_index import OffsetEntry, OffsetIndex
 from tests.fakes.memory_files import MemoryFiles

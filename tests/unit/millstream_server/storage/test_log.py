@@ -5,17 +5,16 @@ from random import Random
 import pytest
 
 from millstream.record import iterate_frames, parse_header
-from millstream_server.storage import (
+from millstream_server.storage.log.timestamp_search import FoundOffset
+from millstream_server.storage.model.config import FlushMode, LogConfig
+from millstream_server.storage.model.errors import (
     BatchTooLargeError,
-    Decision,
-    FlushMode,
-    FoundOffset,
     LogBusyError,
-    LogConfig,
     LogDamagedError,
     OffsetOutOfRangeError,
     StaleEpochError,
 )
+from millstream_server.storage.model.producers import Decision
 from tests.fakes.storage import Appender, begin_epoch, make_batch
 
 SMALL = LogConfig(preallocate_bytes=0, segment_bytes=2000, index_interval_bytes=300)

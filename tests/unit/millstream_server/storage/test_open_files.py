@@ -5,7 +5,7 @@ from random import Random
 
 import pytest
 
-from millstream_server.storage import FlushMode, LogConfig
+from millstream_server.storage.model.config import FlushMode, LogConfig
 from tests.fakes.memory_files import Fault, MemoryFiles
 from tests.fakes.storage import TOPIC_ID, Appender, begin_epoch, make_batch
 

@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from millstream_server.storage import FlushMode, LogConfig
+from millstream_server.storage.model.config import FlushMode, LogConfig
 from tests.fakes.killed_job import runs_to_its_end
 from tests.fakes.storage import Appender, make_batch
 

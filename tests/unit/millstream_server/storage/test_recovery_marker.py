@@ -5,19 +5,18 @@ import errno
 
 import pytest
 
-from millstream_server.storage import (
-    DiskFullError,
-    FlushMode,
-    LogConfig,
-    LogDamagedError,
-    StorageError,
-)
 from millstream_server.storage.checkpoints.recovery_marker import (
     MARKER_FILE,
     mark_truncated,
     read_marker,
 )
-from millstream_server.storage.model.errors import LogGoneError
+from millstream_server.storage.model.config import FlushMode, LogConfig
+from millstream_server.storage.model.errors import (
+    DiskFullError,
+    LogDamagedError,
+    LogGoneError,
+    StorageError,
+)
 from tests.fakes.killed_job import runs_to_its_end
 from tests.fakes.memory_files import Fault, MemoryFiles
 from tests.fakes.storage import TOPIC_ID, Appender, make_batch

@@ -8,10 +8,10 @@ from random import Random
 
 import pytest
 
-from millstream_server.storage import FlushMode, LogConfig, LogDamagedError
 from millstream_server.storage.log.log import Log
+from millstream_server.storage.model.config import FlushMode, LogConfig
 from millstream_server.storage.model.epochs import EpochStart
-from millstream_server.storage.model.errors import DiskFullError
+from millstream_server.storage.model.errors import DiskFullError, LogDamagedError
 from millstream_server.storage.model.producers import Decision
 from tests.fakes.killed_job import runs_to_its_end
 from tests.fakes.memory_files import Fault, MemoryFiles

@@ -2,7 +2,7 @@
 
 import pytest
 
-from millstream_server.storage import LogConfig
+from millstream_server.storage.model.config import LogConfig
 from tests.fakes.memory_files import MemoryFiles
 from tests.fakes.storage import Appender, make_batch
 

@@ -5,8 +5,8 @@ from dataclasses import replace
 
 import pytest
 
-from millstream_server.storage import FlushMode, LogConfig, OffsetOutOfRangeError
-from millstream_server.storage.model.errors import DiskFullError
+from millstream_server.storage.model.config import FlushMode, LogConfig
+from millstream_server.storage.model.errors import DiskFullError, OffsetOutOfRangeError
 from millstream_server.storage.model.producers import Decision
 from millstream_server.storage.model.retention import SegmentFacts, start_after_retention
 from tests.fakes.memory_files import Fault

@@ -4,7 +4,8 @@ from collections.abc import Callable
 
 import pytest
 
-from millstream_server.storage import Log, LogConfig
+from millstream_server.storage.log.log import Log
+from millstream_server.storage.model.config import LogConfig
 from tests.fakes.memory_files import MemoryFiles
 from tests.fakes.storage import TOPIC_ID, Appender, begin_epoch, make_batch
 

@@ -14,16 +14,11 @@ from millstream_server.runtime.system.production import (
     ThreadExecutor,
     ThreadTeam,
 )
-from millstream_server.storage import (
-    DirectoryConfig,
-    DirectoryWriter,
-    FlushMode,
-    Log,
-    LogConfig,
-    LogDirectory,
-    OffsetOutOfRangeError,
-    StorageError,
-)
+from millstream_server.storage.directory import LogDirectory
+from millstream_server.storage.log.log import Log
+from millstream_server.storage.model.config import DirectoryConfig, FlushMode, LogConfig
+from millstream_server.storage.model.errors import OffsetOutOfRangeError, StorageError
+from millstream_server.storage.writer import DirectoryWriter
 from tests.fakes.storage import TOPIC_ID, begin_epoch, make_batch
 
 APPENDS = 600

@@ -4,8 +4,8 @@ import pytest
 
 from millstream.record import iterate_frames, parse_header
 from millstream_server.broker.fetch.decoding import Window, decode_run
-from millstream_server.storage import LogConfig
 from millstream_server.storage.batches.timestamp_types import has_append_time, retyped
+from millstream_server.storage.model.config import LogConfig
 from millstream_server.storage.model.producers import Decision
 from tests.fakes.compacting import compact, keyed_batch
 from tests.fakes.storage import Appender

@@ -4,7 +4,8 @@ import errno
 
 import pytest
 
-from millstream_server.storage import LogConfig, OffsetOutOfRangeError, StorageError
+from millstream_server.storage.model.config import LogConfig
+from millstream_server.storage.model.errors import OffsetOutOfRangeError, StorageError
 from tests.fakes.memory_files import Fault
 from tests.fakes.storage import TOPIC_ID, Appender, make_batch
 

@@ -2,7 +2,8 @@
 
 import pytest
 
-from millstream_server.storage import LogConfig, StorageError, WriterOverloadedError
+from millstream_server.storage.model.config import LogConfig
+from millstream_server.storage.model.errors import StorageError, WriterOverloadedError
 from tests.fakes.storage import Appender, begin_epoch, make_batch
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from millstream_server.storage import LogConfig
+from millstream_server.storage.model.config import LogConfig
 from tests.fakes.compacting import compact, keyed_batch, rows_of
 from tests.fakes.storage import Appender
 

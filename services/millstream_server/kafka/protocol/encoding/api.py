@@ -30,6 +30,21 @@ _WITH_SETTINGS = frozenset(
 _SETTINGS_MAX = 500_000
 
 
+class Structure:
+    """The base class of the generated requests and responses, and of their parts."""
+
+    __slots__: tuple[str, ...] = ()
+
+    def __eq__(self, other: object) -> bool:
+        return type(other) is type(self) and all(
+            getattr(self, name) == getattr(other, name) for name in self.__slots__
+        )
+
+    def __repr__(self) -> str:
+        fields = ", ".join(f"{name}={getattr(self, name)!r}" for name in self.__slots__)
+        return f"{type(self).__name__}({fields})"
+
+
 @dataclass(frozen=True, slots=True)
 class Api(Generic[Request, Response]):
     """The request readers and response writers of one API, by version."""
