@@ -1,4 +1,4 @@
-"""The interface of the consensus: propose entries, be notified of committed ones, ask who leads.
+"""The interface of the consensus: proposals, commit notifications and the current leader.
 
 Production uses ``PySyncObjConsensus``, unit tests an instant single node, and the simulator a model
 with faults. So nothing here depends on a library, a thread or a network.
@@ -12,7 +12,7 @@ The states of a proposal::
 
 One log entry may have several proposals (group commit), so several entries may share an index. An
 index therefore only gives the order. Versions and epochs must be counters inside the state machine
-(invariant 1a).
+(invariant 1a, the source of epochs).
 """
 
 from collections.abc import Callable, Mapping
@@ -21,8 +21,8 @@ from typing import Protocol
 
 from millstream_protocol.v1.metadata_command_pb2 import MetadataVersionReport
 
-#: Largest entry that may be proposed, bytes. Far below the size at which PySyncObj would send an
-#: entry as a pickle.
+#: Maximum size of a proposed entry, in bytes. It is far below the size at which PySyncObj would
+#: send an entry as a pickle.
 ENTRY_BYTES_MAX = 1 << 20
 
 
@@ -36,7 +36,7 @@ class ConsensusError(Exception):
 
     def __init__(self, message: str, leader_id: int | None = None) -> None:
         super().__init__(message)
-        #: The leader as far as this node knows, to try next.
+        #: The leader as far as this node knows, which the caller should try next.
         self.leader_id = leader_id
 
 
@@ -46,39 +46,42 @@ class NotProposed(ConsensusError):
 
 
 class OutcomeUnknown(ConsensusError):
-    """The entry was passed to the log, and the outcome is not known. A retry may apply it twice,
-    unless the state machine recognises the repeated entry (invariant 1b)."""
+    """The entry was passed to the log, and the outcome is unknown. A retry may apply it twice,
+    unless the state machine recognises the duplicate (invariant 1b, request ids)."""
 
 
 class StateMachine(Protocol):
     """The replicated state. All calls come from one thread, which is not that of the event loop."""
 
     def apply(self, index: int, entry: bytes) -> bytes:
-        """Apply a committed entry and return its result. The result must depend only on the state
-        and the entry. Must not raise: a refusal is a result. An exception stops the process,
-        because this copy of the state would then differ from the others.
+        """Apply a committed entry and return its result, which must depend only on the state and
+        the entry.
 
-        ``index`` never goes back; entries that were committed together share one."""
+        This method must not raise: it reports a rejected entry in its result. An exception stops
+        the process, because this node's state would then differ from that of the other voters.
+
+        ``index`` never decreases. Entries that were committed together have the same index.
+        """
 
     def dump(self) -> bytes:
         """Return the whole state. Called between two entries. Must take less than 100 ms, because
-        the node answers no messages during the call."""
+        the node responds to no messages during the call."""
 
     def restore(self, snapshot: bytes) -> None:
-        """Replace the whole state with one that ``dump`` returned here or on another node. Raises
-        if the input is damaged, which stops the process."""
+        """Replace the whole state with a snapshot that ``dump`` returned on this or another node.
+        Raises if the snapshot is corrupt, which stops the process."""
 
 
 class CommitListener(Protocol):
-    """Is notified of every change of the state machine, in order. Called on the event loop."""
+    """Receives every change of the state machine, in order. Called on the event loop."""
 
     def committed(self, index: int, entry: bytes, result: bytes) -> None:
         """An entry was applied with this result. Called before the ``propose`` of the entry
         returns. After a start it is called for every entry after the last snapshot."""
 
     def restored(self, index: int, snapshot: bytes) -> None:
-        """The whole state was replaced with this snapshot of everything up to ``index``: at a
-        start, or because the node was too far behind the leader."""
+        """The whole state was replaced with this snapshot, which covers all entries up to
+        ``index``. This happens at startup, or when the node was too far behind the leader."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,10 +118,10 @@ class ConsensusStatus:
     journal_syncs: int
     #: The other voters by node id.
     voters: Mapping[int, VoterStatus]
-    #: This node may have lost entries that it had acknowledged. It does not vote until its log is
-    #: committed up to this index; 0: it votes.
+    #: If not 0, this node may have lost entries that it had acknowledged, and does not vote until
+    #: its log is committed up to this index.
     non_voting_until: int
-    #: Other voters that have never sent this one a message since its folder was formatted.
+    #: The other voters from which this node has received no message since it was formatted.
     unseen: frozenset[int] = frozenset()
 
 
@@ -130,7 +133,7 @@ class Consensus(Protocol):
 
     @property
     def node_id(self) -> int:
-        """This voter."""
+        """The node id of this voter."""
 
     @property
     def leader_id(self) -> int | None:
@@ -144,7 +147,7 @@ class Consensus(Protocol):
 
     @property
     def term(self) -> int:
-        """Current term; only grows."""
+        """The current term, which never decreases."""
 
     @property
     def metadata_versions(self) -> Mapping[int, MetadataVersionReport]:
@@ -167,9 +170,9 @@ class Consensus(Protocol):
         OutcomeUnknown."""
 
     async def resign(self) -> bool:
-        """Hand the leadership to another voter, because this node is about to stop. True if another
-        one leads now; False if this node did not lead, or no other took over within an election
-        time-out. Nothing may be proposed here afterwards."""
+        """Transfer the leadership to another voter, because this node is about to stop. Returns
+        True if another voter is now the leader, and False if this node was not the leader or no
+        voter was elected within an election timeout. Nothing may be proposed here afterwards."""
 
     async def propose(self, entry: bytes, timeout_ms: int, *, marked: bool = False) -> bytes:
         """Commit an entry and return the result of ``apply``. Raises NotProposed or OutcomeUnknown.
@@ -179,10 +182,13 @@ class Consensus(Protocol):
         is ``marked``, that voter exits instead."""
 
     async def barrier(self, timeout_ms: int) -> int:
-        """Prove leadership by a majority round that begins after the call, and return the index
-        applied here by then. The state then has everything that any node acknowledged before the
-        call, and the listener was notified of it. Calls that wait at the same time share one round.
-        Raises NotProposed or OutcomeUnknown; a failed barrier has no effect in either case."""
+        """Prove leadership with a round trip to a majority that begins after the call, and return
+        the index that this node has applied by then.
+
+        The state then contains every entry that any node acknowledged before the call, and the
+        listener has been notified of these entries. Concurrent calls share one round trip. Raises
+        NotProposed or OutcomeUnknown; a failed barrier has no effect in either case.
+        """
 
     def status(self) -> ConsensusStatus:
         """The quorum as this node sees it."""

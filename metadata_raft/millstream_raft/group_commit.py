@@ -1,7 +1,8 @@
-"""The queue of proposals. Those that wait at the same time share one log entry (group commit).
+"""The queue of proposals. Proposals that wait at the same time share one log entry (group commit).
 
-Only one log entry is in progress at a time, and the next one takes what was proposed in the
-meantime. So the number of fsyncs and messages depends on the number of rounds, not of proposals.
+Only one log entry is in progress at a time, and the next entry takes the proposals that arrived in
+the meantime. The number of fsyncs and messages therefore depends on the number of rounds, not on
+the number of proposals.
 """
 
 import asyncio
@@ -46,7 +47,7 @@ class Proposal:
         #: See ``Consensus.propose``.
         self.marked = marked
         self.stage = Stage.WAITING
-        #: Gets the result and the index. Used only on the event loop.
+        #: Receives the result and the index. Used only on the event loop.
         self.waiter = waiter
 
 
@@ -73,8 +74,9 @@ class ProposalQueue:
         return len(self._waiting)
 
     def add(self, proposal: Proposal) -> bool:
-        """Add a proposal. True if the queue was empty, so the caller must wake the raft thread.
-        Raises NotProposed if the entry is too large or the queue is full (invariant 40)."""
+        """Add a proposal. Returns True if the queue was empty, in which case the caller must wake
+        the raft thread. Raises NotProposed if the entry is too large or the queue is full
+        (invariant 40, bounded resources)."""
         size = _size(proposal)
         if size > ENTRY_BYTES_MAX:
             raise NotProposed(f"the entry has {size} bytes; at most {ENTRY_BYTES_MAX} are allowed")
@@ -89,7 +91,8 @@ class ProposalQueue:
             return len(self._waiting) == 1
 
     def withdraw(self, proposal: Proposal) -> bool:
-        """Remove a proposal that still waits. True if it did, so it will never be proposed."""
+        """Remove a proposal if it is still waiting. Returns True if it was, in which case it will
+        never be proposed."""
         with self._lock:
             if proposal.stage is not Stage.WAITING:
                 return False
@@ -115,7 +118,7 @@ class ProposalQueue:
         return batch
 
     def take_all(self) -> list[Proposal]:
-        """Take everything that waits. None of it will be proposed."""
+        """Remove and return all waiting proposals. None of them will be proposed."""
         with self._lock:
             taken = list(self._waiting)
             for proposal in taken:

@@ -1,5 +1,9 @@
 """Finds the coordinator of a group: the owner of the group's shard."""
 
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping
+from typing import TypeVar
+
 from millstream_metadata.image import Image, NodeState, ShardLease
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
@@ -7,6 +11,9 @@ from millstream_server.cluster.metadata_plane import MetadataPlane
 
 # The longest string of Kafka's protocol.
 _GROUP_ID_BYTES_MAX = 32_767
+
+T = TypeVar("T")
+_POLL_S = 0.02
 
 
 def check_group_id(group_id: str) -> None:
@@ -51,3 +58,17 @@ def coordinator_of(image: Image, group_id: str) -> tuple[ShardLease, NodeState]:
             Reason.COORDINATOR_LOADING, f"shard {number} currently has no coordinator"
         )
     return lease, owner
+
+
+async def retry_while(attempt: Callable[[], Awaitable[T]], wait_s: Mapping[Reason, float]) -> T:
+    """Repeat a request to a coordinator that is being elected or is loading its groups. ``wait_s``
+    has the reasons to retry, each with the seconds after which its error is raised."""
+    now_s = asyncio.get_running_loop().time
+    start_s = now_s()
+    while True:
+        try:
+            return await attempt()
+        except ServiceError as error:
+            if now_s() - start_s >= wait_s.get(error.reason, 0):
+                raise
+        await asyncio.sleep(_POLL_S)

@@ -21,7 +21,12 @@ from millstream.v1 import group_coordinator_service_pb2 as pb
 from millstream_metadata.image import NodeState
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.cluster.config import ClusterConfig
-from millstream_server.cluster.coordinators import check_group_id, coordinator_of, ensure_shards
+from millstream_server.cluster.coordinators import (
+    check_group_id,
+    coordinator_of,
+    ensure_shards,
+    retry_while,
+)
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.runtime.network.channels import Dial, NodeChannels, dial_plaintext
 from millstream_server.runtime.rpc.access import (
@@ -45,7 +50,6 @@ from millstream_server.runtime.rpc.table import CallTable
 # Errors of a coordinator that does not have the group yet, or no longer has it. Nothing was
 # changed.
 _RETRIABLE = frozenset({Reason.COORDINATOR_LOADING, Reason.NOT_COORDINATOR})
-_POLL_S = 0.02
 # The maximum number of forwarded member streams. One connection carries 1000 calls; a further call
 # would wait without an error.
 _RELAYS_MAX = 900
@@ -148,16 +152,15 @@ class GroupFront:
         """Call ``ask`` with the group's coordinator, or with None if that is this node. Retries for
         a limited time while the coordinator is being elected or loads the group."""
         now_s = asyncio.get_running_loop().time
-        end_s = now_s() + self._config.coordinator_wait_ms / 1000
-        while True:
-            try:
-                left_ms = max(1, round(1000 * (end_s - now_s())))
-                _, owner = coordinator_of(await ensure_shards(self._plane, left_ms), group_id)
-                return await ask(None if owner.node_id == self._node_id else owner)
-            except ServiceError as error:
-                if error.reason not in _RETRIABLE or now_s() > end_s:
-                    raise
-            await asyncio.sleep(_POLL_S)
+        wait_s = self._config.coordinator_wait_ms / 1000
+        end_s = now_s() + wait_s
+
+        async def attempt() -> Any:
+            left_ms = max(1, round(1000 * (end_s - now_s())))
+            _, owner = coordinator_of(await ensure_shards(self._plane, left_ms), group_id)
+            return await ask(None if owner.node_id == self._node_id else owner)
+
+        return await retry_while(attempt, dict.fromkeys(_RETRIABLE, wait_s))
 
     async def _forward(self, owner: NodeState, method: str, request: Any, caller: Caller) -> bytes:
         channel = self._channels.to(owner.node_id, owner.address)
@@ -168,19 +171,9 @@ class GroupFront:
     async def _list_groups(self, request: pb.ListGroupsRequest, caller: Caller) -> Message:
         """List the groups of all coordinators; waits for a limited time for coordinators that are
         loading."""
-        now_s = asyncio.get_running_loop().time
-        end_s = now_s() + self._config.coordinator_wait_ms / 1000
+        wait_s = {Reason.COORDINATOR_LOADING: self._config.coordinator_wait_ms / 1000}
 
         async def ask(node: NodeState) -> pb.ListGroupsResponse:
-            while True:
-                try:
-                    return await ask_once(node)
-                except ServiceError as error:
-                    if error.reason != Reason.COORDINATOR_LOADING or now_s() > end_s:
-                        raise
-                await asyncio.sleep(_POLL_S)
-
-        async def ask_once(node: NodeState) -> pb.ListGroupsResponse:
             if node.node_id == self._node_id:
                 own: Any = await self._own_coordinator().answer("ListGroups", request)
                 return own  # type: ignore[no-any-return]
@@ -192,7 +185,9 @@ class GroupFront:
             for node in self._plane.image.nodes.values()
             if "coordinator" in node.roles and not node.fenced
         ]
-        answers = await asyncio.gather(*map(ask, coordinators))
+        answers = await asyncio.gather(
+            *(retry_while(partial(ask, node), wait_s) for node in coordinators)
+        )
         # A shard that moves meanwhile may be listed by two coordinators.
         found = {group.group_id: group for answer in answers for group in answer.groups}
         more = any(answer.next_page_token for answer in answers)

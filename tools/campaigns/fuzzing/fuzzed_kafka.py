@@ -1,4 +1,4 @@
-"""The checks of ``make fuzz`` for what Kafka's clients send, and their first inputs."""
+"""The checks of ``make fuzz`` for Kafka requests and batches, and their seed inputs."""
 
 from contextlib import suppress
 from random import Random
@@ -23,7 +23,8 @@ _SEPARATOR = b"|next|"
 
 
 def check_requests(data):
-    """The readers of all requests. Unlike a connection it goes on after a malformed one."""
+    """Check the parsers of all requests. Unlike a connection, continue after a malformed
+    request."""
     frames = Frames(len(data))
     frames.feed(data)
     with suppress(MalformedRequestError):
@@ -33,7 +34,8 @@ def check_requests(data):
 
 
 def check_records(data):
-    """Batches, given the right checksum. The SDK can read every record of one that is stored."""
+    """Give batches a valid checksum, and check that the SDK can read every batch that is
+    accepted."""
     for batch in data.split(_SEPARATOR):
         with suppress(ServiceError):
             for stored, header in taken_in(changed(batch.ljust(_BATCH_HEADER_BYTES))):

@@ -1,7 +1,9 @@
-"""One metadata node as a process, told by lines of JSON on stdin what to do and measure.
+"""A metadata node process that takes commands as JSON lines on stdin, for ``make raft-bench``.
 
-Usage: python -m tools.campaigns.raft.voter FOLDER NODE_ID ADDRESS,ADDRESS,… It is the service of
-production on its own port; only the raft thread's driver is timed. Each answer is a line on stdout.
+Usage: python -m tools.campaigns.raft.voter FOLDER NODE_ID ADDRESS,ADDRESS,…
+
+It runs the production service on its own port, and adds timing to the Raft thread's driver and the
+state machine. Each response is one line on stdout.
 """
 
 import asyncio
@@ -36,8 +38,8 @@ _POLLS_MAX = 1_000
 
 
 class TimedDriver:
-    """A driver that knows how late the raft thread was at worst: by a long step, or because the
-    interpreter did not let it run when it was due."""
+    """A driver that tracks the Raft thread's longest stall, whether caused by a long step or by the
+    interpreter not scheduling the thread on time."""
 
     def __init__(self, driver: RaftDriver) -> None:
         self._driver = driver
@@ -56,7 +58,7 @@ class TimedDriver:
         return wait_ms
 
     def take_stall_ms(self) -> float:
-        """The worst since the last call."""
+        """Return the longest stall since the last call."""
         stall_s, self.stall_s_max = self.stall_s_max, 0.0
         return round(stall_s * 1000, 1)
 
@@ -65,7 +67,7 @@ class TimedDriver:
 
 
 class TimedConsensus(PySyncObjConsensus):
-    """The consensus of production on a timed driver."""
+    """The production consensus implementation, with a timed driver."""
 
     timed: TimedDriver
 
@@ -80,7 +82,7 @@ class TimedConsensus(PySyncObjConsensus):
 
 
 class TimedMachine:
-    """A state machine that knows how long its last dump and restore took, milliseconds."""
+    """A state machine that records the milliseconds of its last apply, dump and restore."""
 
     def __init__(self, machine: StateMachine) -> None:
         self._machine = machine
@@ -103,7 +105,7 @@ class TimedMachine:
 
 
 class Voter:
-    """The process. Every public method can be asked for by name."""
+    """The voter process. A command on stdin can call any public method by name."""
 
     def __init__(self, folder: str, node_id: int, addresses: Sequence[str]) -> None:
         voters = tuple(enumerate(addresses, 1))
@@ -137,7 +139,7 @@ class Voter:
             return self.consensus
 
         self.app = MetadataApp(
-            # Nobody keeps up the sessions of the brokers that are only names here.
+            # The brokers are only registrations here, so nothing renews their sessions.
             MetadataConfig(voters=voters, session_timeout_ms=_SESSION_MS),
             identity,
             consensus,
@@ -151,7 +153,7 @@ class Voter:
         """Serve until stdin ends."""
         server = make_server()
         if not server.add_insecure_port(self._address):
-            raise OSError(f"{self._address} is taken")
+            raise OSError(f"{self._address} is already in use")
         await self.app.open()
         self.app.register(CallTable(server))
         await server.start()
@@ -173,7 +175,7 @@ class Voter:
         await server.stop(0)
 
     async def status(self) -> dict[str, Any]:
-        """Who leads, what took how long, and the worst stall since it was asked for last."""
+        """Return the leader, the timings, and the longest stall since the last call."""
         status = self.consensus.status()
         return {
             "leader_id": status.leader_id,
@@ -193,7 +195,7 @@ class Voter:
         return {}
 
     async def measure(self, window: int, count: int) -> dict[str, Any]:
-        """Commits of so many callers at once."""
+        """Measure ``count`` commits from ``window`` concurrent callers."""
         latencies_s: list[float] = []
         left = iter(range(count))
 
@@ -218,7 +220,8 @@ class Voter:
         }
 
     async def fill(self, brokers: int, topics: int, partitions: int) -> dict[str, Any]:
-        """Live brokers, and topics spread over them; goes on where a deposed leader stopped."""
+        """Register brokers, and create topics across them. Resumes where a deposed leader
+        stopped."""
         controller = self.app.controller
         for broker in range(101, 101 + brokers):
             if broker in controller.image.nodes:
@@ -250,11 +253,11 @@ class Voter:
         return await self.status()
 
     async def fence(self, broker: int) -> dict[str, Any]:
-        """End a broker's session."""
+        """Fence a broker."""
         return await self._timed_commit(fence(self.app.controller.image.nodes[broker]))
 
     async def unfence(self, broker: int) -> dict[str, Any]:
-        """Let a broker lead."""
+        """Unfence a broker, so that it can lead partitions."""
         node = self.app.controller.image.nodes[broker]
         command = pb.UnfenceNode(
             node_id=broker, node_epoch=node.epoch, registered_version=node.registered_version

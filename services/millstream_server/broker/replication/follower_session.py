@@ -12,12 +12,12 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import replication_service_pb2 as pb
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
-from millstream_server.broker.replication.added_copies import ReassignmentThrottle
 from millstream_server.broker.replication.leader_wire import (
     divergence_entry,
     error_entry,
     join_entries,
 )
+from millstream_server.broker.replication.reassignment_throttle import ReassignmentThrottle
 from millstream_server.broker.replication.session_pushes import (
     Entries,
     FollowerCursor,

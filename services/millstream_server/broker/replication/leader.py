@@ -7,8 +7,8 @@ import structlog
 from millstream_metadata.delta import Delta
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.replicas.registry import Replicas
-from millstream_server.broker.replication.added_copies import ReassignmentThrottle
 from millstream_server.broker.replication.follower_session import CandidateWatch, FollowerSession
+from millstream_server.broker.replication.reassignment_throttle import ReassignmentThrottle
 from millstream_server.broker.replication.transfers import Lane
 
 _log = structlog.get_logger()

@@ -15,8 +15,6 @@ from millstream_server.storage.model.epochs import EpochEnd
 
 _ENTRY_TAG = b"\x12"
 _FRAMES_TAG = b"\x7a"
-# An upper bound for an entry's size, excluding its frames and any producer snapshot.
-ENTRY_BYTES = 96
 
 Key = tuple[bytes, int]
 

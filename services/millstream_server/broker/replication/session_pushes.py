@@ -10,8 +10,8 @@ from millstream_server.broker.replicas.push_queue import PushedPartition, PushQu
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.runs import Run, from_within, measure
-from millstream_server.broker.replication.added_copies import ReassignmentThrottle
 from millstream_server.broker.replication.leader_wire import progress_entry, push_entry
+from millstream_server.broker.replication.reassignment_throttle import ReassignmentThrottle
 from millstream_server.broker.replication.transfers import (
     BeginElsewhere,
     Lane,

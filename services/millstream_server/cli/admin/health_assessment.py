@@ -141,7 +141,7 @@ def _check_partitions(
 
 def _check_disks(problems: Mapping[int, str]) -> list[Finding]:
     return [
-        Finding(Severity.CRITICAL, f"broker {node_id} takes no records: {reason}")
+        Finding(Severity.CRITICAL, f"broker {node_id} rejects writes: {reason}")
         for node_id, reason in sorted(problems.items())
     ]
 

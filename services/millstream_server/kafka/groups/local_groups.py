@@ -13,6 +13,7 @@ from google.protobuf.message import Message
 
 from millstream.transport.client_tasks import start_subtask
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.cluster.coordinators import retry_while
 from millstream_server.cluster.metadata_plane import MetadataPlane
 from millstream_server.cluster.topic_lookup import NamedPartitions
 from millstream_server.coordinator.app import CoordinatorApp
@@ -31,7 +32,6 @@ Item = TypeVar("Item")
 # shard runtime returns these errors, never a handler. NOT_COORDINATOR is retried because the node
 # that answered FindCoordinator may have had a newer image than this node.
 _WAIT_S = {Reason.COORDINATOR_LOADING: 2.0, Reason.NOT_COORDINATOR: 0.05}
-_POLL_S = 0.02
 _AT_ONCE = 200
 
 
@@ -116,12 +116,4 @@ async def each(answer: Callable[[Item], Coroutine[Any, Any, T]], items: Iterable
 
 
 async def _retry_while_loading(attempt: Callable[[], Awaitable[T]]) -> T:
-    now_s = asyncio.get_running_loop().time
-    start_s = now_s()
-    while True:
-        try:
-            return await attempt()
-        except ServiceError as error:
-            if now_s() - start_s >= _WAIT_S.get(error.reason, 0):
-                raise
-            await asyncio.sleep(_POLL_S)
+    return await retry_while(attempt, _WAIT_S)

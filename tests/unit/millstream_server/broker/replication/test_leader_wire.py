@@ -6,7 +6,6 @@ from hypothesis import strategies as st
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import replication_service_pb2 as pb
 from millstream_server.broker.replication.leader_wire import (
-    ENTRY_BYTES,
     divergence_entry,
     error_entry,
     join_entries,
@@ -48,7 +47,7 @@ def test_a_push_is_what_the_proto_says(
         frames=frames,
     )
     assert parsed.HasField("previous_epoch") == (epoch is not None)
-    assert sum(map(len, entry)) - len(frames) <= ENTRY_BYTES
+    assert sum(map(len, entry)) - len(frames) <= 96  # PushQueue reserves 128 bytes
 
 
 def test_entries_of_all_kinds_share_a_message() -> None:
