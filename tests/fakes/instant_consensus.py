@@ -1,4 +1,4 @@
-"""A quorum of one that commits at once, in memory, on the event loop."""
+"""An in-memory quorum of one voter that commits immediately, on the event loop."""
 
 import asyncio
 from collections.abc import Mapping
@@ -16,8 +16,8 @@ from millstream_raft.consensus import (
 
 
 class InstantConsensus:
-    """See ``Consensus``. ``lead`` and ``depose`` change the leadership by hand; the next
-    ``outcomes_to_lose`` proposals are applied but end in OutcomeUnknown."""
+    """Implements ``Consensus``. Tests change the leadership with ``lead`` and ``depose``. The next
+    ``outcomes_to_lose`` proposals are applied, but raise OutcomeUnknown."""
 
     def __init__(self, state_machine: StateMachine, *, node_id: int = 1, lead: bool = True) -> None:
         self.state_machine = state_machine
@@ -71,7 +71,7 @@ class InstantConsensus:
             callback(True, self._term)
 
     def depose(self, leader_id: int | None = None) -> None:
-        """Lose the leadership to another node, or to nobody."""
+        """Lose the leadership. ``leader_id`` is the new leader, if there is one."""
         was_leader, self._leader_id = self.is_leader, leader_id
         self._term += 1
         if was_leader:
@@ -94,7 +94,7 @@ class InstantConsensus:
             self._listener.restored(self._index, snapshot)
 
     async def resign(self) -> bool:
-        """There is nobody else."""
+        """Return False, because there is no other voter to hand over to."""
         return False
 
     async def propose(self, entry: bytes, timeout_ms: int, *, marked: bool = False) -> bytes:

@@ -1,4 +1,4 @@
-"""Images for tests, made the only way there is: by commands."""
+"""Images for tests. Like real images, they are built by applying commands."""
 
 from millstream_metadata.commands import Applied, apply_entry, encode_entry
 from millstream_metadata.image import EMPTY_IMAGE, Image
@@ -58,7 +58,7 @@ def register(
     clean: bool = False,
     rack: str = "",
 ) -> pb.MetadataCommand:
-    """A registration, of a broker unless told otherwise."""
+    """Return a registration command, by default for a broker."""
     return command(
         register_node=pb.RegisterNode(
             node_id=node_id,
@@ -85,7 +85,7 @@ def unfence(image: Image, node_id: int) -> pb.MetadataCommand:
 
 
 def fence(image: Image, node_id: int) -> pb.MetadataCommand:
-    """The end of a node's session."""
+    """Return the command that fences a node."""
     node = image.nodes[node_id]
     return command(
         fence_node=pb.FenceNode(
@@ -95,7 +95,7 @@ def fence(image: Image, node_id: int) -> pb.MetadataCommand:
 
 
 def in_sync(image: Image, topic: int, partition: int, *isr: int) -> pb.MetadataCommand:
-    """What a leader proposes to change its partition's in-sync set."""
+    """Return the command for a leader's proposal to change its partition's ISR."""
     state = image.topics[topic_id(topic)].partitions[partition]
     return command(
         change_partition=pb.ChangePartition(

@@ -44,7 +44,7 @@ class ModelConsensus:
         self._believes = False
         self._leader_id: int | None = None
         self._term = 0
-        # It leads once it has applied so many entries.
+        # The voter leads once it has applied this many entries.
         self._reach: int | None = None
         self._applying = False
         # Proposals (or None for barriers) that wait for the next round.
@@ -126,7 +126,7 @@ class ModelConsensus:
                 self._believe(True, self.node_id, self._term)
 
     def follows(self, leader_id: int | None, term: int) -> None:
-        """See ``Voter``. A leader of before learns of it late."""
+        """Follow another leader. A former leader learns of the change late."""
         delay = 0.0
         if self._believes:
             self._quorum.leaders_at_once += 1
@@ -184,7 +184,7 @@ class ModelConsensus:
         return result
 
     async def resign(self) -> bool:
-        """See ``Consensus``: what a lost message would come to."""
+        """Fail to resign, as if the message had been lost."""
         return False
 
     async def barrier(self, timeout_ms: int) -> int:
@@ -218,7 +218,8 @@ class ModelConsensus:
             for entry, _ in batch:
                 if entry is not None and quorum.random.random() < faults.forward_late:
                     quorum.commit_late(entry)
-            # Those who proposed learn nothing until their time is up or the belief ends.
+            # The proposers learn nothing until they time out or this voter stops believing it
+            # leads.
             self._orphans(batch)
             return
         kept: list[tuple[bytes, Any]] = []
@@ -240,7 +241,7 @@ class ModelConsensus:
         for number, (_, waiter) in enumerate(kept, begin + 1):
             if waiter is not None:
                 self._results[number] = waiter
-        # A barrier: everything committed before is applied here then.
+        # Apply everything that was committed earlier, as a barrier requires.
         self._apply()
         for entry, waiter in batch:
             if entry is None and not waiter.done():
