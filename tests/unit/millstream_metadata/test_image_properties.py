@@ -158,7 +158,7 @@ def start() -> Image:
 
 
 def addressed(image: Image, entry: pb.MetadataEntry) -> bytes:
-    """The entry with most epochs corrected, because otherwise nearly everything is refused."""
+    """Encode the entry with most epochs corrected. Otherwise nearly every entry is rejected."""
     if entry.controller_epoch:
         entry.controller_epoch = image.controller_epoch
     for command in entry.commands:
@@ -217,7 +217,7 @@ def registration(image: Image, node_id: int) -> pb.ReplicaRegistration:
 
 
 def proposal(partition: PartitionState, choice: int) -> tuple[int, ...]:
-    """In-sync replicas that a leader could propose."""
+    """An ISR that a leader could propose."""
     if partition.recovering or partition.leader_id is None:
         return partition.isr
     others = [one for one in partition.replicas if one != partition.leader_id]

@@ -1,4 +1,4 @@
-"""Streams between voters on loopback: order, refusals, reconnection."""
+"""Streams between voters on loopback: order, rejections and reconnection."""
 
 import asyncio
 
@@ -189,7 +189,8 @@ async def test_stopped_node_ends_idle_streams(receiver):
     assert await heard.next_connection() == (1, True)
     receiver.servicer.stop()
     assert await heard.next_connection() == (1, False)
-    async with asyncio.timeout(30):  # far below the grace period: the server waits for nothing
+    # Far below the grace period, which the server must not wait for.
+    async with asyncio.timeout(30):
         await receiver.server.stop(600)
     await link.stop()
 

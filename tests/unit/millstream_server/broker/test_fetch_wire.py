@@ -1,4 +1,4 @@
-"""Raw messages agree with the generated ones, byte for byte or field by field."""
+"""Hand-encoded messages match the generated ones, byte for byte or field by field."""
 
 import pytest
 from hypothesis import given, settings

@@ -1,4 +1,5 @@
-"""Internal topics are written by nodes: known by certificate, whatever ids a caller gives."""
+"""Only nodes may write to internal topics. A node is identified by its certificate, not by the ids
+that it sends."""
 
 from collections.abc import Awaitable, Callable
 
@@ -11,7 +12,7 @@ from tests.fakes.broker_node import BrokerNode, batch_of, produce_request
 async def test_a_client_does_not_write_what_a_coordinator_may(
     start_broker: Callable[..., Awaitable[BrokerNode]],
 ) -> None:
-    """The caller gives the shard's own producer id, and a fence that would shut its owner out."""
+    """The caller sends the shard's producer id, and a fence batch that would fence the owner."""
     node = await start_broker(callers=Callers("test"))
     offsets = await node.lead("__consumer_offsets", 2)
     fence = batch_of(b"fence", producer_id=9001, attributes=0x20, producer_epoch=900)

@@ -261,7 +261,7 @@ async def test_groups_that_are_being_loaded_are_not_left_out_of_the_list(
         await node.ask("CommitOffsets", commit(5))
         for log in cluster.logs.logs:
             log.stop()
-        cluster.lease(node.node_id)  # another epoch: it loads them again
+        cluster.lease(node.node_id)  # a new epoch, so it reloads the shards
         listing = asyncio.ensure_future(broker.stub.ListGroups(pb.ListGroupsRequest()))
         await asyncio.sleep(0.1)
         for log in cluster.logs.logs:

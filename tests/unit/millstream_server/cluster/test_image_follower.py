@@ -25,7 +25,7 @@ from tests.fakes import metadata_images as images
 from tests.fakes.image_servers import ImageServer, image_servers
 from tests.fakes.metadata_cluster import METADATA_NODE_ID, identity, running_cluster
 
-# Longer than pulses are delayed on a busy machine.
+# Longer than a busy machine delays a pulse.
 LIMIT_MS = 1_000
 
 
@@ -124,8 +124,8 @@ async def test_a_node_that_is_behind_is_replaced_by_the_given_one() -> None:
 
 
 async def test_a_session_survives_the_isolation_of_the_node_that_was_followed() -> None:
-    """The followed node still sends pulses but gets no updates. The controller's answers show
-    that."""
+    """The followed node still sends pulses but receives no updates. The controller's responses
+    reveal this."""
     async with running_cluster(session_timeout_ms=6_000) as cluster, image_servers(1) as (alone,):
         alone.leader_address = cluster.address
         view = ClusterView(

@@ -81,7 +81,7 @@ class Port:
                 await self.channel.unary_unary(path)(data, timeout=10, **more)
             except grpc.RpcError:
                 assert isinstance(self.answers.get(name), ServiceError)
-                if waits:  # the client is answered a moment earlier
+                if waits:  # the client receives its response just before the line is written
                     await until(lambda: bool(lines))
         return [dict(line) for line in lines if line["event"] == "audit"]
 

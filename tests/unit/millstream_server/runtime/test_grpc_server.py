@@ -102,7 +102,7 @@ async def test_connections_with_a_call_in_progress_are_counted() -> None:
         assert registry.get_sample_value("millstream_connections") == 1
         watch.cancel()
     await server.stop(0)
-    # gRPC may end the handler a moment later.
+    # gRPC may finish the handler a moment later.
     await until(lambda: registry.get_sample_value("millstream_connections") == 0)
 
 

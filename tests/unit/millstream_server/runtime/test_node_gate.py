@@ -100,8 +100,8 @@ class Port:
         )
         kinds = ("unary", "stream")
         kind = f"{kinds[method.client_streaming]}_{kinds[method.server_streaming]}"
-        # Without a message: if one is still being sent when the call is refused, gRPC sometimes
-        # returns an internal error instead of the status.
+        # Send no message. If a message is still being sent when the call is rejected, gRPC
+        # sometimes returns an internal error instead of the status.
         request = iter(()) if method.client_streaming else b""
         call = getattr(channel, kind)(path)(request, timeout=10)
         if method.server_streaming:
@@ -111,7 +111,7 @@ class Port:
         return code
 
     def refused(self, reason: str) -> float:
-        """The number of refused calls, from the metric."""
+        """The number of rejected calls, from the metric."""
         sample = self.registry.get_sample_value(
             "millstream_refused_peers_total", {"reason": reason}
         )

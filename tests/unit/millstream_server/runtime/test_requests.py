@@ -1,4 +1,5 @@
-"""Requests with unknown fields are refused, unless the field numbers say that they are hints."""
+"""Requests with unknown fields are rejected, unless the field numbers mark them as optional
+hints."""
 
 import pytest
 from google.protobuf import descriptor_pb2

@@ -48,7 +48,7 @@ class Node:
         return certificate.read_bytes(), key.read_bytes()
 
     def write(self, certificate: bytes, key: bytes) -> None:
-        """Write them to the paths that the node reads."""
+        """Write the certificate and the key to the paths that the node reads."""
         self.certificate.write_bytes(certificate)
         self.key.write_bytes(key)
 
@@ -58,8 +58,8 @@ class Node:
         return self.registry.get_sample_value(EXPIRY) or 0.0
 
     async def presented(self, *, client: Authority | None = None) -> float:
-        """The expiry time of the certificate that a new connection gets. Raises OSError if the port
-        refuses a client with a certificate of this authority."""
+        """The expiry time of the certificate that a new connection receives. Raises OSError if the
+        port rejects a client with a certificate from this CA."""
         context = ssl.create_default_context(cafile=self.ca)
         context.set_alpn_protocols(["h2"])
         context.load_cert_chain(*(client or self.authority).issue("client"))
@@ -67,7 +67,7 @@ class Node:
             "127.0.0.1", self.server.port, ssl=context, server_hostname=node_name(CLUSTER, NODE)
         )
         shown = writer.get_extra_info("peercert")
-        # The server's first frame: it comes once the client's certificate was accepted.
+        # The server sends its first frame only after it has accepted the client's certificate.
         if not await reader.read(1):
             raise ConnectionResetError
         writer.close()

@@ -54,7 +54,7 @@ def test_brokers_refer_to_the_coordinator_whose_groups_outlive_it():
 
 
 class Coordinators(CoordinatorCluster):
-    """Node 1 is dead, node 2 lives, node 3 has no Kafka listener. Nothing is connected to."""
+    """Node 1 is down, node 2 is up, and node 3 has no Kafka listener. No connections are opened."""
 
     def __init__(self, owner_id):
         super().__init__()

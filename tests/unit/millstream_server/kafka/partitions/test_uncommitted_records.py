@@ -133,7 +133,7 @@ async def test_a_fetch_returns_only_records_below_the_high_watermark(leader, pat
 
 async def test_a_fetch_skips_batches_without_records_only_up_to_the_high_watermark(leader):
     for _ in range(3):
-        # Past the checks, because clients may not send control batches.
+        # Bypass validation, because clients may not send control batches.
         append = Append(
             leader.topic.topic_id,
             0,

@@ -1,4 +1,4 @@
-"""Requests over real connections: who is refused, limits, slow readers, and how calls end."""
+"""Requests over real connections: rejections, limits, slow readers, and how calls finish."""
 
 import asyncio
 import json
@@ -46,7 +46,7 @@ both_versions = pytest.mark.parametrize("version", [1, 2])
 
 
 class Broker(Callers):
-    """``Publish`` answers while ``willing`` is set, and ``Subscribe`` sends without end."""
+    """``Publish`` responds while ``willing`` is set, and ``Subscribe`` sends records forever."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -117,7 +117,7 @@ def request(
     kind: str = "application/json",
     **more: str,
 ) -> bytes:
-    """All that a client sends on a new connection."""
+    """Return all bytes that a client sends on a new connection."""
     fields = {"content-type": kind, "content-length": str(len(body))}
     fields |= {name.replace("_", "-"): value for name, value in more.items()}
     if version == 1:
@@ -157,7 +157,7 @@ async def ask(broker: Broker, version: int, **parts: Any) -> tuple[int, dict[byt
 
 
 async def test_grpc_may_name_any_origin_but_not_over_http1(broker: Broker) -> None:
-    """Proxies for gRPC-Web pass the origin on. Without TLS, pages have only HTTP/1.1."""
+    """gRPC-Web proxies forward the origin. Without TLS, browsers use only HTTP/1.1."""
     status, _, _ = await ask(broker, 1, origin="http://node", kind="application/grpc")
     assert (status, broker.calls) == (403, [])
     async with Channel(f"127.0.0.1:{broker.port}") as channel:
@@ -230,7 +230,7 @@ async def test_a_slow_reader_holds_its_handler_back_and_ends_it_by_leaving(
         client.writer.write(request(version, **STREAM))
         await until(lambda: bool(broker.calls))
         await turns(1_000)
-        assert broker.sent < 100  # what the kernel's buffers take
+        assert broker.sent < 100  # only as much as the kernel's buffers hold
         if version == 2:
             client.writer.write(window_update(0, 2**30) + window_update(1, 2**30))
         before = broker.sent
@@ -300,7 +300,7 @@ async def test_over_tls_handlers_know_the_caller(version: int, tmp_path: Path) -
 async def test_http1_serves_one_request_after_another(broker: Broker) -> None:
     head = request(1, body=b"", expect="100-continue")
     async with RawClient(broker.port) as client:
-        for _ in range(10):  # more bytes in all than may be held at a time
+        for _ in range(10):  # more bytes in total than may be buffered at a time
             client.writer.write(head.replace(b"content-length: 0", b"transfer-encoding: chunked"))
             assert (await response(1, client.reader))[0] == 100
             client.writer.write(b"a\r\n          \r\n" * 300 + b"2\r\n{}\r\n0\r\n\r\n")
