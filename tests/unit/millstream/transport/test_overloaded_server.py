@@ -1,4 +1,4 @@
-"""A gRPC server whose clients send more than it can do."""
+"""A gRPC server whose clients send more requests than it can handle."""
 
 import asyncio
 import gc
@@ -97,7 +97,7 @@ async def test_the_calls_of_a_connection_begin_in_their_order(served):
 
 
 async def test_a_call_that_waited_for_most_of_its_timeout_is_not_begun(served):
-    # The client does not give up by itself, so the test cannot be too slow.
+    # The client has no timeout, so a slow machine cannot fail the test.
     short = REQUEST + b"\x00\x0cgrpc-timeout\x04500m"
     async with RawClient(served.port) as client:
         served.budget.hold()

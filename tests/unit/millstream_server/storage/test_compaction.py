@@ -1,4 +1,4 @@
-"""What compaction leaves of a log, and that nothing else of it changes."""
+"""Which records compaction keeps, and that it changes nothing else in the log."""
 
 from dataclasses import replace
 from random import Random
@@ -21,7 +21,7 @@ CONFIG = LogConfig(
 
 
 def log_with(*batches: list[Keyed], config: LogConfig = CONFIG) -> Appender:
-    """Each batch in a segment of its own, and an open one at the end."""
+    """Create a log with each batch in its own segment, followed by an active segment."""
     appender = Appender(config=config)
     for batch in batches:
         appender.append(keyed_batch(batch))
@@ -82,7 +82,7 @@ def test_more_keys_than_can_be_noted_take_several_rounds() -> None:
         assert rounds < 50
     assert rounds > 1
     left = [key for _, key, _ in keyed(rows_of(appender.log))]
-    # The last batches are in the open segment.
+    # The last batches are in the active segment.
     assert len(left) <= 8
 
 
@@ -108,7 +108,7 @@ def test_what_a_producer_sent_last_is_known_to_a_copy_of_the_log() -> None:
     appender.log.flush()
     known = appender.log.producers.get(7)
     assert compact(appender)
-    # Nothing but the segments: their batches have to tell.
+    # Only the segment files remain, so the state must be recovered from their batches.
     for name in appender.files.list_directory(appender.folder):
         if name.endswith(".producers"):
             appender.files.remove(f"{appender.folder}/{name}")

@@ -1,4 +1,4 @@
-"""Compaction of records that lie exactly at the boundaries of batches, rounds and the watermark."""
+"""Compaction of records exactly at the boundaries of batches, rounds and the high watermark."""
 
 from itertools import product
 

@@ -1,4 +1,4 @@
-"""Compaction of a log that is cut, deleted from or refused space meanwhile."""
+"""Compaction while the log is truncated, has records deleted, or runs out of disk space."""
 
 from contextlib import suppress
 from dataclasses import replace
@@ -14,12 +14,13 @@ from tests.unit.millstream_server.storage.test_compaction import CONFIG, log_wit
 
 
 def test_a_cut_at_the_end_of_a_closed_segment_during_a_compaction() -> None:
-    """A follower cuts what it had above the high watermark, and copies from its new leader."""
+    """A follower truncates its records above the high watermark, and replicates from its new
+    leader."""
     appender = Appender(config=replace(CONFIG, segment_bytes=1024))
     log = appender.log
     for number in range(5):
         appender.append(keyed_batch([(b"a", b"%d" % number)]))
-    appender.append(keyed_batch([(b"b", b"x" * 900)]))  # begins a segment, at offset 5
+    appender.append(keyed_batch([(b"b", b"x" * 900)]))  # rolls a segment at offset 5
     log.flush()
     assert log.files.segments.active.base_offset == 5
     plan = log.plan_compaction(10_000, 5, all_in_sync=True)
@@ -55,7 +56,7 @@ def test_an_append_after_that_cut_does_not_take_the_directory_offline() -> None:
 
 
 def test_a_deleted_key_stays_deleted_after_a_cut_during_a_compaction() -> None:
-    """An unclean election: the new leader lacks what was being compacted here."""
+    """After an unclean election, the new leader lacks the records that were being compacted."""
     config = replace(CONFIG, segment_bytes=1024, tombstone_retention_ms=1_000)
     appender = Appender(config=config)
     log = appender.log
@@ -106,7 +107,8 @@ def test_retention_during_planning_does_not_take_the_log_offline() -> None:
 
 
 def test_points_that_could_not_be_saved() -> None:
-    """The disk was full for a while; then records around the durable recovery point are joined."""
+    """The disk is full for a while. Then compaction merges batches around the durable recovery
+    point."""
     config = replace(CONFIG, segment_bytes=1024)
     appender = Appender(config=config)
     log = appender.log

@@ -1,5 +1,5 @@
-"""Damage in the middle of a log: reads detect it and never return it, and only an operator's
-request cuts it (rules 31 and 34)."""
+"""Corruption in the middle of a log: reads detect it and never return it, and it is truncated only
+at an operator's request (invariants 31 and 34: checksums and recovery)."""
 
 import contextlib
 from collections.abc import Callable

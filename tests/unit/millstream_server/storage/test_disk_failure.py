@@ -1,4 +1,4 @@
-"""A full disk fails the append and nothing else; a broken one takes the directory offline."""
+"""A full disk fails only the append. A broken disk takes the log directory offline."""
 
 import errno
 
@@ -78,7 +78,7 @@ def test_appends_that_fit_are_kept_when_a_later_one_of_the_same_job_does_not() -
 def test_appends_staged_behind_a_failed_one_fail_with_it() -> None:
     appender = filled()
     fill_disk(appender, 10)
-    appender.submit(make_batch((BIG,)))  # its job is made at once …
+    appender.submit(make_batch((BIG,)))  # its job starts immediately …
     appender.submit(make_batch((b"small",)))  # … and this one waits for it
     appender.executor.step()
     assert [type(error) for error in appender.errors] == [DiskFullError, DiskFullError]

@@ -55,7 +55,8 @@ def held(*correlation_ids):
 
 
 class Port:
-    """SyncGroup waits in ``exchanges`` for the test's answer. ListGroups has a bug."""
+    """A Kafka port on which SyncGroup waits in ``exchanges`` for the test's response, and
+    ListGroups has a bug."""
 
     def __init__(self, tls=None, budget=None, **limits):
         self.reasons, self.exchanges, self.writers = [], [], []
@@ -81,14 +82,15 @@ class Port:
         raise KeyError("a bug")
 
     async def send(self, data):
-        """On a new connection; returns its reader."""
+        """Send on a new connection, and return its reader."""
         reader, writer = await asyncio.open_connection("127.0.0.1", self.server.port)
         self.writers.append(writer)
         writer.write(data)
         return reader
 
     async def begun(self, count):
-        """The exchanges, once there are so many and the port has served another client since."""
+        """Return the exchanges, once there are this many and the port has then served another
+        client."""
         await until(lambda: len(self.exchanges) >= count)
         await response(await self.send(bare(18, 0)), 18, 0)
         assert len(self.exchanges) == count
@@ -347,7 +349,7 @@ async def test_a_producer_with_a_deep_queue_gets_all_begun_responses_and_is_then
     [exchange] = port.exchanges
     exchange.answer(produce.ProduceResponse())
     assert (await response(reader, 0, 7))[0] == 0
-    assert await reader.read() == b""  # an orderly end, not a reset
+    assert await reader.read() == b""  # an orderly close, not a reset
     assert len(port.exchanges) == 1
 
 
