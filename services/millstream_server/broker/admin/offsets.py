@@ -16,7 +16,7 @@ from millstream_server.broker.replicas.replica import Replica
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.errors import add_advice
 from millstream_server.runtime.rpc.forwarding import forward
-from millstream_server.runtime.text.time_formats import parse_moment_ms
+from millstream_server.runtime.text.time_formats import parse_timestamp_ms
 from millstream_server.storage.model.errors import StorageError
 
 # Maximum items in one request. Each costs at most one lookup in a file.
@@ -202,7 +202,7 @@ def settle_position(position: pb.Position, now_ms: int) -> None:
         )
     if kind == "time":
         try:
-            position.timestamp_ms = parse_moment_ms(position.time, now_ms)
+            position.timestamp_ms = parse_timestamp_ms(position.time, now_ms)
         except ValueError as error:
             raise ServiceError(Reason.INVALID_REQUEST, f"time: {error}") from None
 

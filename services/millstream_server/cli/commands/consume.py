@@ -21,7 +21,7 @@ from millstream_server.cli.records.positions import (
     parse_start,
 )
 from millstream_server.cli.records.record_format import RecordFormat, record_object, unescape
-from millstream_server.runtime.text.time_formats import format_moment, parse_moment_ms
+from millstream_server.runtime.text.time_formats import format_timestamp, parse_timestamp_ms
 
 DEFAULT_FORMAT = "%v\\n"
 _POLL_MS = 250
@@ -120,7 +120,7 @@ def consume(
         form = RecordFormat(record_format, unescape(null))
         start = parse_start(offset or ("stored" if group else "start"), now_ms())
         chosen = parse_partitions(partitions) if partitions else None
-        until_ms = parse_moment_ms(until.removeprefix("@"), now_ms()) if until else None
+        until_ms = parse_timestamp_ms(until.removeprefix("@"), now_ms()) if until else None
     except ValueError as error:
         raise UsageError(str(error)) from None
     if group and chosen is not None:
@@ -131,7 +131,7 @@ def consume(
         raise UsageError(f"--until {until} is in the future: there are no later records to stop at")
     writer = _Writer(invocation, form)
     if start.kind == "time":
-        invocation.output.note(f"Reading from {format_moment(start.number)}.")
+        invocation.output.note(f"Reading from {format_timestamp(start.number)}.")
     if last is not None:
         if group or offset or number:
             raise UsageError("--last cannot be combined with -g, -o or -n")

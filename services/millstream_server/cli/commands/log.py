@@ -23,7 +23,7 @@ from millstream_server.cli.invocation.output import Column, Progress, Table
 from millstream_server.cli.records.record_format import RecordFormat, record_object
 from millstream_server.cli.segments.inspection import InspectedBatch, inspect_segment
 from millstream_server.cli.segments.records import batch_records
-from millstream_server.runtime.text.time_formats import format_moment
+from millstream_server.runtime.text.time_formats import format_timestamp
 from millstream_server.storage.segment.names import SegmentName
 from millstream_server.storage.segment.segment import LOG_SUFFIX
 
@@ -214,7 +214,7 @@ def batch_object(batch: InspectedBatch) -> dict[str, Any]:
         "format": "kafka" if header.is_kafka else "columnar",
         "leaderEpoch": header.leader_epoch,
         "appendTimestampMs": header.append_timestamp_ms,
-        "appendTime": format_moment(header.append_timestamp_ms),
+        "appendTime": format_timestamp(header.append_timestamp_ms),
         "baseTimestampMs": header.base_timestamp_ms,
         "maxTimestampMs": header.max_timestamp_ms,
         "producerId": header.producer_id,

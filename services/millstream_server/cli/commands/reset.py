@@ -21,7 +21,7 @@ from millstream_server.cli.invocation.names import complete_group
 from millstream_server.cli.invocation.output import Column, Table
 from millstream_server.cli.invocation.wall_clock import now_ms
 from millstream_server.runtime.text.text_files import decode_text
-from millstream_server.runtime.text.time_formats import parse_duration_ms, parse_moment_ms
+from millstream_server.runtime.text.time_formats import parse_duration_ms, parse_timestamp_ms
 
 _COLUMNS = (
     Column("topic", "topic"),
@@ -172,7 +172,7 @@ def choose_target(given: dict[str, Any], now: int, group: str = "") -> ResetTarg
     name = asked[0]
     try:
         if name == "to_datetime":
-            return ResetTarget("time", parse_moment_ms(given[name], now))
+            return ResetTarget("time", parse_timestamp_ms(given[name], now))
         if name == "by_duration":
             return ResetTarget("time", now - parse_duration_ms(given[name]))
         if name == "from_file":

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Literal
 
-from millstream_server.runtime.text.time_formats import parse_moment_ms
+from millstream_server.runtime.text.time_formats import parse_timestamp_ms
 
 # A topic name and a partition number.
 PartitionId = tuple[str, int]
@@ -55,7 +55,7 @@ def parse_start(text: str, now_ms: int) -> StartPosition:
     if stripped.lower() in _NAMES:
         return StartPosition(_NAMES[stripped.lower()])
     if stripped.startswith(("@", "s@")):  # kcat writes "s@"
-        return StartPosition("time", parse_moment_ms(stripped.partition("@")[2], now_ms))
+        return StartPosition("time", parse_timestamp_ms(stripped.partition("@")[2], now_ms))
     sign, digits = stripped[:1], stripped.lstrip("+-")
     if digits.isdigit() and len(stripped) - len(digits) <= 1:
         if sign == "+":

@@ -12,7 +12,7 @@ import base64
 from collections.abc import Callable, Sequence
 from typing import Protocol
 
-from millstream_server.runtime.text.time_formats import format_moment
+from millstream_server.runtime.text.time_formats import format_timestamp
 
 _ESCAPES = {"n": b"\n", "t": b"\t", "r": b"\r", "0": b"\0", "\\": b"\\", "e": b"\x1b"}
 _HEX_DIGITS = 2
@@ -142,7 +142,7 @@ def _verbs(null: bytes) -> dict[str, Piece]:
         "S": lambda record: length(record.value),
         "h": headers,
         "T": lambda record: b"%d" % record.timestamp_ms,
-        "d": lambda record: format_moment(record.timestamp_ms).encode(),
+        "d": lambda record: format_timestamp(record.timestamp_ms).encode(),
         "e": lambda record: b"%d" % record.leader_epoch,
     }
 

@@ -51,9 +51,9 @@ class Departures:
             return
         leader_ids = {one.leader_id for topic in topics for one in topic.partitions}
         leaders = filter(None, map(self._plane.image.node, leader_ids))
-        await asyncio.gather(*map(self._outwait, leaders))
+        await asyncio.gather(*map(self._wait_until_fenced, leaders))
 
-    async def _outwait(self, leader: NodeState) -> None:
+    async def _wait_until_fenced(self, leader: NodeState) -> None:
         with suppress(TimeoutError, ServiceError):
             async with asyncio.timeout(_SUCCESSOR_S):
                 if await self._dead_nodes.is_dead(leader):

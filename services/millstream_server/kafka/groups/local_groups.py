@@ -5,7 +5,7 @@ of a second.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine, Iterable
+from collections.abc import Callable, Coroutine, Iterable
 from functools import partial
 from typing import Any, TypeVar
 
@@ -62,8 +62,8 @@ class LocalGroups:
     ) -> T:
         """Run a handler on the group's shard, and wait until its records are stored."""
         self.admission.check_group_id(group_id, allow_empty=allow_empty_id)
-        return await _retry_while_loading(
-            lambda: self._shard(group_id).call(handler, essential=essential)
+        return await retry_while(
+            lambda: self._shard(group_id).call(handler, essential=essential), _WAIT_S
         )
 
     async def hold(
@@ -71,7 +71,7 @@ class LocalGroups:
     ) -> Any:
         """Run a handler whose reply may have to wait for other members of the group."""
         self.admission.check_group_id(group_id)
-        return await _retry_while_loading(lambda: self._shard(group_id).hold(handler_for))
+        return await retry_while(lambda: self._shard(group_id).hold(handler_for), _WAIT_S)
 
     async def call_audited(
         self,
@@ -84,15 +84,15 @@ class LocalGroups:
     ) -> T:
         """Like ``call``, with the line in the audit log that the gRPC request ``twin`` gets."""
         self.admission.check_group_id(group_id, allow_empty=allow_empty_id)
-        return await _retry_while_loading(
-            lambda: call.audited(twin, self._shard(group_id).call(handler), bytes.hex)
+        return await retry_while(
+            lambda: call.audited(twin, self._shard(group_id).call(handler), bytes.hex), _WAIT_S
         )
 
     async def summaries(self) -> list[GroupSummary]:
         """Return all groups of this node, sorted by id."""
         if self._coordinator is None:
             return []
-        return await _retry_while_loading(partial(self._coordinator.shards.list_groups, ()))
+        return await retry_while(partial(self._coordinator.shards.list_groups, ()), _WAIT_S)
 
     def _own_coordinator(self) -> CoordinatorApp:
         if self._coordinator is None:
@@ -113,7 +113,3 @@ async def each(answer: Callable[[Item], Coroutine[Any, Any, T]], items: Iterable
         portion = entries[start : start + _AT_ONCE]
         answers += await asyncio.gather(*(start_subtask(answer(one)) for one in portion))
     return answers
-
-
-async def _retry_while_loading(attempt: Callable[[], Awaitable[T]]) -> T:
-    return await retry_while(attempt, _WAIT_S)

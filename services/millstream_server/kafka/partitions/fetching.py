@@ -37,7 +37,7 @@ def begin_fetch(
 async def _begin_later(
     leaders: Leaders, early: EarlyAnswers, request: fetch.FetchRequest, exchange: Exchange
 ) -> None:
-    await leaders.wait_for_take_over(partial(_is_coming, leaders, request))
+    await leaders.wait_for_leadership(partial(_is_coming, leaders, request))
     _Fetch(leaders, early, request, exchange).begin()
 
 

@@ -71,7 +71,7 @@ class Leaders:
         endpoint = (leader.node_id, leader.kafka_host, leader.kafka_port, leader.rack or None)
         return (leader.node_id, known.leader_epoch), endpoint
 
-    async def wait_for_take_over(self, is_coming: Callable[[], bool]) -> None:
+    async def wait_for_leadership(self, is_coming: Callable[[], bool]) -> None:
         """Wait briefly while this broker may be about to become the leader."""
         now_s = self.context.loop_time
         looked_s = now_s()

@@ -77,7 +77,7 @@ class OffsetLookups:
 
     async def _wait_for(self, partitions: list[tuple[str, int, int]]) -> None:
         leaders = self._leaders
-        await leaders.wait_for_take_over(
+        await leaders.wait_for_leadership(
             lambda: any(
                 leaders.is_coming(leaders.topic_id(name), number, epoch)
                 for name, number, epoch in partitions

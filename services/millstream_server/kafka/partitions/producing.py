@@ -113,7 +113,7 @@ class Producing:
         return False
 
     async def _submit_later(self, pending: _Pending) -> None:
-        await self._leaders.wait_for_take_over(partial(self._is_coming, pending.request))
+        await self._leaders.wait_for_leadership(partial(self._is_coming, pending.request))
         while not self._budget.has_room(pending.exchange.request_bytes):
             self._counters.throttle_ms += int(1000 * _ROOM_RETRY_S)
             await asyncio.sleep(_ROOM_RETRY_S)

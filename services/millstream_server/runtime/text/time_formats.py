@@ -33,7 +33,7 @@ def parse_duration_ms(text: str) -> int:
     return round(sum(float(number) * _MS[unit] for number, unit in parts))
 
 
-def parse_moment_ms(text: str, now_ms: int) -> int:
+def parse_timestamp_ms(text: str, now_ms: int) -> int:
     """Milliseconds since 1970 of a time as people write it.
 
     Accepts ISO 8601 (``2026-01-31T12:00``, ``2026-01-31``), ``yesterday 14:00``, ``today``,
@@ -93,7 +93,7 @@ def _zone(name: str) -> tzinfo | None:
         raise ValueError(f"{name} is not a time zone") from None
 
 
-def format_moment(timestamp_ms: int) -> str:
+def format_timestamp(timestamp_ms: int) -> str:
     """A point in time as ISO 8601 in UTC with milliseconds."""
     try:
         moment = datetime.fromtimestamp(timestamp_ms / 1000, UTC)

@@ -126,7 +126,7 @@ def test_the_end_is_that_of_when_the_request_came(client, other, admin, monkeypa
         came.set()
         await asyncio.to_thread(appended.wait)
 
-    monkeypatch.setattr(Leaders, "wait_for_take_over", wait)
+    monkeypatch.setattr(Leaders, "wait_for_leadership", wait)
     topic = Requests("coming", bytes(16))
     client.send(topic.list_offsets(-1))
     came.wait()

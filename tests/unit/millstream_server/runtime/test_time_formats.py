@@ -5,9 +5,9 @@ from datetime import UTC, datetime
 import pytest
 
 from millstream_server.runtime.text.time_formats import (
-    format_moment,
+    format_timestamp,
     parse_duration_ms,
-    parse_moment_ms,
+    parse_timestamp_ms,
 )
 
 NOW = 1_700_000_000_000
@@ -61,7 +61,7 @@ def test_what_is_not_a_duration_is_refused_with_an_example(text: str):
     ],
 )
 def test_moments(text: str, expected: int):
-    assert parse_moment_ms(text, NOW) == expected
+    assert parse_timestamp_ms(text, NOW) == expected
 
 
 @pytest.mark.parametrize(
@@ -80,14 +80,14 @@ def test_moments(text: str, expected: int):
 )
 def test_what_is_not_a_time_is_refused(text: str):
     with pytest.raises(ValueError, match="is not a"):
-        parse_moment_ms(text, NOW)
+        parse_timestamp_ms(text, NOW)
 
 
 def test_moments_are_written_in_utc():
-    assert format_moment(NOW + 5) == "2023-11-14T22:13:20.005Z"
-    assert format_moment(2**63 - 1) == str(2**63 - 1)
+    assert format_timestamp(NOW + 5) == "2023-11-14T22:13:20.005Z"
+    assert format_timestamp(2**63 - 1) == str(2**63 - 1)
 
 
 def test_local_times_are_those_of_this_computer():
     moment = datetime.fromtimestamp(NOW / 1000, UTC).astimezone().replace(tzinfo=None)
-    assert parse_moment_ms(f"{moment} local", NOW) == NOW
+    assert parse_timestamp_ms(f"{moment} local", NOW) == NOW
