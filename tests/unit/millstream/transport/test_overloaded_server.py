@@ -97,7 +97,7 @@ async def test_the_calls_of_a_connection_begin_in_their_order(served):
 
 
 async def test_a_call_that_waited_for_most_of_its_timeout_is_not_begun(served):
-    # The client has no timeout, so a slow machine cannot fail the test.
+    # The raw client does not enforce the timeout itself, so a slow machine cannot fail the test.
     short = REQUEST + b"\x00\x0cgrpc-timeout\x04500m"
     async with RawClient(served.port) as client:
         served.budget.hold()
