@@ -49,7 +49,7 @@ def apply_register_node(builder: ImageBuilder, command: pb.RegisterNode) -> None
     if before is not None and not before.fenced:
         raise ServiceError(
             Reason.NODE_ID_IN_USE,
-            f"node {command.node_id} at {before.address} is still in its session",
+            f"node {command.node_id} at {before.address} still has a session",
         )
     if before is None and len(builder.nodes) >= NODES_MAX:
         raise ServiceError(

@@ -17,21 +17,23 @@ def apply_change_partition(builder: ImageBuilder, command: pb.ChangePartition) -
     isr = tuple(command.in_sync_replica_ids)
     if len(set(isr)) != len(isr) or not set(isr) <= set(partition.replicas):
         raise ServiceError(
-            Reason.INVALID_REQUEST, f"ISR {list(isr)} is not among {list(partition.replicas)}"
+            Reason.INVALID_REQUEST, f"ISR {list(isr)} is not a subset of {list(partition.replicas)}"
         )
     if partition.leader_id not in isr:
         raise ServiceError(
-            Reason.INVALID_REQUEST, f"leader {partition.leader_id} is not in {list(isr)}"
+            Reason.INVALID_REQUEST, f"leader {partition.leader_id} is not in the ISR {list(isr)}"
         )
     if partition.recovering and len(isr) != 1:
-        raise ServiceError(Reason.INVALID_REQUEST, "a recovering partition has one in-sync replica")
+        raise ServiceError(
+            Reason.INVALID_REQUEST, "the ISR of a recovering partition must have one member"
+        )
     epochs = {one.node_id: one.node_epoch for one in command.added}
     for node_id in isr:
         if node_id not in partition.isr:
             _check_registration(builder, node_id, epochs.get(node_id, 0))
             if not builder.nodes[node_id].may_lead:
                 raise ServiceError(
-                    Reason.VERSION_CONFLICT, f"replica {node_id} cannot be in sync now"
+                    Reason.VERSION_CONFLICT, f"replica {node_id} is not eligible to join the ISR"
                 )
     changed = elections.with_in_sync_replicas(partition, isr, builder.nodes)
     builder.put_partition(command.topic_id, changed)
@@ -81,7 +83,8 @@ def apply_reassign_partition(builder: ImageBuilder, command: pb.ReassignPartitio
             raise ServiceError(Reason.VERSION_CONFLICT, f"there is no broker {node_id}")
     if not 1 <= command.min_isr <= max(1, len(target)):
         raise ServiceError(
-            Reason.INVALID_REQUEST, f"min_isr {command.min_isr} of {len(target)} replicas"
+            Reason.INVALID_REQUEST,
+            f"min_isr {command.min_isr} is invalid for {len(target)} replicas",
         )
     changed = reassignments.begun(partition, target, command.min_isr, builder.nodes)
     builder.put_partition(command.topic_id, changed)
@@ -100,7 +103,7 @@ def _expected(builder: ImageBuilder, command: Any) -> PartitionState:
     topic = builder.topic(command.topic_id)
     partitions = builder.partitions(command.topic_id)
     if topic is None or command.partition >= len(partitions):
-        raise ServiceError(Reason.VERSION_CONFLICT, "the partition is gone")
+        raise ServiceError(Reason.VERSION_CONFLICT, "the partition no longer exists")
     partition: PartitionState = partitions[command.partition]
     if partition.partition_epoch != command.expected_partition_epoch:
         raise ServiceError(

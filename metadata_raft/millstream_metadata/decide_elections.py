@@ -30,7 +30,8 @@ def elect_leaders(image: Image, body: Any, topic_id: bytes, defaults: ClusterDef
     if len(body.partitions) > ELECTIONS_MAX:
         raise ServiceError(
             Reason.INVALID_REQUEST,
-            f"{len(body.partitions)} partitions; a request names at most {ELECTIONS_MAX}",
+            f"the request has {len(body.partitions)} partitions; "
+            f"at most {ELECTIONS_MAX} are allowed",
         )
     unclean = body.kind == _UNCLEAN
     reply = pb.ExecuteResponse()
@@ -165,25 +166,27 @@ def _preferred_leader(image: Image, partition: PartitionState, chosen: int | Non
             Reason.INVALID_REQUEST, "replica_id is only allowed in unclean elections"
         )
     if partition.leader_id == preferred:
-        raise ServiceError(Reason.ELECTION_NOT_NEEDED, f"replica {preferred} leads already")
+        raise ServiceError(Reason.ELECTION_NOT_NEEDED, f"replica {preferred} is already the leader")
     if not _may_be_balanced(image, partition):
         raise ServiceError(
             Reason.ELIGIBLE_LEADERS_NOT_AVAILABLE,
-            f"replica {preferred} is not in sync or not available",
+            f"replica {preferred} is not in the ISR or is unavailable",
         )
     return preferred
 
 
 def _unclean_leader(image: Image, partition: PartitionState, chosen: int | None) -> int:
     if partition.leader_id is not None:
-        raise ServiceError(Reason.ELECTION_NOT_NEEDED, f"replica {partition.leader_id} leads")
+        raise ServiceError(
+            Reason.ELECTION_NOT_NEEDED, f"replica {partition.leader_id} is already the leader"
+        )
     if chosen is None:
         best = _best(image, partition)
         if not best:
             raise ServiceError(
                 Reason.ELIGIBLE_LEADERS_NOT_AVAILABLE,
-                "no replica with an intact log is available; to elect one with a damaged log, "
-                "name it",
+                "no replica with an intact log is available; to elect a replica with a corrupt "
+                "log, specify its id",
             )
         return best
     if chosen not in partition.replicas:

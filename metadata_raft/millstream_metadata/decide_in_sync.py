@@ -105,7 +105,8 @@ def _by_partition(image: Image, changes: Any, decide: _Decide) -> Decision:
     if len(changes) > PARTITIONS_PER_REQUEST_MAX:
         raise ServiceError(
             Reason.INVALID_REQUEST,
-            f"{len(changes)} partitions; a request names at most {PARTITIONS_PER_REQUEST_MAX}",
+            f"the request has {len(changes)} partitions; "
+            f"at most {PARTITIONS_PER_REQUEST_MAX} are allowed",
         )
     reply = pb.ExecuteResponse()
     reply.altered_partitions.SetInParent()

@@ -34,7 +34,7 @@ def decide_registration(
         raise ServiceError(
             Reason.CLUSTER_MISMATCH,
             f"the node belongs to cluster {registration.cluster_id!r}, but this is cluster "
-            f"{image.cluster_id!r}: its data folder or its metadata address is of another cluster",
+            f"{image.cluster_id!r}: check its data.dir and controller.quorum.voters",
         )
     supported = supported_version(registration.metadata_versions)
     if supported < image.metadata_version:

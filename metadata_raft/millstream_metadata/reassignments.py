@@ -29,7 +29,8 @@ def begun(
     """
     if not target or len(set(target)) != len(target):
         raise ServiceError(
-            Reason.INVALID_REPLICA_ASSIGNMENT, f"replicas {list(target)}: empty or repeated"
+            Reason.INVALID_REPLICA_ASSIGNMENT,
+            f"the replica list {list(target)} is empty or has duplicates",
         )
     added = tuple(one for one in target if one not in partition.settled)
     return _moved(partition, target, added, min_isr, nodes)

@@ -82,7 +82,7 @@ def test_a_damaged_sole_copy_leads_again_only_by_an_order_that_names_it(
             cluster.wait_ready()
         refused = elect(cluster)
         assert refused.returncode != 0
-        assert "with a damaged log, name it" in refused.stdout + refused.stderr
+        assert "with a corrupt log, specify its id" in refused.stdout + refused.stderr
         ordered = elect(cluster, "--replica", str(broker.node_id))
         assert ordered.returncode == 0, ordered.stderr
         with Producer(bootstrap_servers=servers) as producer:

@@ -76,7 +76,7 @@ class ClusterConfig:
         if self.session_timeout_ms < 500:
             raise ValueError("session_timeout_ms is below 500")
         if not 0 < self.reconnect_ms_min <= self.reconnect_ms_max:
-            raise ValueError("reconnect_ms_min is not within 1 and reconnect_ms_max")
+            raise ValueError("reconnect_ms_min is not between 1 and reconnect_ms_max")
         if self.request_sessions_max < 1:
             raise ValueError("request_sessions_max is below 1")
         try:

@@ -149,7 +149,7 @@ class ControllerClient:
         description from a node that knows a leader. Raises ServiceError."""
         first = self.leader_address()
         others = [address for address in self._channels.addresses if address != first]
-        error = ServiceError(Reason.UNAVAILABLE, "no metadata node answers")
+        error = ServiceError(Reason.UNAVAILABLE, "no metadata node responds")
         best: pb.DescribeQuorumResponse | None = None
         for address in (first, *others):
             try:
@@ -218,7 +218,7 @@ def _final(error: ServiceError, outcome: WriteOutcome) -> ServiceError:
     if outcome.unknown:
         return ServiceError(
             Reason.QUORUM_UNAVAILABLE,
-            f"no answer from the metadata quorum in time ({error.message}); "
+            f"the metadata quorum did not respond in time ({error.message}); "
             "the write may have taken effect",
         )
     return ServiceError(

@@ -48,7 +48,7 @@ class FollowedImage:
         if self.image.version >= version:
             return self.image
         if self._stopped:
-            raise ServiceError(Reason.NODE_SHUTTING_DOWN, "the node stops")
+            raise ServiceError(Reason.NODE_SHUTTING_DOWN, "the node is shutting down")
         if len(self._waiters) >= self._waiters_max:
             raise ServiceError(Reason.THROTTLED, "too many callers are waiting for the metadata")
         reached: asyncio.Future[None] = asyncio.get_running_loop().create_future()
@@ -59,7 +59,7 @@ class FollowedImage:
         except TimeoutError:
             raise ServiceError(
                 Reason.TIMED_OUT,
-                f"the metadata is at version {self.image.version}, not {version} yet; "
+                f"the metadata is at version {self.image.version} and has not reached {version}; "
                 "nothing was changed",
             ) from None
         finally:
@@ -83,10 +83,14 @@ class FollowedImage:
             if version <= self.image.version:
                 continue  # known from the metadata node followed before
             if version - step != self.image.version:
-                raise ImageGapError(f"an entry leads to {version}, from {self.image.version}")
+                raise ImageGapError(
+                    f"the entry for version {version} does not follow version {self.image.version}"
+                )
             delta = apply_entry(self.image, entry).delta
             if delta.image.version != version:
-                raise ImageGapError(f"an entry led to {delta.image.version}, not {version}")
+                raise ImageGapError(
+                    f"an entry resulted in version {delta.image.version} instead of {version}"
+                )
             self._step(delta)
 
     def stop(self) -> None:
@@ -94,7 +98,9 @@ class FollowedImage:
         self._stopped = True
         for waiter in list(self._waiters):
             if not waiter.done():
-                waiter.set_exception(ServiceError(Reason.NODE_SHUTTING_DOWN, "the node stops"))
+                waiter.set_exception(
+                    ServiceError(Reason.NODE_SHUTTING_DOWN, "the node is shutting down")
+                )
 
     def _step(self, delta: Delta) -> None:
         self.image = delta.image

@@ -139,7 +139,8 @@ class GroupFront:
             if not answer and method == "ResetOffsets" and request.HasField("to"):
                 # A coordinator whose version does not know `to` finds nothing to reset.
                 raise ServiceError(
-                    Reason.UNSUPPORTED, f"to: node {owner.node_id} runs a version without it"
+                    Reason.UNSUPPORTED,
+                    f"to: node {owner.node_id} runs a version that does not support it",
                 )
             return answer
 
@@ -235,7 +236,7 @@ class GroupFront:
                 answer = await call.read()
                 if answer is grpc.aio.EOF:
                     await raise_status(call)
-                    raise ServiceError(Reason.UNAVAILABLE, "the coordinator ended the stream")
+                    raise ServiceError(Reason.UNAVAILABLE, "the coordinator closed the stream")
             except grpc.RpcError as error:
                 raise error_of(error) from None
             except BaseException:
@@ -255,7 +256,7 @@ class GroupFront:
                 relay.cancel()
             await asyncio.wait((relay,))
             if relay.cancelled():  # by ``stop``
-                raise ServiceError(Reason.NODE_SHUTTING_DOWN, "the node stops")
+                raise ServiceError(Reason.NODE_SHUTTING_DOWN, "the node is shutting down")
             relay.result()
         finally:
             relay.cancel()

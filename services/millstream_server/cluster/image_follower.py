@@ -108,7 +108,7 @@ class ImageFollower:
             return error
         except TimeoutError:
             self._timeout_ms = min(2 * self._timeout_ms, self._config.call_timeout_ms)
-            return ServiceError(Reason.TIMED_OUT, "the metadata node sends nothing")
+            return ServiceError(Reason.TIMED_OUT, "the metadata node does not respond")
         except NewerMetadataError as error:
             self._fail_stop(str(error))
         except (ImageGapError, CorruptImageError, DecodeError) as damage:

@@ -61,7 +61,7 @@ class MetadataServicer:
     def stop(self) -> None:
         """End all watches with NODE_SHUTTING_DOWN, so that clients switch to another node
         immediately."""
-        self._watches.end_all(ServiceError(Reason.NODE_SHUTTING_DOWN, "the node stops"))
+        self._watches.end_all(ServiceError(Reason.NODE_SHUTTING_DOWN, "the node is shutting down"))
 
     async def watch_cluster(
         self, request: public.WatchClusterRequest, caller: Caller

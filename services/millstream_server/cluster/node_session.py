@@ -106,7 +106,7 @@ class NodeSessionClient:
                 error = (
                     failure
                     if isinstance(failure, ServiceError)
-                    else ServiceError(Reason.TIMED_OUT, "the controller does not answer")
+                    else ServiceError(Reason.TIMED_OUT, "the controller does not respond")
                 )
             except Exception as failure:  # noqa: BLE001 - without this task the session ends
                 _log.exception("session with the controller failed")
@@ -243,7 +243,7 @@ class NodeSessionClient:
     def _take_ack(self, address: str, ack: pb.NodeHeartbeatAck, until_ms: int) -> None:
         image = self._followed.image
         if ack.controller_epoch < image.controller_epoch:
-            raise ServiceError(Reason.NOT_CONTROLLER, "the answer is from a former controller")
+            raise ServiceError(Reason.NOT_CONTROLLER, "the response is from a former controller")
         self._lease.grant(ack.version, until_ms)
         self.may_stop = ack.may_stop
         if self._lag.is_too_long(ack.version, image.version, self._clock.monotonic_ms()):

@@ -68,7 +68,7 @@ class RequestSessions:
                         Reason.QUORUM_UNAVAILABLE, "the write may have taken effect"
                     ) from None
         raise ServiceError(
-            Reason.UNKNOWN_SESSION, "request sessions end as soon as they are opened"
+            Reason.UNKNOWN_SESSION, "request sessions expire as soon as they are opened"
         )
 
     async def _open(self, session: _Session, timeout_ms: int) -> None:

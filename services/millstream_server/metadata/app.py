@@ -207,7 +207,7 @@ class MetadataApp:
         """Hand over the leadership, end all sessions and watches, then leave the quorum. Everything
         committed is kept."""
         await self._hand_over()
-        self._watchers.drop_all("the metadata node stops")
+        self._watchers.drop_all("the metadata node is shutting down")
         await self.upkeep.stop()
         await self.liveness.stop()
         self.controller.stop()

@@ -79,7 +79,7 @@ class MetadataConfig:
         if self.heartbeat_interval_ms * 2 > self.session_timeout_ms:
             raise ValueError("heartbeat_interval_ms is more than half of session_timeout_ms")
         if not 0 < self.snapshot_chunk_bytes <= 8 * 1024 * 1024:
-            raise ValueError("snapshot_chunk_bytes is not within 1 and 8388608")
+            raise ValueError("snapshot_chunk_bytes is not between 1 and 8388608")
         try:
             topic_config.validate(self.defaults.topic_configs)
         except ServiceError as error:

@@ -235,9 +235,11 @@ class Controller:
         except NotProposed as error:
             if not self._consensus.is_leader:
                 raise self.not_controller() from None
-            raise ServiceError(Reason.THROTTLED, f"not proposed: {error}") from None
+            raise ServiceError(Reason.THROTTLED, f"the write was not proposed: {error}") from None
         except OutcomeUnknown as error:
-            raise ServiceError(Reason.QUORUM_UNAVAILABLE, f"outcome unknown: {error}") from None
+            raise ServiceError(
+                Reason.QUORUM_UNAVAILABLE, f"the outcome of the write is unknown: {error}"
+            ) from None
         self._metrics.commit_seconds.observe((self._clock.monotonic_ms() - begun_ms) / 1000)
         return command_pb.MetadataEntryResult.FromString(data)
 

@@ -71,7 +71,7 @@ class ImageWatchers:
         """
         if len(self._watchers) >= self._watchers_max:
             raise ServiceError(
-                Reason.THROTTLED, f"{self._watchers_max} nodes follow the image already"
+                Reason.THROTTLED, f"the limit of {self._watchers_max} metadata watchers is reached"
             )
         watcher = _Watcher()
         self._watchers[watcher] = None

@@ -118,7 +118,9 @@ class NodeLiveness:
 
     async def stop(self) -> None:
         """End all streams and stop checking."""
-        self._end_streams(ServiceError(Reason.NODE_SHUTTING_DOWN, "the metadata node stops"))
+        self._end_streams(
+            ServiceError(Reason.NODE_SHUTTING_DOWN, "the metadata node is shutting down")
+        )
         for task in tuple(self._tasks):
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
@@ -193,7 +195,7 @@ class NodeLiveness:
         received_ms = self._clock.monotonic_ms()
         node = self._registered(stream)
         if heartbeat.node_epoch != stream.node_epoch:
-            raise ServiceError(Reason.STALE_NODE_EPOCH, "the heartbeat has another node epoch")
+            raise ServiceError(Reason.STALE_NODE_EPOCH, "the heartbeat has a different node epoch")
         self.sessions.renew(node.node_id, node.epoch, received_ms)
         if heartbeat.disk_refuses:
             self.refusing_disks[node.node_id] = node.epoch

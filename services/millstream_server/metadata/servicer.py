@@ -75,7 +75,9 @@ class ControllerServicer:
         """Yield a snapshot of the metadata, and then each change of it."""
         cluster_id = self._controller.image.cluster_id
         if request.cluster_id and cluster_id and request.cluster_id != cluster_id:
-            raise ServiceError(Reason.CLUSTER_MISMATCH, f"this is the metadata of {cluster_id}")
+            raise ServiceError(
+                Reason.CLUSTER_MISMATCH, f"this is the metadata of cluster {cluster_id}"
+            )
         async for response in self._watchers.watch(lambda: self._controller.image):
             yield response
 

@@ -94,7 +94,7 @@ class MemberSessionStream:
     def _send(self, response: pb.SessionResponse) -> None:
         if len(self._out) >= self._config.stream_unsent_max:
             self._out.clear()
-            self.end(ServiceError(Reason.THROTTLED, "the member does not read its stream"))
+            self.end(ServiceError(Reason.THROTTLED, "the member is not reading its stream"))
             return
         self._out.append(response)
         self._wake.set()
