@@ -5,9 +5,9 @@ is atomic: all its commands take effect, or none. A rejection is a result, not a
 Three checks come before a command is applied:
 
 - exactly once: a request id that was executed before gets the same response again, and a request of
-  an unknown or expired session is rejected, never executed (invariant 1b);
+  an unknown or expired session is rejected, never executed (invariant 1b, request ids);
 - one controller: an entry carries the controller epoch in which it was decided, and entries of a
-  former controller are rejected (invariant 1a);
+  former controller are rejected (invariant 1a, controller epochs);
 - the feature gate: the cluster's metadata version must include the command.
 """
 

@@ -1,4 +1,4 @@
-"""Commands about controllers, brokers and coordinators. See ``commands.py``."""
+"""Applies the commands about controllers, brokers and coordinators, for ``apply_entry``."""
 
 from dataclasses import replace
 
@@ -15,7 +15,7 @@ _ID_BYTES = 16
 
 
 def apply_controller_elected(builder: ImageBuilder, command: pb.ControllerElected) -> None:
-    """Start the next controller epoch (invariant 1a)."""
+    """Start the next controller epoch (invariant 1a, controller epochs)."""
     if not command.node_id or not command.cluster_id:
         raise ServiceError(Reason.INVALID_REQUEST, "a controller needs a node id and a cluster id")
     if command.expected_epoch != builder.controller_epoch:
@@ -34,8 +34,8 @@ def apply_controller_elected(builder: ImageBuilder, command: pb.ControllerElecte
 
 
 def apply_register_node(builder: ImageBuilder, command: pb.RegisterNode) -> None:
-    """Add or replace a registration, and update the node's partitions (invariant 7). Fails while
-    another incarnation of the node is in its session."""
+    """Add or replace a registration, and update the node's partitions (invariant 7, unclean
+    restarts). Fails while another incarnation of the node has a session."""
     _check_registration(command)
     if (command.supported_metadata_version or FIRST_VERSION) < builder.metadata_version:
         raise ServiceError(
@@ -93,7 +93,7 @@ def apply_register_node(builder: ImageBuilder, command: pb.RegisterNode) -> None
 
 def _give_up_cut_logs(builder: ImageBuilder, command: pb.RegisterNode) -> None:
     # Records that recovery truncated may have been acknowledged, so the replica leaves the ISR and
-    # the ELR whatever else the registration proves (invariant 7).
+    # the ELR whatever else the registration proves (invariant 7, unclean restarts).
     for log in command.cut_logs:
         partitions = builder.partitions(log.topic_id)
         if log.partition < len(partitions):
@@ -105,7 +105,7 @@ def _give_up_cut_logs(builder: ImageBuilder, command: pb.RegisterNode) -> None:
 
 def apply_fence_node(builder: ImageBuilder, command: pb.FenceNode) -> None:
     """End a node's session. The same command elects other leaders and moves its shards
-    (invariant 3)."""
+    (invariant 3, node sessions)."""
     node = _in_session(builder, command)
     builder.put_node(replace(node, fenced=True, registered_version=builder.version))
     builder.change_partitions_of(
@@ -141,7 +141,8 @@ def apply_drain_node(builder: ImageBuilder, command: pb.DrainNode) -> None:
 
 def apply_unregister_node(builder: ImageBuilder, command: pb.UnregisterNode) -> None:
     """Remove a registration that nothing depends on. Node epochs are counted for the whole cluster,
-    so a node that registers again with this id still gets a higher one (invariant 3)."""
+    so a node that registers again with this id still gets a higher epoch (invariant 3, node
+    sessions)."""
     node = builder.nodes.get(command.node_id)
     if node is None or node.epoch != command.node_epoch:
         raise ServiceError(
@@ -163,8 +164,8 @@ def apply_change_decommissioning(builder: ImageBuilder, command: pb.ChangeDecomm
 def apply_take_log_directory_offline(
     builder: ImageBuilder, command: pb.TakeLogDirectoryOffline
 ) -> None:
-    """Move leadership away from a node whose disk failed, and take it out of the replica sets
-    (invariant 6)."""
+    """Move leadership away from a node whose disk failed, and remove the node from every ISR and
+    ELR (invariant 6, eligible replicas)."""
     node = _registered(builder, command.node_id, command.node_epoch)
     builder.put_node(replace(node, log_dir_offline=True))
     builder.change_partitions_of(

@@ -1,5 +1,5 @@
 """Commands that change one partition each. A command names the partition epoch that it expects,
-and is rejected if the partition has another one (invariant 1)."""
+and is rejected if the partition has another one (invariant 1, partition changes)."""
 
 from typing import Any
 
@@ -12,7 +12,8 @@ from millstream_protocol.v1 import metadata_command_pb2 as pb
 
 
 def apply_change_partition(builder: ImageBuilder, command: pb.ChangePartition) -> None:
-    """Change the in-sync replicas as the leader proposed (invariants 1 and 4)."""
+    """Change the ISR as the leader proposed (invariants 1 and 4: partition changes and ISR
+    changes)."""
     partition = _expected(builder, command)
     isr = tuple(command.in_sync_replica_ids)
     if len(set(isr)) != len(isr) or not set(isr) <= set(partition.replicas):
@@ -40,7 +41,8 @@ def apply_change_partition(builder: ImageBuilder, command: pb.ChangePartition) -
 
 
 def apply_remove_damaged_replica(builder: ImageBuilder, command: pb.RemoveDamagedReplica) -> None:
-    """Take a replica whose log is corrupt out of every set (invariants 6 and 34)."""
+    """Take a replica whose log is corrupt out of every set (invariants 6 and 34: eligible replicas
+    and recovery)."""
     partition = _expected(builder, command)
     node_id = _own_replica(builder, partition, command.replica)
     builder.put_partition(
@@ -49,7 +51,8 @@ def apply_remove_damaged_replica(builder: ImageBuilder, command: pb.RemoveDamage
 
 
 def apply_note_recovered_log(builder: ImageBuilder, command: pb.NoteRecoveredLog) -> None:
-    """Record how far a log reaches, and elect a leader once this is known of all (invariant 7)."""
+    """Record the end of a recovered log, and elect a leader once all members of LastKnownELR have
+    reported theirs (invariant 7, unclean restarts)."""
     partition = _expected(builder, command)
     node_id = _own_replica(builder, partition, command.replica)
     log = RecoveredLog(command.last_epoch, command.synced_end_offset, node_id)
@@ -59,7 +62,7 @@ def apply_note_recovered_log(builder: ImageBuilder, command: pb.NoteRecoveredLog
 
 
 def apply_elect_leader(builder: ImageBuilder, command: pb.ElectLeader) -> None:
-    """Elect the leader that was chosen (invariant 5)."""
+    """Elect the leader that was chosen (invariant 5, clean elections)."""
     partition = _expected(builder, command)
     node = builder.nodes.get(command.leader_id)
     if node is None or not node.may_lead or command.leader_id not in partition.replicas:
@@ -74,7 +77,7 @@ def apply_elect_leader(builder: ImageBuilder, command: pb.ElectLeader) -> None:
 
 
 def apply_reassign_partition(builder: ImageBuilder, command: pb.ReassignPartition) -> None:
-    """Start to move a partition. The move ends when the leader changes the in-sync replicas."""
+    """Start a reassignment. It completes through the leader's changes to the ISR."""
     partition = _expected(builder, command)
     target = tuple(command.target_replica_ids)
     for node_id in target:
@@ -91,7 +94,7 @@ def apply_reassign_partition(builder: ImageBuilder, command: pb.ReassignPartitio
 
 
 def apply_cancel_reassignment(builder: ImageBuilder, command: pb.CancelReassignment) -> None:
-    """Stop moving a partition."""
+    """Cancel a partition's reassignment."""
     partition = _expected(builder, command)
     builder.put_partition(command.topic_id, reassignments.cancelled(partition, builder.nodes))
 
@@ -124,8 +127,8 @@ def _own_replica(
 
 
 def _check_registration(builder: ImageBuilder, node_id: int, node_epoch: int) -> None:
-    # The partition epoch does not show this: it stays when a replica outside of the ISR and the ELR
-    # registers.
+    # The partition epoch cannot replace this check, because it does not change when a replica
+    # outside the ISR and the ELR registers.
     node = builder.nodes.get(node_id)
     if node is None or node.epoch != node_epoch:
         raise ServiceError(

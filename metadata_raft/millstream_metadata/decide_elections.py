@@ -16,7 +16,8 @@ from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 
 # Numbers of ``millstream.v1.ElectionKind``.
 _PREFERRED, _UNCLEAN = 1, 2
-# Most partitions in one request. It keeps the commands far below the size limit of an entry.
+# The maximum number of partitions in one request. It keeps the commands far below the size limit of
+# an entry.
 ELECTIONS_MAX = 1_000
 
 _Found = Iterator[tuple[TopicState, PartitionState]]
@@ -24,7 +25,7 @@ _Found = Iterator[tuple[TopicState, PartitionState]]
 
 def elect_leaders(image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults) -> Decision:
     """Elect preferred leaders, or with UNCLEAN any available replica, which may lose records
-    (invariant 5)."""
+    (invariant 5, clean elections)."""
     if body.kind not in (_PREFERRED, _UNCLEAN):
         raise ServiceError(Reason.INVALID_REQUEST, "kind is neither PREFERRED nor UNCLEAN")
     if len(body.partitions) > ELECTIONS_MAX:
@@ -54,7 +55,8 @@ def elect_leaders(image: Image, body: Any, topic_id: bytes, defaults: ClusterDef
 
 
 def unbalanced(image: Image) -> _Found:
-    """The partitions that another replica leads although the preferred leader is in sync."""
+    """Yield the partitions that are led by another replica although their preferred leader is in
+    the ISR."""
     for topic in image.topics.values():
         for partition in topic.partitions:
             if _may_be_balanced(image, partition):
@@ -62,7 +64,7 @@ def unbalanced(image: Image) -> _Found:
 
 
 def electable(image: Image) -> _Found:
-    """The partitions without a leader for which an unclean election would find one."""
+    """Yield the leaderless partitions for which an unclean election would find a leader."""
     for topic in image.topics.values():
         for partition in topic.partitions:
             if partition.leader_id is None and _best(image, partition):
@@ -101,7 +103,8 @@ def _relief(
         for topic, partition in image.partitions_of_node(node_id):
             if partition.leader_id != node_id:
                 continue
-            # A reassignment whose target is in sync would give the lead back to the target at once.
+            # If a reassignment's target is in the ISR, the leadership would immediately return to
+            # the target.
             there = set(partition.target).intersection(partition.isr)
             led_by_target = len(there) >= partition.target_in_sync_min
             others = (
@@ -202,7 +205,7 @@ def _unclean_leader(image: Image, partition: PartitionState, chosen: int | None)
 def _best(image: Image, partition: PartitionState) -> int:
     """The available replica that probably lacks the fewest records; 0 if there is none. A replica
     with a corrupt log is never chosen: leading would truncate its log, and only an operator may
-    order that, by naming the replica (invariant 34)."""
+    order that, by naming the replica (invariant 34, recovery)."""
     available = [
         one
         for one in partition.replicas

@@ -1,4 +1,4 @@
-"""Decisions on what leaders and restarted brokers report about replicas. Pure, like ``decide.py``.
+"""Decisions on the reports of leaders and restarted brokers about replicas. They are pure.
 
 Each request names many partitions, and the response has one result for each. An entry takes effect
 as a whole or not at all: if one partition changes between decision and command, the request is
@@ -14,7 +14,8 @@ from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 
-# Most partitions in one request. It keeps the commands far below the size limit of an entry.
+# The maximum number of partitions in one request. It keeps the commands far below the size limit of
+# an entry.
 PARTITIONS_PER_REQUEST_MAX = 1_000
 # The image already shows what the request reports.
 UP_TO_DATE = "UP_TO_DATE"
@@ -27,7 +28,7 @@ _Decide = Callable[[Any, PartitionState], command_pb.MetadataCommand | str]
 def alter_partitions(
     image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults
 ) -> Decision:
-    """Decide the in-sync replicas that leaders propose (invariant 4)."""
+    """Decide on the ISR changes that leaders propose (invariant 4, ISR changes)."""
     sender = _sender(image, body)
 
     def decide(proposal: Any, partition: PartitionState) -> command_pb.MetadataCommand | str:
@@ -40,8 +41,8 @@ def alter_partitions(
 def report_recovered_logs(
     image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults
 ) -> Decision:
-    """Record how far the logs reach of replicas from which a leader has to be elected
-    (invariant 7)."""
+    """Record the log ends of the replicas among which a leader has to be elected (invariant 7,
+    unclean restarts)."""
     sender = _sender(image, body)
 
     def decide(log: Any, partition: PartitionState) -> command_pb.MetadataCommand | str:
@@ -69,14 +70,15 @@ def report_recovered_logs(
 def report_damaged_logs(
     image: Image, body: Any, topic_id: bytes, defaults: ClusterDefaults
 ) -> Decision:
-    """Take replicas with corrupt logs out of ISR, ELR and LastKnownELR (invariants 6 and 34)."""
+    """Take replicas with corrupt logs out of ISR, ELR and LastKnownELR (invariants 6 and 34:
+    eligible replicas and recovery)."""
     sender = _sender(image, body)
 
     def decide(log: Any, partition: PartitionState) -> command_pb.MetadataCommand | str:
         node_id = sender.node_id
         if node_id not in partition.replicas:
             return UP_TO_DATE
-        # A late report must not remove a replica that has copied its log again since.
+        # A late report must not remove a replica that has since replicated its log again.
         if log.partition_epoch != partition.partition_epoch:
             return _other_epoch(log, partition)
         return command_pb.MetadataCommand(
@@ -134,7 +136,7 @@ def _by_partition(image: Image, changes: Any, decide: _Decide) -> Decision:
 
 
 def _why_not(image: Image, sender: NodeState, proposal: Any, partition: PartitionState) -> str:
-    """The reason to reject a proposal, "" if there is none (invariant 4)."""
+    """The reason to reject a proposal, "" if there is none (invariant 4, ISR changes)."""
     if proposal.leader_epoch < partition.leader_epoch:
         return Reason.FENCED_LEADER_EPOCH
     if proposal.leader_epoch > partition.leader_epoch:
@@ -156,7 +158,8 @@ def _why_not(image: Image, sender: NodeState, proposal: Any, partition: Partitio
 
 
 def _other_epoch(change: Any, partition: PartitionState) -> str:
-    # The lower epoch comes from an old image: the sender's, or the one here (invariant 1).
+    # The lower epoch comes from a stale image, on either the sender or this node (invariant 1,
+    # partition changes).
     older = change.partition_epoch < partition.partition_epoch
     return "INVALID_UPDATE_VERSION" if older else NOT_CONTROLLER
 

@@ -28,7 +28,8 @@ def decide_registration(
     """The commands that register a node; none if this incarnation is registered already.
 
     If another incarnation is still in its session, it is fenced first if it is known to be dead.
-    Otherwise the registration is rejected with NODE_ID_IN_USE (invariant 3). Raises ServiceError.
+    Otherwise the registration is rejected with NODE_ID_IN_USE (invariant 3, node sessions). Raises
+    ServiceError.
     """
     if registration.cluster_id != image.cluster_id:
         raise ServiceError(
@@ -94,7 +95,8 @@ def decide_registration(
 def decide_heartbeat(node: NodeState, heartbeat: pb.NodeHeartbeat) -> Commands:
     """The commands that a heartbeat of a registered node leads to; usually none.
 
-    A node is unfenced once it reports that its image has its registration (invariant 3).
+    A node is unfenced once it reports that its image has its registration (invariant 3, node
+    sessions).
     """
     commands = []
     if heartbeat.log_dir_offline and not node.log_dir_offline:
@@ -169,7 +171,8 @@ def fence(node: NodeState) -> command_pb.MetadataCommand:
 
 
 def expire_sessions(image: Image, idle: Sequence[int]) -> Commands:
-    """The command that ends idle request sessions; none if all of them are gone already."""
+    """Return the command that expires idle request sessions, or no command if they are all gone
+    already."""
     sessions = [
         command_pb.IdleSession(session_id=key, used_version=image.sessions[key].used_version)
         for key in idle

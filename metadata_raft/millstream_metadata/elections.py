@@ -1,11 +1,11 @@
-"""The leader and the replica sets of one partition after a change, such as a broker that stops.
+"""Computes a partition's leader, ISR and ELR after a change, such as a broker that stops.
 
-All functions are pure: they take a partition and the nodes, and return the new partition. If it
-differs, its partition epoch is raised by one, and so is its leader epoch if the leader changed
-(invariants 1 and 2).
+All functions are pure: they take a partition and the nodes, and return the new partition. Any
+change increments the partition epoch, and a change of leader also increments the leader epoch
+(invariants 1 and 2: partition changes and one leader per epoch).
 
-The terms ISR, ELR and LastKnownELR are those of KIP-966 (invariants 5 to 7). A replica *has a
-place* while it is in the ISR or the ELR: it is then known to hold every acknowledged record.
+The terms ISR, ELR and LastKnownELR are those of KIP-966 (invariants 5 to 7). A replica in the ISR
+or the ELR is known to hold every acknowledged record.
 """
 
 from collections.abc import Mapping
@@ -17,9 +17,9 @@ Nodes = Mapping[int, NodeState]
 
 
 def without_replica(partition: PartitionState, node_id: int, nodes: Nodes) -> PartitionState:
-    """The partition after the session of a replica's node ended. The replica leaves the ISR, and
-    enters the ELR if the ISR falls below its minimum (invariant 6). If it led, another leader is
-    elected."""
+    """Return the partition after a replica's node was fenced. The replica leaves the ISR, and joins
+    the ELR if the ISR falls below min.insync.replicas (invariant 6, eligible replicas). If it was
+    the leader, another leader is elected."""
     if node_id not in partition.isr and partition.leader_id != node_id:
         return partition
     isr = _without(partition.isr, node_id)
@@ -48,11 +48,11 @@ def without_damaged_replica(
     partition: PartitionState, node_id: int, nodes: Nodes, *, directory_kept: bool
 ) -> PartitionState:
     """The partition after a replica's disk failed or was replaced. The replica leaves ISR, ELR and
-    LastKnownELR at once (invariant 6).
+    LastKnownELR at once (invariant 6, eligible replicas).
 
-    Exception: the only replica of a partition stays in LastKnownELR if its directory is the same.
-    No other log could hold more, and a later start must recover this one before it may lead
-    (invariants 7 and 34).
+    As an exception, the only replica of a partition stays in LastKnownELR if its directory is
+    unchanged. No other log could hold more, and a later start must recover this log before the
+    replica may lead (invariants 7 and 34: unclean restarts and recovery).
     """
     sole = directory_kept and partition.replicas == (node_id,) and not partition.damaged
     changed = _left_everything(partition, node_id)
@@ -68,10 +68,10 @@ def without_damaged_replica(
 def with_damaged_log(partition: PartitionState, node_id: int, nodes: Nodes) -> PartitionState:
     """The partition after a replica found corruption in its log. The replica leaves ISR, ELR and
     LastKnownELR at once, even if it is the only one, and returns by copying from a leader
-    (invariants 6 and 34).
+    (invariants 6 and 34: eligible replicas and recovery).
 
-    The partition epoch is raised even if nothing else changes: the leader may be proposing the
-    replica because of the log that is about to be set aside.
+    The partition epoch is incremented even if nothing else changes. The leader may be proposing to
+    add the replica to the ISR, based on the log that is about to be set aside.
     """
     changed = _left_everything(partition, node_id)
     if node_id not in changed.damaged:
@@ -85,8 +85,9 @@ def with_damaged_log(partition: PartitionState, node_id: int, nodes: Nodes) -> P
 def with_recovered_log(
     partition: PartitionState, log: RecoveredLog, nodes: Nodes
 ) -> PartitionState:
-    """The partition after a member of LastKnownELR reported how far its log reaches. Once all
-    members have, the one with the longest log is elected (invariant 7)."""
+    """Return the partition after a member of LastKnownELR reported the end of its log. Once all
+    members have reported, the member with the longest log is elected (invariant 7, unclean
+    restarts)."""
     if log.node_id not in partition.last_known_elr:
         return partition
     known = _without_log(partition.recovered_logs, log.node_id)
@@ -100,7 +101,8 @@ def after_registration(
     previous_epoch: int,
     nodes: Nodes,
 ) -> PartitionState:
-    """The partition after a new incarnation of one of its replicas registered (invariant 7).
+    """The partition after a new incarnation of one of its replicas registered (invariant 7, unclean
+    restarts).
 
     ``before`` is the former registration, ``previous_epoch`` the node epoch on the node's disk.
     """
@@ -116,7 +118,7 @@ def after_registration(
 
 def after_lost_place(partition: PartitionState, node_id: int, nodes: Nodes) -> PartitionState:
     """The partition after a replica registered whose log may have lost acknowledged records
-    (invariant 7).
+    (invariant 7, unclean restarts).
 
     The replica leaves ISR and ELR. If the ISR is empty, it enters LastKnownELR, even if an eligible
     replica is left: if that one leaves the ELR too, both logs must be compared, because after a
@@ -144,7 +146,8 @@ def with_in_sync_replicas(
     partition: PartitionState, isr: tuple[int, ...], nodes: Nodes
 ) -> PartitionState:
     """The partition after its leader changed the ISR. The caller has checked the new ISR against
-    leader, replicas and registrations (invariant 4). Always raises the partition epoch."""
+    leader, replicas and registrations (invariant 4, ISR changes). Always raises the partition
+    epoch."""
     removed = tuple(one for one in partition.isr if one not in isr)
     elr = tuple(one for one in partition.elr if one not in isr)
     if len(isr) < partition.min_isr:
@@ -159,11 +162,11 @@ def with_in_sync_replicas(
 
 
 def with_leader(partition: PartitionState, leader_id: int, *, unclean: bool) -> PartitionState:
-    """The partition with a given leader (invariant 5). The caller has checked that the replica may
-    lead: it must be in sync, unless the election is unclean.
+    """Return the partition with the given leader (invariant 5, clean elections). The caller has
+    checked that the replica may lead: it must be in the ISR, unless the election is unclean.
 
-    After an unclean election all other replicas lose their place, because their logs may differ
-    from the leader's.
+    After an unclean election, all other replicas leave the ISR and the ELR, because their logs may
+    differ from the leader's.
     """
     if not unclean:
         return stepped(partition, replace(partition, leader_id=leader_id))
@@ -190,9 +193,9 @@ def with_settings(
     target_min_isr: int = 0,
 ) -> PartitionState:
     """The partition after min.insync.replicas or flush.mode changed; both are partition state
-    (invariant 1). ``node_epoch`` is the highest node epoch so far: registrations up to it may have
-    served the partition in the former mode. ``target_min_isr`` is the minimum after a
-    reassignment."""
+    (invariant 1, partition changes). ``node_epoch`` is the highest node epoch so far: registrations
+    up to it may have served the partition in the former mode. ``target_min_isr`` is the minimum
+    after a reassignment."""
     changed = replace(partition, min_isr=min_isr, flush_mode=flush_mode)
     if flush_mode == FLUSH_FSYNC and partition.flush_mode != FLUSH_FSYNC:
         changed = replace(changed, fsync_after_node_epoch=node_epoch)
@@ -207,8 +210,8 @@ def with_settings(
 def _keeps_its_place(
     partition: PartitionState, before: NodeState, after: NodeState, previous_epoch: int
 ) -> bool:
-    # The epoch on the disk must not be older than the last one in which the node served. Later
-    # epochs in which it was never unfenced changed nothing on the disk.
+    # The epoch on disk must not be older than the last epoch in which the node served. Later epochs
+    # in which the node was never unfenced changed nothing on disk.
     if not before.served_epoch <= previous_epoch <= before.epoch:
         return False
     if after.clean_shutdown:
@@ -217,30 +220,32 @@ def _keeps_its_place(
 
 
 def _was_synced(partition: PartitionState, node: NodeState) -> bool:
-    """True if all that the replica acknowledged when it last served was synced (invariant 32)."""
+    """Return True if every record that the replica acknowledged when it last served was synced
+    (invariant 32, syncs)."""
     return (
         partition.flush_mode == FLUSH_FSYNC and node.served_epoch > partition.fsync_after_node_epoch
     )
 
 
 def elected(partition: PartitionState, nodes: Nodes) -> PartitionState:
-    """The partition with a leader, if one can be elected without an operator's order (invariant 5).
-    Does not raise the epochs."""
+    """The partition with a leader, if one can be elected without an operator's order (invariant 5,
+    clean elections). Does not raise the epochs."""
     leader = nodes.get(partition.leader_id) if partition.leader_id is not None else None
     if leader is not None and leader.may_lead and leader.node_id in partition.isr:
         return partition
     if partition.isr and not _one_may_lead(partition.isr, nodes):
-        # All in-sync replicas are draining. They hold every acknowledged record, as the eligible
-        # ones do, so the first of all these that is available may lead.
+        # All replicas in the ISR are draining. Like the replicas in the ELR, they hold every
+        # acknowledged record, so the first available replica of either set may lead.
         eligible = _joined(partition.elr, partition.isr)
         partition = _copy(partition, partition.leader_id, (), eligible)
     candidates, clean = _candidates(partition)
     for node_id in candidates:
         if not _one_may_lead((node_id,), nodes):
             continue
-        # If the ISR is empty, the leader starts with all eligible replicas in it that are
-        # available: one may be the former leader, which may not know yet that it was replaced (see
-        # ``reassignments.py``). The others stay eligible until the ISR reaches its minimum.
+        # If the ISR is empty, the new ISR starts with all available replicas of the ELR. One of
+        # them may be the former leader, which may not know yet that it was replaced (see
+        # ``reassignments.py``). The others stay in the ELR until the ISR reaches
+        # min.insync.replicas.
         there = (one for one in partition.elr if _is_there(nodes.get(one)))
         alone = not clean or partition.recovering
         others = () if alone else (one for one in there if one != node_id)
@@ -249,7 +254,8 @@ def elected(partition: PartitionState, nodes: Nodes) -> PartitionState:
         led = _copy(partition, node_id, isr, () if len(isr) >= partition.min_isr else elr)
         if clean and not partition.last_known_elr and not partition.possible_loss:
             return led
-        # A recovering leader that was gone before it changed the ISR is still recovering.
+        # If a recovering leader was lost before it changed the ISR, the partition is still
+        # recovering.
         recovering = partition.recovering or not clean
         return replace(
             led,
@@ -272,7 +278,8 @@ def _is_there(node: NodeState | None) -> bool:
 
 
 def _candidates(partition: PartitionState) -> tuple[tuple[int, ...], bool]:
-    """The replicas that may be elected, best first, and whether that is clean (invariant 5)."""
+    """Return the replicas that may be elected, best first, and whether the election would be clean
+    (invariant 5, clean elections)."""
     in_order = partition.replicas
     if partition.isr:
         return tuple([one for one in in_order if one in partition.isr]), True
@@ -297,7 +304,8 @@ def _left_everything(partition: PartitionState, node_id: int) -> PartitionState:
     changed = _with_log_forgotten(_with_sets(partition, isr, elr), node_id)
     if (node_id in partition.isr or node_id in partition.elr) and not (isr or elr):
         # This was the last log known to hold every acknowledged record, and comparing the others
-        # cannot replace it. Only an operator can make one of them leader (invariants 5 and 7).
+        # cannot replace it. Only an operator can make one of them leader (invariants 5 and 7: clean
+        # elections and unclean restarts).
         return replace(changed, last_known_elr=(), recovered_logs=())
     if node_id not in partition.last_known_elr:
         return changed
@@ -357,8 +365,8 @@ def _copy(
 
 
 def stepped(before: PartitionState, after: PartitionState) -> PartitionState:
-    """``after`` with the epochs of ``before``, raised for what differs: the partition epoch for any
-    change, the leader epoch for another leader."""
+    """Return ``after`` with the epochs of ``before``. The partition epoch is incremented for any
+    change, and the leader epoch for a change of leader."""
     if before == after:
         return before
     leader_changed = before.leader_id != after.leader_id

@@ -25,7 +25,7 @@ class NodeState:
     """The registration of a broker or coordinator."""
 
     node_id: int
-    # Grows with every registration of a new incarnation (invariant 3).
+    # Increases with every registration of a new incarnation (invariant 3, node sessions).
     epoch: int
     incarnation_id: bytes
     # Subset of "broker", "metadata", "coordinator".
@@ -37,7 +37,8 @@ class NodeState:
     version: str
     # Random id of the log directory, 16 bytes; empty for nodes without one.
     directory_id: bytes
-    # True until the node follows the image, and after its session ended: it leads nothing.
+    # True until the node has caught up with the image, and after its session has ended. A fenced
+    # node leads no partition.
     fenced: bool
     # The node is about to stop: it gets no partition to lead and no shard.
     shutting_down: bool = False
@@ -45,7 +46,8 @@ class NodeState:
     log_dir_offline: bool = False
     # The log directory was closed cleanly in the epoch before this one.
     clean_shutdown: bool = False
-    # Highest epoch in which the node was unfenced. Its disk must hold this epoch (invariant 7).
+    # Highest epoch in which the node was unfenced. Its disk must hold this epoch (invariant 7,
+    # unclean restarts).
     served_epoch: int = 0
     # Version of the image that first had this registration, or the end of its last session. The
     # node stays fenced until its own image has at least this version.
@@ -88,7 +90,7 @@ class NodeState:
 
 @dataclass(frozen=True, slots=True)
 class RecoveredLog:
-    """How far the log of a member of LastKnownELR reaches (invariant 7)."""
+    """The end of the log of a member of LastKnownELR (invariant 7, unclean restarts)."""
 
     # Leader epoch of the last batch, and the offset after the last synced record.
     last_epoch: int
@@ -97,14 +99,14 @@ class RecoveredLog:
 
     @property
     def end(self) -> tuple[int, int]:
-        """Logs are compared by this; the longest one has the greatest."""
+        """The key by which logs are compared. The longest log has the greatest key."""
         return self.last_epoch, self.synced_end_offset
 
 
 @dataclass(frozen=True, slots=True)
 class Reassignment:
-    """A move of a partition to other replicas. Until it ends, the partition has the old and the new
-    ones."""
+    """A move of a partition to other replicas. Until it completes, the partition has both the old
+    and the new replicas."""
 
     # Node ids after the move; the first one is then the preferred leader.
     target: tuple[int, ...]
@@ -117,39 +119,43 @@ class Reassignment:
 
 @dataclass(frozen=True, slots=True)
 class PartitionState:
-    """A partition. For the terms see invariants 1 to 7."""
+    """The state of a partition. Invariants 1 to 7, on metadata, define the terms."""
 
     number: int
     # None: no leader at present.
     leader_id: int | None
-    # Grows with every change of leader, also to None (invariant 2).
+    # Increases with every change of leader, including a change to None (invariant 2, one leader per
+    # epoch).
     leader_epoch: int
-    # Grows with every change (invariant 1).
+    # Increases with every change (invariant 1, partition changes).
     partition_epoch: int
     # Node ids; the first is the preferred leader.
     replicas: tuple[int, ...]
     isr: tuple[int, ...]
     # Eligible leader replicas: not in the ISR, but known to hold every acknowledged record.
     elr: tuple[int, ...] = ()
-    # LastKnownELR: after all replicas restarted uncleanly, the one of these with the longest log
-    # leads (invariant 7).
+    # LastKnownELR. After all replicas have restarted uncleanly, the member with the longest log
+    # becomes the leader (invariant 7, unclean restarts).
     last_known_elr: tuple[int, ...] = ()
     min_isr: int = 1
     # FLUSH_FSYNC or FLUSH_PAGE_CACHE.
     flush_mode: str = FLUSH_FSYNC
-    # Node epochs up to this one may have served the partition in page-cache mode (invariant 7).
+    # Node epochs up to this one may have served the partition in page-cache mode (invariant 7,
+    # unclean restarts).
     fsync_after_node_epoch: int = 0
-    # The leader may lack records. True until it changes the ISR for the first time (invariant 7).
+    # The leader may lack records. True until it changes the ISR for the first time (invariant 7,
+    # unclean restarts).
     recovering: bool = False
-    # How far the logs of members of ``last_known_elr`` reach, as reported since they registered.
+    # The log ends that members of ``last_known_elr`` have reported since they registered.
     recovered_logs: tuple[RecoveredLog, ...] = ()
     # Replicas with corrupt logs, until they are in sync again. They lead only if an operator names
-    # them (invariant 34).
+    # them (invariant 34, recovery).
     damaged: tuple[int, ...] = ()
     # None: the partition is not being moved.
     reassignment: Reassignment | None = None
     # Acknowledged records may be missing from the leader's log while ``recovering``, or from the
-    # log of a leader elected from ``last_known_elr`` (invariants 5 and 7).
+    # log of a leader elected from ``last_known_elr`` (invariants 5 and 7: clean elections and
+    # unclean restarts).
     possible_loss: bool = False
     # This partition as a serialised field of a TopicRecord. The codec keeps it, so that writing a
     # snapshot only joins bytes.
@@ -173,11 +179,11 @@ class PartitionState:
 
     @property
     def target_in_sync_min(self) -> int:
-        """How many replicas of the target must be in sync before the others leave.
+        """How many replicas of the target must be in the ISR before the other replicas are removed.
 
-        All of them, except when a cancelled reassignment returns to the replicas from before: then
-        min.insync.replicas are enough. The leader also waits for all others that run (see
-        ``in_sync_changes``)."""
+        Normally all of them are required. When a cancelled reassignment returns to the original
+        replicas, min.insync.replicas are enough. The leader also waits for all other target
+        replicas that are running (see ``in_sync_changes``)."""
         if self._added and self.target == self.settled:
             return min(self.min_isr, len(self.target))
         return len(self.target)
@@ -215,10 +221,10 @@ class PartitionState:
         return any(one not in self.isr for one in self.counted)
 
 
-#: The *shape* of a partition: all of its fields except its number and its serialised form.
-#: ``PartitionState(number, *shape)`` is the partition. Even a large image has few different shapes,
-#: so work that depends only on the shape is done once for each: the end of a session changes
-#: thousands of partitions and must not delay the quorum.
+#: The *shape* of a partition is all of its fields except its number and its serialised form, so
+#: ``PartitionState(number, *shape)`` is the partition. Even a large image has few distinct shapes,
+#: and work that depends only on the shape is done once per shape. This matters because fencing a
+#: node changes thousands of partitions and must not delay the quorum.
 shape_of: Callable[[PartitionState], tuple[Any, ...]] = attrgetter(
     *(one.name for one in fields(PartitionState)[1:-1])
 )
@@ -229,7 +235,7 @@ class TopicState:
     """A topic with its partitions, by number."""
 
     name: str
-    # 16 bytes. A topic that is created again with the same name gets another id.
+    # 16 bytes. A topic that is recreated with the same name gets a new id.
     topic_id: bytes
     internal: bool
     # Values set on the topic itself. ``topic_config.effective`` adds the defaults.
@@ -242,13 +248,13 @@ class TopicState:
 @dataclass(frozen=True, slots=True)
 class ShardLease:
     """Which node coordinates the groups of one partition of ``__consumer_offsets``
-    (invariant 28)."""
+    (invariant 28, shard ownership)."""
 
     # Number of the partition.
     shard: int
     # None: no coordinator is available.
     owner_id: int | None
-    # Grows with every change of owner; also the producer epoch of the shard's writes.
+    # Increases with every change of owner; also the producer epoch of the shard's writes.
     shard_epoch: int
     # The only producer id that may write to the shard's partition; never changes.
     producer_id: int
@@ -256,7 +262,7 @@ class ShardLease:
 
 @dataclass(frozen=True, slots=True)
 class RequestSession:
-    """The last replies to one client, for exactly-once writes (invariant 1b)."""
+    """The last replies to one client, for exactly-once writes (invariant 1b, request ids)."""
 
     session_id: int
     # Highest sequence whose reply was dropped. Requests up to this sequence are rejected.
@@ -276,13 +282,14 @@ class Image:
     """All metadata at one version. Topics are stored by id; a name is resolved once, where the
     request arrives."""
 
-    # Grows by one with every command.
+    # Increases by one with every command.
     version: int = 0
     # Empty until the first controller is elected.
     cluster_id: str = ""
     # The feature gate for commands and stored formats; see ``metadata_version.py``.
     metadata_version: int = FIRST_VERSION
-    # Node id of the elected controller, 0 if there was none yet, and its epoch (invariant 1a).
+    # Node id of the elected controller, 0 before the first election, and its epoch (invariant 1a,
+    # controller epochs).
     controller_id: int = 0
     controller_epoch: int = 0
     # The next number of each kind. No number is ever used twice.

@@ -173,7 +173,8 @@ class ImageBuilder:
         return any(lease.owner_id == node_id for lease in self.shards)
 
     def lease_shards(self) -> None:
-        """Distribute the shards evenly over the available coordinators, after these changed."""
+        """Distribute the shards evenly over the available coordinators. Call this when they
+        change."""
         if self.shards:
             self.shards = lease_shards(self.shards, self._nodes)
 

@@ -104,9 +104,9 @@ def encode_partition(partition: PartitionState) -> bytes:
 
 
 def seal_partitions(partitions: Iterable[PartitionState]) -> None:
-    """Set the serialised form of partitions; every partition in an image has one. The partitions
-    must not be in use elsewhere yet, because they are changed in place: when a session ends,
-    copying thousands of partitions would double the time that the quorum's thread needs."""
+    """Set the serialised form of partitions, which every partition in an image has. The partitions
+    must not be in use elsewhere yet, because they are changed in place. When a node is fenced,
+    copying thousands of partitions would double the time spent on the Raft thread."""
     encoded_shapes: dict[tuple[Any, ...], bytes] = {}
     for partition in partitions:
         shape = shape_of(partition)

@@ -1,13 +1,13 @@
-"""Moves of partitions to other replicas. Pure, like ``elections.py``.
+"""Computes the steps of partition reassignments. The functions are pure.
 
 New replicas are added first. The old ones leave only when all replicas of the target are in sync,
 so no acknowledged record ever has fewer replicas. The end of a move raises the leader epoch
-(invariant 2).
+(invariant 2, one leader per epoch).
 
 A leader that is not in the target loses the leadership first, but stays in the ISR: it serves
-clients until it learns of the change or its session ends (invariant 3). As long as the high
-watermark waits for it, nothing is committed that its responses lack. So nothing here removes a
-replica from the ISR. The new leader does that, once the replica replicates from it; see
+clients until it learns of the change or its session ends (invariant 3, node sessions). As long as
+the high watermark waits for it, nothing is committed that its responses lack. So nothing here
+removes a replica from the ISR. The new leader does that, once the replica replicates from it; see
 ``in_sync_changes``.
 """
 
@@ -21,8 +21,8 @@ from millstream_protocol.errors import Reason, ServiceError
 def begun(
     partition: PartitionState, target: tuple[int, ...], min_isr: int, nodes: Nodes
 ) -> PartitionState:
-    """The partition after a move to ``target`` began. Replicas that an earlier move was adding stay
-    only if the target has them too, or while they are in sync.
+    """Return the partition after a reassignment to ``target`` began. Replicas that an earlier
+    reassignment was adding stay only if they are in the new target, the ISR or the ELR.
 
     Raises ServiceError INVALID_REPLICA_ASSIGNMENT if it is not known yet which replica has every
     acknowledged record.
@@ -37,8 +37,9 @@ def begun(
 
 
 def cancelled(partition: PartitionState, nodes: Nodes) -> PartitionState:
-    """The partition after its move was cancelled. Added replicas that are in sync leave only once
-    at least min.insync.replicas of the old ones are in sync; all others leave at once.
+    """Return the partition after its reassignment was cancelled. Added replicas in the ISR are
+    removed only once at least min.insync.replicas of the old replicas are in the ISR. The other
+    added replicas are removed immediately.
 
     Raises ServiceError NO_REASSIGNMENT_IN_PROGRESS, and INVALID_REPLICA_ASSIGNMENT if it is not
     known yet which replica has every acknowledged record."""
@@ -53,10 +54,10 @@ def carried_on(before: PartitionState, after: PartitionState, nodes: Nodes) -> P
     """``after`` with the next step of its reassignment, if one is due. ``before`` is the partition
     before the command that changed it.
 
-    Once enough replicas of the target are in sync, one of them becomes leader. Once only they are
-    in sync, the reassignment is finished, which raises the leader epoch (invariant 2). Any change
-    of a partition can make a step possible: an election, for example, may leave only replicas of
-    the target in sync."""
+    Once enough replicas of the target are in the ISR, one of them becomes the leader. Once the ISR
+    has no other members, the reassignment completes, which increments the leader epoch (invariant
+    2, one leader per epoch). Any change of a partition can make a step possible. For example, an
+    election may leave only replicas of the target in the ISR."""
     moved = after.reassignment
     if moved is None:
         return after
@@ -111,7 +112,9 @@ def _held_by(partition: PartitionState, replicas: tuple[int, ...]) -> PartitionS
         return tuple(one for one in node_ids if one in replicas)
 
     compared = partition.last_known_elr
-    if stay(compared) != compared:  # a removed replica may have the longest log (invariant 7)
+    if (
+        stay(compared) != compared
+    ):  # a removed replica may have the longest log (invariant 7, unclean restarts)
         raise ServiceError(
             Reason.INVALID_REPLICA_ASSIGNMENT,
             f"the logs of replicas {list(compared)} must be compared before one of them is removed",

@@ -1,9 +1,8 @@
 """The metadata as the replicated state machine of the consensus.
 
 Two threads use it. The consensus calls ``apply``, ``dump`` and ``restore`` on its own thread, and
-notifies the event loop of every ``apply`` and ``restore`` in the same order. The change that each
-made waits in a queue, so that with every notification the event loop takes the change that belongs
-to it.
+notifies the event loop of every ``apply`` and ``restore`` in the same order. Each call queues its
+change, so the event loop can take the matching change with every notification.
 """
 
 from collections import deque
@@ -19,7 +18,8 @@ class MetadataStateMachine:
     ``consensus.StateMachine``."""
 
     def __init__(self) -> None:
-        # Newest image, of the consensus thread. The event loop reads its own, perhaps older one.
+        # The newest image, which belongs to the consensus thread. The event loop reads its own
+        # image, which may be older.
         self._image = EMPTY_IMAGE
         # Changes that the event loop has not taken yet. ``deque`` is safe between two threads.
         self._steps: deque[Delta] = deque()
@@ -34,7 +34,7 @@ class MetadataStateMachine:
         return applied.result.SerializeToString()
 
     def dump(self) -> bytes:
-        """See ``StateMachine``."""
+        """Return a snapshot of the image."""
         data = encode_image(self._image)
         self.snapshot_bytes = len(data)
         return data

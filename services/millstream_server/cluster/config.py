@@ -8,7 +8,7 @@ from millstream_protocol.errors import ServiceError
 
 @dataclass(frozen=True, slots=True)
 class NodeSetting:
-    """The value of one key of a node's configuration."""
+    """The value of one setting of a node."""
 
     value: bool | int | str
     is_default: bool
@@ -29,29 +29,29 @@ class ClusterConfig:
     # that the nodes of a cluster do not all reconnect at the same time.
     reconnect_ms_min: int = 50
     reconnect_ms_max: int = 1_000
-    # Longest wait for a connection or for the answer to one call.
+    # The timeout for a connection attempt, or for the response to one call.
     call_timeout_ms: int = 5_000
-    # Longest time for one attempt of a write or a barrier. Retrying is safe because of the request
-    # id, and a controller that hangs or is cut off does not answer at all.
+    # The timeout for one attempt of a write or a read barrier. A controller that hangs or is
+    # partitioned never responds, and the request id makes a retry safe.
     try_timeout_ms: int = 2_000
-    # How long the followed metadata node may send nothing, or be behind the version that the
-    # controller reports, before this node follows another one. Shorter pauses are normal. At most a
-    # third of the session timeout is used, so that there is time for another attempt within the
-    # session.
+    # How long the followed metadata node may be silent, or lag behind the version that the
+    # controller reports, before this node switches to another metadata node. Shorter pauses are
+    # normal. The value is capped at a third of the session timeout, which leaves time for another
+    # attempt within the session.
     image_age_ms_max: int = 1_000
     # Longest time for a write or a barrier with all retries, unless the caller sets a timeout.
     request_timeout_ms: int = 30_000
     # How long a call from a client without an SDK waits for its group's coordinator.
     coordinator_wait_ms: int = 5_000
-    # Most callers that may wait for a version of the image.
+    # The maximum number of callers that may wait for a version of the image.
     version_waiters_max: int = 10_000
     # Number of this node's own request sessions. They are for writes whose callers gave no request
     # id, and also limit how many such writes run at the same time.
     request_sessions_max: int = 4
     # Largest image accepted, in case a peer never stops sending.
     image_bytes_max: int = 512 * 1024 * 1024
-    # Most clients that may watch the cluster through this node, and most topics that one watch may
-    # name.
+    # The maximum number of clients that may watch the cluster through this node, and of topics that
+    # one watch may name.
     watches_max: int = 5_000
     watch_topics_max: int = 10_000
     # Changes within this time are sent to each watching client in one message.
@@ -72,7 +72,7 @@ class ClusterConfig:
         return min(self.image_age_ms_max, self.session_timeout_ms // 3)
 
     def validate(self) -> None:
-        """Raises ValueError that names the wrong field."""
+        """Raise a ValueError that names the invalid field."""
         if self.session_timeout_ms < 500:
             raise ValueError("session_timeout_ms is below 500")
         if not 0 < self.reconnect_ms_min <= self.reconnect_ms_max:

@@ -1,9 +1,9 @@
-"""Calls to the active controller, whichever node that is.
+"""Sends calls to the active controller, whichever node that is.
 
 The known address of the controller is only a hint: a wrong one costs one extra call. When this node
 learns of an election, it cancels calls to the former controller, which may hang, and sends the same
 request to the new one. Every call ends within its deadline, with a response or with an error that
-says whether the outcome is known (invariant 39).
+says whether the outcome is known (invariant 39, call outcomes).
 """
 
 import asyncio
@@ -23,7 +23,7 @@ from millstream_server.runtime.rpc.forwarding import forward
 from millstream_server.runtime.system.interfaces import Clock
 
 T = TypeVar("T")
-# Nothing was changed; another node may accept the request, or this one later.
+# After these errors nothing was changed, and the request can be retried on any node.
 _DEFINITE_RETRIABLE = frozenset(
     {Reason.NOT_CONTROLLER, Reason.NODE_SHUTTING_DOWN, Reason.VERSION_CONFLICT}
 )
@@ -66,7 +66,8 @@ class ControllerClient:
         return self._leader
 
     def failed(self, address: str, error: ServiceError) -> None:
-        """A call to this address failed: follow the hint in the error, or try the next node."""
+        """Handle a failed call to this address: follow the hint in the error, or try the next
+        node."""
         hint = error.metadata.get("leader_address")
         if hint is not None and hint != address and self._channels.is_known(hint):
             self._leader = hint
@@ -76,7 +77,7 @@ class ControllerClient:
         self._turn += 1
 
     def succeeded(self, address: str) -> None:
-        """The node at this address is the active controller."""
+        """Record that the node at this address is the active controller."""
         self._leader = address
 
     def controller_elected(self, node_id: int, epoch: int) -> None:

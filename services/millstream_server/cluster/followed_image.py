@@ -21,8 +21,8 @@ class ImageGapError(Exception):
 
 
 class FollowedImage:
-    """The image never goes back to an older version, even when another metadata node is followed
-    (invariant 3)."""
+    """Holds the image, which never returns to an older version, even after a switch to another
+    metadata node (invariant 3, node sessions)."""
 
     def __init__(self, waiters_max: int) -> None:
         self._waiters_max = waiters_max
@@ -81,7 +81,7 @@ class FollowedImage:
         for entry, step in zip(response.entries, steps, strict=True):
             version += step
             if version <= self.image.version:
-                continue  # known from the metadata node followed before
+                continue  # already received from the previous metadata node
             if version - step != self.image.version:
                 raise ImageGapError(
                     f"the entry for version {version} does not follow version {self.image.version}"

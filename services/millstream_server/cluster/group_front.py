@@ -304,8 +304,8 @@ async def _forward_messages(call: Any, answer: bytes, stream: Stream) -> None:
 def group_page(
     groups: Sequence[pb.GroupSummary], request: pb.ListGroupsRequest, *, more: bool = False
 ) -> pb.ListGroupsResponse:
-    """One page of groups, which must be sorted by id. ``more``: there are further groups that are
-    not in ``groups``. A page token is the last id of the previous page."""
+    """Return one page of groups, which must be sorted by id. ``more`` means that there are further
+    groups beyond ``groups``. A page token is the last id of the previous page."""
     left = [group for group in groups if group.group_id > request.page_token]
     page = left[: request.page_size or len(left)]
     return pb.ListGroupsResponse(

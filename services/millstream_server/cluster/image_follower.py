@@ -1,9 +1,9 @@
-"""Follows the metadata image at one metadata node, and switches to another one if necessary.
+"""Follows the metadata image on one metadata node, and switches to another node if necessary.
 
 A node that hangs sends nothing, not even the pulse of a watch without changes. A node that is cut
 off from the quorum still sends pulses, but the controller reports newer versions in its responses
 to heartbeats. In both cases this node follows another one after ``image_timeout_ms``. The image
-does not go back to an older version by that (invariant 3).
+does not go back to an older version by that (invariant 3, node sessions).
 """
 
 import asyncio
@@ -60,8 +60,8 @@ class ImageFollower:
         self._next_address: str | None = None
 
     def switch_to(self, address: str) -> None:
-        """The followed metadata node is behind: follow the one at this address. If that is the node
-        that is behind, follow any other."""
+        """Switch from the followed metadata node, which is behind, to the node at this address. If
+        that is the same node, switch to any other node."""
         if self._call is None or self._next_address is not None:
             return
         others = [one for one in self._channels.addresses if one != self._following]
@@ -77,8 +77,8 @@ class ImageFollower:
             self._config.reconnect_ms_min, self._config.reconnect_ms_max, self._random
         )
         addresses = self._channels.addresses
-        # Spreads the nodes of a cluster over the metadata nodes. If this node is one, it comes
-        # first.
+        # Spread the nodes of a cluster over the metadata nodes. If this node is a metadata node, it
+        # tries itself first.
         self._random.shuffle(addresses)
         addresses.sort(key=lambda address: address != self._identity.address)
         turn = 0
@@ -99,7 +99,7 @@ class ImageFollower:
                 await asyncio.sleep(backoff.next_ms() / 1000)
 
     async def _follow_or_fail(self, address: str, backoff: Backoff) -> ServiceError:
-        """Follow one node; returns the reason why that ended."""
+        """Follow one node until that fails, and return the error."""
         try:
             await self._follow(address, backoff)
         except grpc.aio.AioRpcError as call_error:

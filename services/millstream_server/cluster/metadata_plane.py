@@ -18,7 +18,8 @@ class MetadataPlane(Protocol):
 
     @property
     def image(self) -> Image:
-        """The newest image known here. Never goes back; version 0 until the first one arrives."""
+        """The newest image that this node knows. Its version never decreases, and is 0 until the
+        first image arrives."""
 
     def subscribe(self, subscriber: Subscriber) -> Unsubscribe:
         """Call ``subscriber`` on the event loop after every change of the image, in order.
@@ -45,10 +46,10 @@ class MetadataPlane(Protocol):
         """Execute a write on the active controller and retry while that is safe.
 
         A write with a request id is executed only once, however often it is retried. A write
-        without one gets an id from this node's own session. Returns after the commit;
-        ``response.version`` is the version of the image that includes the write (use
-        ``wait_for_version`` to see it here). Raises ServiceError with the request's own reasons,
-        and QUORUM_UNAVAILABLE or TIMED_OUT when the outcome is unknown.
+        without an id gets one from this node's own session. Returns after the commit.
+        ``response.version`` is the version of the image that includes the write; use
+        ``wait_for_version`` to see the write on this node. Raises ServiceError with the request's
+        own reasons, and QUORUM_UNAVAILABLE or TIMED_OUT when the outcome is unknown.
 
         ``caller`` is the client that requested the write, or None if the node writes for itself.
         """
@@ -72,51 +73,60 @@ class NodePlane(MetadataPlane, Protocol):
 
     @property
     def node_epoch(self) -> int:
-        """Epoch of this node's registration; 0 before the first one (invariant 3)."""
+        """Epoch of this node's registration; 0 before the first one (invariant 3, node
+        sessions)."""
 
     def in_session(self) -> bool:
-        """True while this node's session lasts. It is measured by this node's monotonic clock, from
-        the send of the last answered heartbeat whose image version has arrived here (invariant 3).
-        Outside of its session a leader does not answer reads that must be current, and a
-        coordinator answers nothing."""
+        """Return True while this node's session is valid (invariant 3, node sessions).
+
+        The session is measured on this node's monotonic clock. It counts from the time of sending
+        the last acknowledged heartbeat whose image version has reached this node. Without a valid
+        session, a leader does not serve reads that must be current, and a coordinator serves no
+        requests.
+        """
 
     async def wait_registered(self, *, timeout_ms: int | None = None) -> int:
         """The node epoch, once this node's own image has its registration and it is not fenced.
 
-        Raises ServiceError TIMED_OUT, or the reason why the registration was refused:
+        Raises ServiceError TIMED_OUT, or the reason why the registration was rejected:
         NODE_ID_IN_USE or CLUSTER_MISMATCH.
         """
 
     async def drain(self, *, timeout_ms: int) -> bool:
-        """Tell the controller that this node wants to stop, and wait. Returns True once this node's
-        own image shows that it owns no shards and is in sync only in partitions without a leader.
-        Returns False outside of the session, or ``timeout_ms`` after the first call; the controller
-        then moves everything away once the session ends."""
+        """Notify the controller that this node wants to stop, and wait for the drain.
+
+        Returns True once this node's own image shows that it owns no shards, and is in the ISR only
+        of partitions without a leader. Returns False without a valid session, or ``timeout_ms``
+        after the first call. The controller then moves everything away when the session expires.
+        """
 
     def report_log_dir_offline(self) -> None:
-        """Tell the controller that the log directory failed. This process will not lead any
+        """Notify the controller that the log directory failed. This process will not lead any
         partition again until it is restarted."""
 
 
 @dataclass(frozen=True, slots=True)
 class NodeRegistration:
-    """What a node registers with, besides its identity. Passed to ``ClusterView``."""
+    """The data that a node registers with, besides its identity. It is passed to
+    ``ClusterView``."""
 
     # Random id of the log directory, 16 bytes; empty for nodes without one.
     directory_id: bytes = b""
     # Node epoch before the last stop, 0 for none, and whether that stop was clean.
     previous_epoch: int = 0
     clean_shutdown: bool = False
-    # (topic id, partition) of logs that lost data in their recovery (invariant 7).
+    # The (topic id, partition) of each log that recovery truncated (invariant 7, unclean restarts).
     cut_logs: Sequence[tuple[bytes, int]] = ()
-    # Awaited with the new node epoch before the first heartbeat in it, and so before anything is
-    # served in it. A broker stores the epoch on disk here (invariant 7).
+    # Awaited with the new node epoch before its first heartbeat, and therefore before anything is
+    # served in that epoch. A broker uses this to store the epoch on disk (invariant 7, unclean
+    # restarts).
     on_registered: Callable[[int], Awaitable[None]] | None = None
-    # How long the current disk operation has been running, milliseconds. If it takes more than half
-    # a session, no heartbeats or registrations are sent until it ends, so that a node whose disk
-    # hangs is fenced. None: no disk.
+    # Returns how long the current disk operation has been running, in milliseconds. If it takes
+    # more than half the session timeout, no heartbeats or registrations are sent until it
+    # completes, so that a node whose disk hangs is fenced. None for a node without a disk.
     stuck_ms: Callable[[], int] | None = None
-    # True while this node's disk refuses appends; sent with every heartbeat. None: no disk.
+    # Returns True while this node's disk rejects appends. Every heartbeat carries the result. None
+    # for a node without a disk.
     disk_refuses: Callable[[], bool] | None = None
     # Called when the controller ended the session (fenced or replaced). The node registers again.
     on_session_lost: Callable[[], None] | None = None

@@ -38,7 +38,7 @@ _DISK_POLL_S = 0.05
 
 
 class NodeSessionClient:
-    """Registers this node, sends heartbeats, and registers again when the session ended."""
+    """Registers this node, sends heartbeats, and registers again when the session is lost."""
 
     def __init__(
         self,
@@ -166,12 +166,13 @@ class NodeSessionClient:
             # longer.
             self._lose_session()
             if self._registration.on_registered is not None:
-                # Must be stored before anything is served in the new epoch (invariant 7).
+                # Must be stored before anything is served in the new epoch (invariant 7, unclean
+                # restarts).
                 await self._registration.on_registered(registered.node_epoch)
             self.node_epoch = registered.node_epoch
             _log.info("registered with the controller", node_epoch=registered.node_epoch)
         # The first heartbeat shows the controller that this image has the registration (invariant
-        # 3).
+        # 3, node sessions).
         await self._follow_up_to(registered, address)
 
     async def _follow_up_to(self, registered: pb.Registered, address: str) -> None:

@@ -41,7 +41,7 @@ def node_message(node: NodeState) -> public.Node:
 
 
 def metadata_node_message(node_id: int, address: str) -> public.Node:
-    """A node that is only a metadata node. These do not register."""
+    """Describe a node that has only the metadata role. Such nodes do not register."""
     host, port = split_address(address)
     return public.Node(
         node_id=node_id,

@@ -1,7 +1,7 @@
 """This node's own request sessions, for writes whose callers gave no request id.
 
 They make this node's retries exactly-once. Each session has only one request in flight, so the
-controller still remembers its answer. Several sessions allow several writes at the same time.
+controller still has its response. Several sessions allow several concurrent writes.
 """
 
 import asyncio

@@ -43,9 +43,9 @@ class ClusterView:
         registration: NodeRegistration | None = None,
         dial: Dial = dial_plaintext,
     ) -> None:
-        """Starts nothing. Without ``registration`` the view follows the image but has no session;
-        this is for nodes that are only metadata nodes. Raises ValueError for a bad
-        configuration."""
+        """Build the view without starting it. Without ``registration``, the view follows the image
+        but has no session, which suits nodes that have only the metadata role. Raises ValueError
+        for an invalid configuration."""
         config = config or ClusterConfig()
         config.validate()
         identity.validate()
@@ -188,7 +188,7 @@ class ClusterView:
     def _holds_nothing(self) -> bool:
         node_id = self._identity.node_id
         counts = any(
-            # The high watermark waits for all in-sync replicas until their session ends.
+            # The high watermark waits for every replica in the ISR until its session expires.
             partition.leader_id is not None and node_id in partition.isr
             for _, partition in self.image.partitions_of_node(node_id)
         )

@@ -34,7 +34,7 @@ from millstream_server.runtime.system.interfaces import Clock, Files
 
 # Interval at which ``wait_until_voting`` checks.
 _POLL_S = 0.05
-# Longest wait for the next controller; one is normally active right after its election.
+# The longest wait for the next controller, which normally becomes active right after its election.
 _TAKE_OVER_S = 0.5
 ConsensusFactory = Callable[[StateMachine], Consensus]
 
@@ -174,14 +174,14 @@ class MetadataApp:
             table.add(RAFT_SERVICE, self.consensus.servicer)
 
     async def start(self) -> None:
-        """Join the quorum. Raises what the consensus raises about its folder."""
+        """Join the quorum. Raises the consensus's error if its folder is unusable."""
         await self.consensus.start()
         self.liveness.start()
         self.upkeep.start()
 
     async def wait_until_voting(self, version: int) -> None:
-        """Return once this node has this version of the metadata and votes. A rolling restart stops
-        the next node after that, and then needs this node's vote. A node votes at once, unless it
+        """Return once this node has this metadata version and is a voting member. A rolling restart
+        then stops the next node, and needs this node's vote. A node votes immediately unless it
         joined late or lost its disk."""
         while (  # noqa: ASYNC110 - there is no event for the end of the non-voting time
             self.controller.image.version < version or self.consensus.status().non_voting_until
@@ -189,8 +189,9 @@ class MetadataApp:
             await asyncio.sleep(_POLL_S)
 
     async def _hand_over(self) -> None:
-        """Let another node become the controller while this one can still name it to its followers.
-        They then switch at once, and no write waits for an election timeout."""
+        """Let another node become the controller while this node can still announce it to the nodes
+        that follow its image. They then switch immediately, and no write waits for an election
+        timeout."""
         replaced = asyncio.Event()
 
         def note(delta: Delta) -> None:

@@ -32,24 +32,24 @@ class MetadataConfig:
     conflict_retries_max: int = 10
     # Most writes that may wait for their decision; more are rejected with THROTTLED.
     executes_pending_max: int = 1_000
-    # Request sessions that were not used for this long are ended; clients are promised an hour.
+    # Request sessions expire after being idle for this long. Clients are promised an hour.
     request_session_idle_ms: int = 3_600_000
-    # Most followers of the image at one node.
+    # The maximum number of nodes that follow the image on one metadata node.
     watchers_max: int = 2_000
     # A follower with more unsent bytes than this is dropped; it reconnects and gets a snapshot.
     watcher_queue_bytes_max: int = 16 * 1024 * 1024
     # Size of the pieces in which a snapshot is sent; far below the limit of a gRPC message.
     snapshot_chunk_bytes: int = 1024 * 1024
-    # How often a watch without changes sends a message to show that this node is alive. Several
-    # must fit into the time after which followers switch to another node.
+    # How often an idle watch sends a pulse (a keepalive message). Several pulses must fit into the
+    # time after which followers switch to another node.
     watch_pulse_ms: int = 250
-    # A live node finds a new controller within this time; the others are then suspected.
+    # A live node finds a new controller within this time. Nodes that take longer are suspected.
     reconnect_grace_ms: int = 500
     # How often a node with a broken session is probed, and how long each probe may take.
     probe_interval_ms: int = 100
     probe_timeout_ms: int = 300
-    # Whether preferred leaders become leaders again, and how often that is checked
-    # (auto.leader.rebalance.enable, leader.imbalance.check.interval.seconds).
+    # Whether leadership returns to the preferred leaders (auto.leader.rebalance.enable), which is
+    # checked every ``leader_imbalance_check_interval_ms``.
     auto_leader_rebalance: bool = True
     # How often leadership is moved away from brokers whose disks reject appends.
     relieve_interval_ms: int = 500
@@ -66,7 +66,7 @@ class MetadataConfig:
     defaults: ClusterDefaults = field(default_factory=ClusterDefaults)
 
     def validate(self) -> None:
-        """Raises ValueError that names the wrong field."""
+        """Raise a ValueError that names the invalid field."""
         if not self.voters or len({node_id for node_id, _ in self.voters}) != len(self.voters):
             raise ValueError("voters is empty or names a node twice")
         if not (

@@ -1,8 +1,9 @@
 """The controller of one metadata node: active on the quorum's leader, idle on the others.
 
 A new leader first commits ``ControllerElected``. It decides nothing before that took effect, and
-all its decisions carry the epoch that it got (invariant 1a). Writes are decided one after another
-on the newest image. Writes that cannot conflict are exempt and share round trips to the quorum.
+all its decisions carry the epoch that it got (invariant 1a, controller epochs). Writes are decided
+one after another on the newest image. Writes that cannot conflict are exempt and share round trips
+to the quorum.
 """
 
 import asyncio
@@ -30,7 +31,7 @@ from millstream_server.runtime.identity import NodeIdentity
 from millstream_server.runtime.system.interfaces import Clock
 
 _log = structlog.get_logger()
-# These take a number from a counter when they are applied, so their order does not matter.
+# These requests take a number from a counter when they are applied, so their order does not matter.
 _CANNOT_CONFLICT = frozenset({"allocate_producer_id", "open_request_session"})
 _TAKE_OVER_RETRY_S = 0.1
 
@@ -154,9 +155,9 @@ class Controller:
     async def decide_and_commit(
         self, decide: Callable[[Image], Sequence[command_pb.MetadataCommand]]
     ) -> bool:
-        """Commit the commands that ``decide`` returns for the image, in turn with other writes.
-        Returns False if there are none. Raises like ``commit``, and VERSION_CONFLICT if the image
-        changed meanwhile."""
+        """Commit the commands that ``decide`` returns for the image, serialized with other writes.
+        Returns False if there are no commands. Raises the errors of ``commit``, and
+        VERSION_CONFLICT if the image changed in the meantime."""
         async with self._deciding:
             commands = decide(self.image)
             if not commands:

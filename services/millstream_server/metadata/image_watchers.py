@@ -46,7 +46,8 @@ class ImageWatchers:
         return len(self._watchers)
 
     def publish(self, version: int, entry: bytes) -> None:
-        """An entry took effect; ``version`` is the image's version after it."""
+        """Queue an applied entry for all followers. ``version`` is the image's version after the
+        entry."""
         for watcher in tuple(self._watchers):
             watcher.queue.append((version, entry))
             watcher.queue_bytes += len(entry)

@@ -1,8 +1,9 @@
 """Registrations, heartbeats and fencing on the active controller.
 
 Session deadlines are measured by this node's monotonic clock, but only a committed command ends a
-session (invariants 1a and 3). A heartbeat is answered after a round trip to the quorum that began
-after its receipt; heartbeats received close together share a round.
+session (invariants 1a and 3: controller epochs and node sessions). A heartbeat is answered after a
+round trip to the quorum that began after its receipt; heartbeats received close together share a
+round.
 """
 
 import asyncio
@@ -50,8 +51,8 @@ def _session(node: NodeState) -> _Session:
 
 
 class NodeSessionStream:
-    """The open ``NodeSession`` stream of one node. ``ended`` resolves to the reason why it must
-    end."""
+    """The open ``NodeSession`` stream of one node. ``ended`` resolves to the error with which the
+    stream must close."""
 
     def __init__(
         self, node_id: int, node_epoch: int, metadata_versions: MetadataVersionReport
@@ -60,14 +61,14 @@ class NodeSessionStream:
         self.node_epoch = node_epoch
         self.metadata_versions = metadata_versions
         self.ended: asyncio.Future[ServiceError] = asyncio.get_running_loop().create_future()
-        # For a node that wants to stop: the version since which it holds nothing, else None. Once
-        # the node's own image has reached this version it may stop, and nothing waits for the end
-        # of its session.
+        # For a node that wants to stop: the version since which it has led no partition and owned
+        # no shard. Otherwise None. Once the node's own image has reached this version, the node may
+        # stop, and nothing waits for its session to expire.
         self._idle_version: int | None = None
         self.may_stop = False
 
     def note_idle(self, version: int, *, node_version: int, idle: bool) -> None:
-        """Record whether the node wants to stop and holds nothing in the image of ``version``.
+        """Record whether the node wants to stop and is fully drained in the image of ``version``.
         ``node_version`` is the version of the node's own image."""
         if not idle:
             self._idle_version = None
@@ -103,8 +104,8 @@ class NodeLiveness:
         self._idle = IdleSessions(config.request_session_idle_ms)
         self._idle_checked_ms = clock.monotonic_ms()
         self._streams: dict[int, NodeSessionStream] = {}
-        # Sessions whose end was proposed to the quorum and may still be committed. They are not
-        # renewed, in whatever order the quorum commits (invariant 3).
+        # Sessions whose fence command was proposed and may still be committed. They are not
+        # renewed, regardless of the order in which the quorum commits (invariant 3, node sessions).
         self._ending: set[_Session] = set()
         # Node id -> epoch of the nodes whose last heartbeat said that their disk rejects appends.
         self.refusing_disks: dict[int, int] = {}
@@ -218,7 +219,7 @@ class NodeLiveness:
         )
 
     def closed(self, stream: NodeSessionStream, *, by_node: bool) -> None:
-        """A stream ended; ``by_node`` is False if this controller ended it."""
+        """Handle a closed stream. ``by_node`` is False if this controller closed it."""
         if self._streams.get(stream.node_id) is stream:
             del self._streams[stream.node_id]
         elif self._streams.get(stream.node_id) is not None:
@@ -237,14 +238,14 @@ class NodeLiveness:
             await self._fence(node_id, node_epoch, "no heartbeat within its session timeout")
 
     def allow_for_pause(self, late_ms: int) -> None:
-        """This process woke up ``late_ms`` later than planned. Heartbeats received meanwhile are
-        still unread, so the deadlines of all nodes are moved by the length of the pause."""
+        """Extend all deadlines after this process woke up ``late_ms`` later than planned, because
+        the heartbeats that arrived during the pause are still unread."""
         if late_ms >= _PAUSE_MS_MIN:
             _log.warning("controller was paused", late_ms=late_ms)
             self.sessions.postpone(late_ms)
 
     async def expire_request_sessions(self) -> None:
-        """End the request sessions that have been idle for too long."""
+        """Expire the request sessions that have been idle for too long."""
         image = self._controller.image
         idle = self._idle.idle(image.sessions, self._clock.monotonic_ms())
         commands = expire_sessions(image, idle)
@@ -274,12 +275,12 @@ class NodeLiveness:
         )
 
     def _predecessor_is_dead(self, registration: pb.Registration) -> bool:
-        # Only proof counts. Either this very process took over the node's folder, or the old stream
-        # is gone and the new process holds something that only one process can hold: the locked log
-        # directory or, for nodes without one, the listening port. For nodes with a log directory
-        # the port proves nothing. Containers that share an advertised name would replace each other
-        # whenever a change of controller breaks the streams, and a node with another directory
-        # loses its partitions.
+        # The previous process counts as dead only with proof. Either this very process has taken
+        # over the node's folder, or the old stream is gone and the new process holds an exclusive
+        # resource: the locked log directory or, for nodes without one, the listening port. For
+        # nodes with a log directory, the port proves nothing. Containers that share an advertised
+        # name would replace each other whenever a controller failover breaks the streams, and a
+        # node with a different directory loses its partitions.
         known = self._controller.image.node(registration.node_id)
         if known is None or registration.node_id in self._streams:
             return False
@@ -290,7 +291,7 @@ class NodeLiveness:
         return (known.host, known.port) == (registration.host, registration.port)
 
     async def _barrier(self) -> int:
-        # Heartbeats share a round until it begins. It begins after a short wait that lets the
+        # Heartbeats share a barrier until it starts. It starts after a short delay that lets the
         # heartbeats of other nodes arrive.
         if self._gathered is None:
             self._gathered = asyncio.get_running_loop().create_task(self._gathered_barrier())
@@ -324,7 +325,7 @@ class NodeLiveness:
         """Suspect the nodes that do not connect to this new controller. A node that died together
         with the former controller, perhaps on the same machine, has no stream here that could
         break. It is still fenced early only if it refuses connections and few others are suspected
-        (invariant 38)."""
+        (invariant 38, early fencing)."""
         await asyncio.sleep(self._config.reconnect_grace_ms / 1000)
         if not self._controller.is_active:
             return

@@ -22,8 +22,8 @@ from millstream_server.metadata.metrics import MetadataMetrics
 from millstream_server.metadata.replicated_image import ReplicatedImage
 
 _log = structlog.get_logger()
-# Most batches of one kind in a row. Writes of clients are decided between two batches, and each
-# batch is decided on a new image.
+# The maximum number of consecutive batches of one kind. Client writes are decided between two
+# batches, and each batch is decided on a new image.
 _BATCHES_MAX = 100
 
 
@@ -62,7 +62,7 @@ class PartitionUpkeep:
         await asyncio.gather(*tasks, return_exceptions=True)
 
     async def balance_leaders(self) -> None:
-        """Make preferred replicas that are in sync leaders again. Raises ServiceError."""
+        """Return leadership to preferred leaders that are in the ISR. Raises ServiceError."""
         await self._commit_batches(partial(balancing, refusing=self._refusing))
 
     async def relieve_full_disks(self) -> None:

@@ -1,9 +1,8 @@
-"""Configuration of a node: all keys, each with its default and a description.
+"""The configuration of a node: all settings, each with its default and a description.
 
-Keys have Kafka's names if the meaning is the same. Values come from flags, environment, file and
-defaults, in this order. The origin of each value is kept, to be shown by
-``millstream config show --effective``. The model is frozen; each service gets the part that it
-needs.
+Settings have Kafka's names if the meaning is the same. Values come from flags, environment, file
+and defaults, in this order. The origin of each value is kept, to be shown by ``millstream config
+show --effective``. The model is frozen; each service gets the part that it needs.
 """
 
 from collections.abc import Mapping
@@ -31,7 +30,7 @@ def _key(name: str, default: Any, description: str, **limits: Any) -> Any:
 
 
 class NodeConfig(BaseModel):
-    """The configuration of a node. Attribute names are the keys with underscores."""
+    """The configuration of a node. Attribute names are the setting names with underscores."""
 
     model_config = ConfigDict(frozen=True, extra="forbid", populate_by_name=False)
 

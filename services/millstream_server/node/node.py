@@ -116,7 +116,7 @@ class Node:
 
     @property
     def kafka_port(self) -> int:
-        """Port of Kafka's protocol; 0 without one, and before the start."""
+        """The number of the Kafka port, or 0 if it is disabled or the node has not started."""
         return self._kafka.port if self._kafka is not None else 0
 
     async def start(self) -> None:

@@ -13,9 +13,10 @@ from millstream_server.storage.model.config import LogConfig
 
 # Heartbeats of a Raft leader during the shortest election timeout.
 _HEARTBEATS_PER_ELECTION_TIMEOUT = 4
-# With more logs than this, some open their file for each append, which takes about 20 µs.
+# With more logs than this, some logs open their file for each append, which takes about 20 µs.
 _LOG_FILES_OPEN_MAX = 4_000
-# How the keys begin that clients may read: those about topics and groups, and no paths.
+# The prefixes of the settings that clients may read. They cover topics and groups, and exclude
+# paths.
 _SHOWN_KEYS = (
     "auto.",
     "broker.",

@@ -1,4 +1,4 @@
-"""Answers the calls of `GroupCoordinatorService` for the groups of this node."""
+"""Serves the calls of `GroupCoordinatorService` for the groups of this node."""
 
 from __future__ import annotations
 
@@ -123,8 +123,8 @@ class CoordinatorCalls:
         return pb.ResetOffsetsResponse(results=results)
 
     async def _partitions_to_reset(self, request: pb.ResetOffsetsRequest) -> list[Partition]:
-        """All partitions of the named topics. Without names: those with committed offsets of the
-        group."""
+        """Return all partitions of the named topics. If the request names no topics, return the
+        partitions in which the group has committed offsets."""
         await self._shards.catch_up((name, ()) for name in request.topics)
         topics = self._shards.topics
         unknown = [name for name in request.topics if name not in topics.by_name]

@@ -1,4 +1,4 @@
-"""The `Session` stream of one member: reads its messages, sends answers and assignments.
+"""The `Session` stream of one member, which carries its requests, responses and assignments.
 
 The task of the call writes, a second task reads. Messages are handled in order. A commit may have
 to wait for a newer image or for the end offset of a log; the messages after it wait too. Otherwise
@@ -61,7 +61,7 @@ class MemberSessionStream:
         self._out: deque[pb.SessionResponse] = deque()
         self._unanswered = 0
         self._error: ServiceError | None = None
-        # Set when nothing is left to do after sending ``_out`` and the missing answers.
+        # Set when the stream should close after sending ``_out`` and the outstanding responses.
         self._ending = False
         self._wake = asyncio.Event()
         self._room = asyncio.Event()
