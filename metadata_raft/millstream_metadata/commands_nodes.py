@@ -81,7 +81,7 @@ def apply_register_node(builder: ImageBuilder, command: pb.RegisterNode) -> None
     if before is not None:
         replaced = before
         if same_directory:
-            _give_up_cut_logs(builder, command)
+            _remove_truncated_replicas(builder, command)
         builder.change_partitions_of(
             after.node_id,
             lambda partition: elections.after_registration(
@@ -91,14 +91,14 @@ def apply_register_node(builder: ImageBuilder, command: pb.RegisterNode) -> None
     builder.lease_shards()
 
 
-def _give_up_cut_logs(builder: ImageBuilder, command: pb.RegisterNode) -> None:
+def _remove_truncated_replicas(builder: ImageBuilder, command: pb.RegisterNode) -> None:
     # Records that recovery truncated may have been acknowledged, so the replica leaves the ISR and
     # the ELR whatever else the registration proves (invariant 7, unclean restarts).
     for log in command.cut_logs:
         partitions = builder.partitions(log.topic_id)
         if log.partition < len(partitions):
             partition = partitions[log.partition]
-            changed = elections.after_lost_place(partition, command.node_id, builder.nodes)
+            changed = elections.after_unclean_restart(partition, command.node_id, builder.nodes)
             if changed is not partition:
                 builder.put_partition(log.topic_id, changed)
 

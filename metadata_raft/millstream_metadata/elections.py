@@ -109,14 +109,14 @@ def after_registration(
     node_id = after.node_id
     if before.directory_id != after.directory_id:
         return without_damaged_replica(partition, node_id, nodes, directory_kept=False)
-    if not _keeps_its_place(partition, before, after, previous_epoch):
-        return after_lost_place(partition, node_id, nodes)
+    if not _lost_no_records(partition, before, after, previous_epoch):
+        return after_unclean_restart(partition, node_id, nodes)
     if node_id in partition.last_known_elr:
         return stepped(partition, _with_log_forgotten(partition, node_id))
     return without_replica(partition, node_id, nodes)
 
 
-def after_lost_place(partition: PartitionState, node_id: int, nodes: Nodes) -> PartitionState:
+def after_unclean_restart(partition: PartitionState, node_id: int, nodes: Nodes) -> PartitionState:
     """The partition after a replica registered whose log may have lost acknowledged records
     (invariant 7, unclean restarts).
 
@@ -127,8 +127,8 @@ def after_lost_place(partition: PartitionState, node_id: int, nodes: Nodes) -> P
     """
     isr, elr = _without(partition.isr, node_id), _without(partition.elr, node_id)
     changed = _with_log_forgotten(_with_sets(partition, isr, elr), node_id)
-    held_a_place = node_id in partition.isr or node_id in partition.elr
-    if held_a_place and not isr and node_id not in partition.last_known_elr:
+    was_eligible = node_id in partition.isr or node_id in partition.elr
+    if was_eligible and not isr and node_id not in partition.last_known_elr:
         changed = replace(
             changed,
             last_known_elr=(*partition.last_known_elr, node_id),
@@ -207,7 +207,7 @@ def with_settings(
     return stepped(partition, changed)
 
 
-def _keeps_its_place(
+def _lost_no_records(
     partition: PartitionState, before: NodeState, after: NodeState, previous_epoch: int
 ) -> bool:
     # The epoch on disk must not be older than the last epoch in which the node served. Later epochs

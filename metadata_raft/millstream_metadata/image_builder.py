@@ -246,8 +246,8 @@ class ImageBuilder:
     def _note_election(
         self, topic_id: bytes, partition: PartitionState, before: PartitionState, kind: str
     ) -> None:
-        had_a_place = partition.leader_id in before.isr or partition.leader_id in before.elr
-        if kind == CLEAN and partition.recovering and not had_a_place:
+        was_eligible = partition.leader_id in before.isr or partition.leader_id in before.elr
+        if kind == CLEAN and partition.recovering and not was_eligible:
             kind = RECOVERED
         self._elections[kind] += 1
         if kind in (RECOVERED, UNCLEAN) and partition.leader_id is not None:

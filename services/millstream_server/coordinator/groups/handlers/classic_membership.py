@@ -18,7 +18,7 @@ from millstream_server.coordinator.groups.handlers.classic_rebalancing import (
     rebalance_in_progress,
     shared_protocols,
 )
-from millstream_server.coordinator.groups.handlers.membership import check_room
+from millstream_server.coordinator.groups.handlers.membership import check_capacity
 from millstream_server.coordinator.groups.state.changes import AssignmentReason, Changes, Result
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.groups.state.consumer_protocol import topics_of
@@ -104,7 +104,7 @@ class ClassicMembership:
         if group is not None:
             _check_protocols(group, request, former_id)
         if former is None:
-            check_room(self._state, group, self._config)
+            check_capacity(self._state, group, self._config)
         # Assignors sort members by id, and tools display the id, so it begins with a name as in
         # Kafka.
         name = (member.metadata.instance_id or member.metadata.client_id)[:_NAME_IN_ID_MAX]

@@ -212,7 +212,7 @@ class ClassicRebalancer:
         group, changes = self._state.groups[group_id], Changes(self._state)
         if member_id in self._rounds[group_id].held:
             self.renew(group, member_id, now)
-        elif not self._put_off((CLASSIC_SESSION, group_id, member_id), due_ms, now):
+        elif not self._defer_if_stalled((CLASSIC_SESSION, group_id, member_id), due_ms, now):
             self.remove(group, [member_id], AssignmentReason.MEMBER_FENCED, changes, now)
         return changes.result(None)
 
@@ -222,7 +222,7 @@ class ClassicRebalancer:
         current = self._rounds[group_id]
         if current.gathering:
             self._begin_generation(group, changes, now)
-        elif not self._put_off(_phase_key(group), due_ms, now):
+        elif not self._defer_if_stalled(_phase_key(group), due_ms, now):
             if classic_of(group).phase is ClassicPhase.JOINING:
                 self._stop_waiting_for_joins(group, changes, now)
             elif current.unsynced:
@@ -231,7 +231,7 @@ class ClassicRebalancer:
                 )
         return changes.result(None)
 
-    def _put_off(self, key: TimerKey, due_ms: int, now: Moment) -> bool:
+    def _defer_if_stalled(self, key: TimerKey, due_ms: int, now: Moment) -> bool:
         """Restart the timer and return True if this process was stalled, because requests may be
         waiting to be read."""
         stalled = now.monotonic_ms - due_ms > self._config.stall_ms

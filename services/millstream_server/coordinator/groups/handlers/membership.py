@@ -118,7 +118,7 @@ class Membership:
             )
         if group is not None and group.classic_members:
             raise ServiceError(Reason.INVALID_REQUEST, f"group_id: {CLASSIC_IN_USE}")
-        check_room(self._state, group, self._config)
+        check_capacity(self._state, group, self._config)
         if group is not None and group.metadata is not None and group.classic is not None:
             changes.emit(GroupMetadataRecord(group.group_id, replace(group.metadata, classic=None)))
         changes.emit(MemberMetadataRecord(request.group_id, member_id, request.metadata))
@@ -448,7 +448,7 @@ class Membership:
         self._rebalancer.advance(group, changes, now)
 
 
-def check_room(state: ShardState, group: Group | None, config: CoordinatorConfig) -> None:
+def check_capacity(state: ShardState, group: Group | None, config: CoordinatorConfig) -> None:
     """Raise ServiceError GROUP_FULL or THROTTLED unless a member can be added. ``group`` is None
     for a new group."""
     if group is None:

@@ -55,7 +55,7 @@ from millstream_server.coordinator.shards.state_machine import Moment
 _log = structlog.get_logger()
 # The number of changes in a group's history, and the number of topic names in each change.
 _CHANGES_KEPT = 50
-_TOPICS_TOLD = 20
+_TOPICS_PER_CHANGE = 20
 
 
 class RebalanceObserver(Protocol):
@@ -171,7 +171,7 @@ class Rebalancer:
             epoch or group.group_epoch,
             member_id,
             client_id,
-            topics[:_TOPICS_TOLD],
+            topics[:_TOPICS_PER_CHANGE],
         )
         self._history.setdefault(group.group_id, deque(maxlen=_CHANGES_KEPT)).append(change)
         if reason is AssignmentReason.POLL_INTERVAL_EXCEEDED:
