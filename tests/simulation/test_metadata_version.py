@@ -5,7 +5,8 @@ from typing import Any
 import pytest
 
 from millstream_metadata.metadata_version import LATEST_VERSION
-from tests.simulation.world import schedule, voter
+from tests.simulation.world import schedule
+from tests.simulation.world.nodes import LAST_HELD_BACK_SEED
 from tests.simulation.world.plan import draw_plan
 from tests.simulation.world.world import World
 
@@ -18,7 +19,7 @@ def test_a_cluster_reaches_the_latest_metadata_version(monkeypatch: pytest.Monke
         return worlds[-1]
 
     monkeypatch.setattr(schedule, "World", recorded)
-    monkeypatch.setattr(voter, "METADATA_VERSION_MAX", 0)
-    assert schedule.play(draw_plan(11, replication_factor=3)).violations == []
+    plan = draw_plan(LAST_HELD_BACK_SEED + 1, replication_factor=3)
+    assert schedule.play(plan).violations == []
     (world,) = worlds
     assert {one.app.controller.image.metadata_version for one in world.metadata} == {LATEST_VERSION}

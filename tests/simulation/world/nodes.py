@@ -340,6 +340,11 @@ class SimReconnectProbe:
         )
 
 
+# Up to this seed, metadata.version.max holds the cluster at version 1, as during an upgrade. Larger
+# seeds use the default, so the controller raises the version.
+LAST_HELD_BACK_SEED = 100
+
+
 class MetadataMachine(Machine):
     """A metadata node. Its durable state is in the world's quorum."""
 
@@ -352,9 +357,13 @@ class MetadataMachine(Machine):
         server = SimServer(world.network, process)
         server.add_insecure_port(self.address)
 
+        version_max = 1 if world.seed <= LAST_HELD_BACK_SEED else 0
+
         def consensus(machine: Any) -> ModelConsensus:
             judged = JudgedMachine(machine, world.decisions)
-            self.consensus = ModelConsensus(world.quorum, process, self.node_id, judged)
+            self.consensus = ModelConsensus(
+                world.quorum, process, self.node_id, judged, version_max
+            )
             return self.consensus
 
         self.app = MetadataApp(

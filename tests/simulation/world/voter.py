@@ -22,17 +22,20 @@ from tests.simulation.world.quorum import Quorum
 
 _ROUND_S = (0.001, 0.01)
 _SNAPSHOT_EVERY = 40
-# The voters' metadata.version.max. A raise adds an entry, which would shift the schedules that the
-# mutants' seeds select. test_metadata_version.py simulates the raise.
-METADATA_VERSION_MAX = 1
 
 
 class ModelConsensus:
     """See ``Consensus``."""
 
     def __init__(
-        self, quorum: Quorum, process: Process, node_id: int, machine: StateMachine
+        self,
+        quorum: Quorum,
+        process: Process,
+        node_id: int,
+        machine: StateMachine,
+        metadata_version_max: int = 0,
     ) -> None:
+        self._metadata_version_max = metadata_version_max
         self._quorum = quorum
         self._process = process
         self.node_id = node_id
@@ -77,7 +80,7 @@ class ModelConsensus:
     def metadata_versions(self) -> Mapping[int, MetadataVersionReport]:
         """See ``Consensus``. All simulated voters run the same release."""
         return {
-            one: own_report(METADATA_VERSION_MAX)
+            one: own_report(self._metadata_version_max)
             for one in self._quorum.running
             if one != self.node_id
         }
