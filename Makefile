@@ -148,7 +148,7 @@ compaction: setup ## Measure the speed of compaction and its effect on new recor
 	@$(BIN)/python -m tools.campaigns.compaction
 
 .PHONY: failover
-failover: setup ## Measure failover after the loss of the metadata leader, a broker or a coordinator: ROUNDS KINDS
+failover: setup ## Measure failover after the loss of the controller, a broker or a coordinator: ROUNDS KINDS
 	@$(BIN)/python -m tools.campaigns.failover
 
 .PHONY: kafka-failover
