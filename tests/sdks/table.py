@@ -1,5 +1,7 @@
 """The table of scenarios and languages, as the tests print it and the manual keeps it."""
 
+import re
+
 from tests.sdks.languages import LANGUAGES
 
 
@@ -11,5 +13,6 @@ def table(outcomes):
     ]
     for test, by_language in outcomes.items():
         scenario = test.removeprefix("test_").replace("_", " ")
+        scenario = re.sub(r"\b(tls|ca)\b", lambda word: word[0].upper(), scenario)
         rows.append([scenario, *(by_language.get(language, "not run") for language in LANGUAGES)])
     return "".join(f"| {' | '.join(row)} |\n" for row in rows)

@@ -313,7 +313,7 @@ def test_uses_mutual_tls_and_rejects_an_unknown_ca(language, tls_node, tls_drive
 
 # Each class limits the life of its fixture, so that the next test can use the same drivers.
 class TestRestoredCluster:
-    def test_continues_or_names_the_cause_after_a_restore_from_a_backup(self, language, restored):
+    def test_recovers_or_reports_the_cause_after_a_restore_from_a_backup(self, language, restored):
         clients, admin = restored
         topic, member, alone = clients[language]
         assert [one.get("offset", one) for one in member.flush()] == [11]

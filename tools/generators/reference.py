@@ -192,7 +192,7 @@ def serve_everything(folder: Path) -> Iterator[tuple[str, str]]:
     authority = Authority(folder / "authority")
     ids = "reference"
     tls = {node_id: authority.node(ids, node_id) for node_id in (1, 2, 3)}
-    settings = {"offsets.topic.num.partitions": 1}
+    settings = {"offsets.topic.num.partitions": 1, "metadata.version.max": 1}
     with LocalCluster.create(
         folder / "cluster",
         metadata=1,

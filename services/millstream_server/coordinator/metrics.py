@@ -127,7 +127,7 @@ class _GroupCollector(Collector):
             prefix + "committed_offset", "Offset of the next record to process.", labels=labels
         )
         records = GaugeMetricFamily(
-            prefix + "lag_records", "Records after the committed offset.", labels=labels
+            prefix + "lag_records", "Records at or after the committed offset.", labels=labels
         )
         seconds = GaugeMetricFamily(
             prefix + "lag_seconds",

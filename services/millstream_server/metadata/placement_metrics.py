@@ -36,8 +36,8 @@ _GAUGES = (
     ),
     (
         "millstream_recovering_partitions",
-        "Partitions that are recovering from an unclean or recovered election, until the new "
-        "leader confirms its ISR; 0 except on the active controller.",
+        "Partitions whose leader was chosen by an unclean election or by comparing logs, and has "
+        "not confirmed its ISR yet; 0 except on the active controller.",
     ),
 )
 

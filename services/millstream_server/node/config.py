@@ -263,7 +263,7 @@ class NodeConfig(BaseModel):
     request_max_bytes: int = _key(
         "request.max.bytes",
         15 * 1024 * 1024,
-        "Maximum size of a request on the gRPC port.",
+        "Maximum size of a Produce or Publish request on the gRPC port.",
         ge=64 * 1024,
         le=15 * 1024 * 1024,
     )
@@ -314,8 +314,8 @@ class NodeConfig(BaseModel):
     raft_snapshot_entries: int = _key(
         "raft.snapshot.entries",
         5_000,
-        "Number of Raft log entries after which a metadata node writes a snapshot and trims the "
-        "log.",
+        "Number of Raft log entries after which a metadata node writes a snapshot and deletes "
+        "the older entries.",
         ge=10,
         le=1_000_000,
     )

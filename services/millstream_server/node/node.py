@@ -297,7 +297,7 @@ class Node:
             roles=frozenset(config.process_roles),
             version=metadata.version("millstream"),
         )
-        Info("millstream_build", "Version.", registry=self._metrics).info(
+        Info("millstream_build", "The release that the node runs.", registry=self._metrics).info(
             {"version": identity.version}
         )
         Gauge(

@@ -46,7 +46,7 @@ class ClientConfig:
     )
     reconnect_backoff_max_ms: int = key(250, "Longest delay between reconnects.", minimum=1)
     connections_max_idle_ms: int = key(
-        540_000, "Close a connection after being idle for this long. 0: never.", minimum=0
+        540_000, "Close a connection that has been idle for this long. 0: never.", minimum=0
     )
     keepalive_time_ms: int = key(
         10_000, "Ping a silent connection after this time, to detect a dead peer.", minimum=5_000

@@ -93,7 +93,7 @@ def consume(
         str,
         typer.Option(
             "-f",
-            metavar="FORMAT",
+            metavar="TEMPLATE",
             help="The output format of a record: `%t` topic, `%p` partition, `%o` offset, "
             "`%k` key, `%v` value, `%K` and `%V` their lengths, `%h` headers, `%T` "
             "timestamp in milliseconds, `%d` ISO 8601 timestamp, `%e` leader epoch, and "

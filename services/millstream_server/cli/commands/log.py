@@ -73,7 +73,7 @@ def dump(
         str,
         typer.Option(
             "-f",
-            metavar="FORMAT",
+            metavar="TEMPLATE",
             help="The output format of a record, as in `millstream consume`.",
         ),
     ] = "%o %T %k %v\\n",
@@ -135,8 +135,8 @@ def verify(
 ) -> None:
     """Check segment files for corruption.
 
-    The command checks the format and both checksums of each batch, the order of the offsets, and
-    the records. The exit code is 1 if it finds a problem.
+    The command checks the format of each batch, the checksums of its header and payload, the order
+    of the offsets, and the records. The exit code is 1 if it finds a problem.
     """
     output = invocation.output
     paths = expand(files)
