@@ -129,7 +129,9 @@ class Terminal:
     def _has_begun(self, example: Example, output: Path) -> bool:
         if example.output:
             return comparable(self._printed(output)) == comparable(example.output)
-        # A person would look first: a command that comes too early says that it waits.
+        # A command that comes too early reports that it waits, so wait as a person would.
+        if example.code.startswith("millstream serve"):
+            return '"event": "ready"' in self._printed(output)
         with suppress(OSError), socket.create_connection(("127.0.0.1", self._port), timeout=1):
             return True
         return False

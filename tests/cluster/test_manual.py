@@ -30,6 +30,7 @@ NOT_RUN = {
     "millstream partition reassign orders:3 --cancel": "test_reassignment.py does, in time",
     "millstream broker drain 4": "test_reassignment.py does, and starts the broker again",
     "millstream node unregister": "test_reassignment.py does, behind a decommission",
+    "export MILLSTREAM_METADATA_VERSION_MAX": "test_feature_gate.py upgrades with this setting",
     "issue ": "test_tls.py renews certificates",
     "mv ": "as above",
 }

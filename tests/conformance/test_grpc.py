@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator
 import grpc
 import pytest
 
+from tests.conformance import grpc_peers
 from tests.conformance.grpc_peers import MESSAGE_BYTES_MAX, Peers, peers
 from tests.fakes.waiting import until
 
@@ -128,7 +129,10 @@ def service() -> Service:
     return Service()
 
 
-@pytest.fixture(params=["grpcio-grpcio", "own-grpcio", "grpcio-own", "own-own"])
+ENDS = ["grpcio-grpcio", "own-grpcio", "grpcio-own", "own-own"]
+
+
+@pytest.fixture(params=ENDS)
 async def both_ends(request: pytest.FixtureRequest, service: Service) -> AsyncIterator[Peers]:
     """Named by server and client."""
     server, client = request.param.split("-")
@@ -277,15 +281,22 @@ async def test_a_handler_may_end_before_the_client(both_ends: Peers) -> None:
     assert await call.code() is S.OK
 
 
-async def test_a_slow_reader_holds_the_writer_back(both_ends: Peers, service: Service) -> None:
-    call = both_ends.both("Slow")()
-    ahead = 0
-    for number in range(300):
-        await call.write(bytes(200_000))
-        ahead = max(ahead, number + 1 - service.received)
-    assert ahead < 150, "the writer is not held back"
-    await call.done_writing()
-    assert await call.read() == b"300"
+@pytest.mark.parametrize("ends", ENDS)
+async def test_a_slow_reader_holds_the_writer_back(
+    ends: str, service: Service, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # grpcio grows its window with the round-trip time that it measures, so a busy machine would
+    # let the writer get arbitrarily far ahead.
+    monkeypatch.setattr(grpc_peers, "OPTIONS", (*grpc_peers.OPTIONS, ("grpc.http2.bdp_probe", 0)))
+    async with peers(*ends.split("-"), service.handlers()) as running:
+        call = running.both("Slow")()
+        ahead = 0
+        for number in range(300):
+            await call.write(bytes(200_000))
+            ahead = max(ahead, number + 1 - service.received)
+        assert ahead < 150, "the writer is not held back"
+        await call.done_writing()
+        assert await call.read() == b"300"
 
 
 async def test_a_stopped_server_lets_calls_finish(both_ends: Peers, service: Service) -> None:

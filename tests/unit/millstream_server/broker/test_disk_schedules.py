@@ -9,6 +9,7 @@ from typing import Any
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_protocol.errors import Reason
 from millstream_server.broker.replicas.partition import Role
+from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.system.interfaces import File
 from millstream_server.runtime.system.production import SystemFiles
 from tests.fakes.broker_node import BrokerNode, batch_of, produce_request, with_config
@@ -127,7 +128,8 @@ async def test_a_publish_that_waited_for_its_leader_appends_nothing_after_the_st
     metadata.change_partition("logs", 0, leader_id=None, leader_epoch=2)
     await until(lambda: replica.state.role is Role.IDLE)
     request = pb.PublishRequest(topic="logs", records=[pb.PublishRecord(value=b"late")])
-    publishing = asyncio.create_task(node.app._servicer._publishing.publish(request))
+    caller = Caller("", "ipv4:10.0.0.9:5")
+    publishing = asyncio.create_task(node.app._servicer._publishing.publish(request, caller))
     await asyncio.sleep(0)
     node.app.appender.close()  # before the broker becomes leader, or it might append at once
     metadata.change_partition("logs", 0, leader_id=1, leader_epoch=3)
