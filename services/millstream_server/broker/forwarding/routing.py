@@ -65,8 +65,8 @@ class Routing:
         if number >= len(topic.partitions):
             raise ServiceError(
                 Reason.UNKNOWN_PARTITION,
-                f"topic {topic.name!r} has {len(topic.partitions)} partitions, not one numbered "
-                f"{number}",
+                f"topic {topic.name!r} has {len(topic.partitions)} partitions, so partition "
+                f"{number} does not exist",
                 {"topic": topic.name, "partition": str(number)},
             )
         return topic.partitions[number]

@@ -55,7 +55,7 @@ class Change:
         left_ms = round((self._deadline_s - asyncio.get_running_loop().time()) * 1000)
         if left_ms <= 0:
             raise ServiceError(
-                Reason.TIMED_OUT, "the request's time was over before this was begun"
+                Reason.TIMED_OUT, "the request timed out before this operation started"
             )
         return left_ms
 

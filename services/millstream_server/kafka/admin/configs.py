@@ -81,7 +81,8 @@ class Configs:
             return []
         if name != str(self._node_id):
             raise ServiceError(
-                Reason.INVALID_REQUEST, f"this is node {self._node_id}, not {name!r}: ask that one"
+                Reason.INVALID_REQUEST,
+                f"this is node {self._node_id}, not {name!r}: send the request to that node",
             )
         return node_entries(self._config, image)
 
@@ -110,7 +111,7 @@ class Configs:
         """The setting's value after the operation."""
         operation = asked.config_operation
         if operation not in (_SET, _APPEND, _SUBTRACT):
-            raise ServiceError(Reason.INVALID_REQUEST, f"there is no operation {operation}")
+            raise ServiceError(Reason.INVALID_REQUEST, f"unknown config operation {operation}")
         if asked.value is None:
             raise ServiceError(Reason.INVALID_REQUEST, f"{asked.name} has no value")
         if operation == _SET:
@@ -118,7 +119,8 @@ class Configs:
         key = topic_config.TOPIC_CONFIG_KEYS.get(asked.name)
         if key is None or not key.several:
             raise ServiceError(
-                Reason.INVALID_CONFIG, f"{asked.name} is not a list that can be changed"
+                Reason.INVALID_CONFIG,
+                f"{asked.name} is not a list setting, so it does not support APPEND or SUBTRACT",
             )
         values = topic_config.effective(topic.configs, self._config.topic_configs)
         now = _words(values.get(key.name, key.default))
@@ -173,7 +175,7 @@ def _check_alteration(
     if resource.resource_type == _BROKER and sets:
         raise ServiceError(
             Reason.INVALID_REQUEST,
-            "a running node cannot be configured: change its file and restart it",
+            "a running node cannot be reconfigured: edit its configuration file and restart it",
         )
 
 

@@ -139,7 +139,9 @@ class Discovery:
         self._stale_answers[client] += 1
         if self._stale_answers[client] > _STALE_ANSWERS_MAX:
             del self._stale_answers[client]
-            raise ConnectionAbortedError("this node is out of touch, and another may know more")
+            raise ConnectionAbortedError(
+                "this node has lost contact with the controller, so its metadata may be stale"
+            )
 
     async def _find(
         self, wanted: Sequence[_Wanted], call: Call, *, create: bool
@@ -184,7 +186,7 @@ class Discovery:
                 _log.warning(
                     "Kafka clients cannot reach the partitions and groups of a node",
                     target_node_id=node.node_id,
-                    action="upgrade all nodes, then restart that one with kafka.listener set",
+                    action="upgrade all nodes, then restart that node with kafka.listener set",
                 )
 
     def _keep(self, question: _Question, encoded: bytes) -> None:

@@ -110,7 +110,7 @@ class Logs:
                     return await self._broker.offsets.delete_records(twin, change.caller)
             except TimeoutError:
                 raise ServiceError(
-                    Reason.TIMED_OUT, "not all replicas have deleted in time"
+                    Reason.TIMED_OUT, "timed out waiting for all replicas to delete the records"
                 ) from None
 
         return await change.audited(twin, work)

@@ -64,7 +64,7 @@ def _partition(quorum: public.DescribeQuorumResponse) -> describe.PartitionData:
 
 def _unknown_partitions(request: describe.DescribeQuorumRequest) -> describe.DescribeQuorumResponse:
     code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-    message = f"ask for partition 0 of {_TOPIC} only"
+    message = f"the request must name only partition 0 of {_TOPIC}"
     topics = [
         describe.TopicData(
             topic.topic_name,

@@ -62,8 +62,8 @@ def _move(
         if not any_factor and len(replicas) != len(partition.target):
             raise ServiceError(
                 Reason.INVALID_REPLICATION_FACTOR,
-                f"the request does not allow to go from {len(partition.target)} replicas to "
-                f"{len(replicas)}",
+                "the request does not allow the replication factor to change from "
+                f"{len(partition.target)} to {len(replicas)}",
             )
     return public.PartitionReassignment(
         topic_id=topic_id, partition=partition.number, replica_ids=replicas
@@ -92,7 +92,7 @@ async def list_reassignments(
     none may shut a broker down."""
     if not await images.catch_up():
         return ongoing.ListPartitionReassignmentsResponse(
-            error_code=ErrorCode.NOT_CONTROLLER, error_message="the controller does not answer"
+            error_code=ErrorCode.NOT_CONTROLLER, error_message="the controller is not responding"
         )
     wanted = {
         (topic.name, number) for topic in request.topics or () for number in topic.partition_indexes

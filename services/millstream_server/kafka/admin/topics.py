@@ -139,19 +139,22 @@ def _check_numbers(asked: create.CreatableTopic) -> None:
                 Reason.INVALID_REQUEST, f"with assignments, the number of {what} must be -1"
             )
         if number < 1:
-            raise ServiceError(reason, f"{number} {what}: give at least 1, or -1 for the default")
+            raise ServiceError(
+                reason,
+                f"the number of {what} must be at least 1, or -1 for the default, not {number}",
+            )
     numbers = sorted(one.partition_index for one in asked.assignments)
     if numbers != list(range(len(numbers))):
         raise ServiceError(
             Reason.INVALID_REPLICA_ASSIGNMENT,
-            "number the partitions from 0, without gaps or repeats",
+            "partitions must be numbered from 0, without gaps or duplicates",
         )
 
 
 async def _delete(change: Change, asked: delete.DeleteTopicState) -> tuple[str, bytes]:
     """Returns the name and the id that the topic had."""
     if (asked.name is None) == (asked.topic_id == NO_UUID):
-        raise ServiceError(Reason.INVALID_REQUEST, "give either the name or the id of a topic")
+        raise ServiceError(Reason.INVALID_REQUEST, "specify either the name or the id of a topic")
     if asked.name is None:
         topic = topic_by_id(change.image, asked.topic_id)
     else:

@@ -324,9 +324,9 @@ class Connection(asyncio.BufferedProtocol):
         quiet_ms = 1000 * (now_s - self._active_s)
         stalled = quiet_ms > limits.stall_ms_max
         if stalled and not self._writing:
-            self.drop(f"the client took nothing of its responses for {limits.stall_ms_max} ms")
+            self.drop(f"the client has not read its responses for {limits.stall_ms_max} ms")
         elif stalled and self._reading and not self._waiting and self._frames.held_bytes:
-            self.drop(f"the rest of a request did not come within {limits.stall_ms_max} ms")
+            self.drop(f"the rest of a request did not arrive within {limits.stall_ms_max} ms")
         elif quiet_ms > limits.idle_ms_max and self._reading and not self._exchanges:
             _log.info("idle connection closed", peer=address_of(self._address))
             self.abort()

@@ -76,7 +76,7 @@ def _read_request(api: Api[Any, Any], version: int, data: memoryview) -> tuple[s
         return api.read_request(data)
     except MalformedRequestError as error:
         raise MalformedRequestError(
-            f"a request {api.name} of version {version} is malformed: {error}"
+            f"the {api.name} request of version {version} is malformed: {error}"
         ) from None
 
 

@@ -87,8 +87,8 @@ class KafkaServer(Collector):
         if self.held_bytes > self.limits.held_bytes_max:
             largest = max(self._connections, key=lambda connection: connection.held_bytes)
             largest.drop(
-                f"Kafka's clients hold more than {self.limits.held_bytes_max} bytes of memory, "
-                "and this one holds the most"
+                f"Kafka connections hold more than {self.limits.held_bytes_max} bytes of memory, "
+                "and this connection holds the most"
             )
 
     def _check_progress(self) -> None:

@@ -50,7 +50,7 @@ class HealthServicer:
         """Return the status of an entry."""
         serving = self._serving.get(request.service)
         if serving is None:
-            raise PlainStatus(grpc.StatusCode.NOT_FOUND, f"there is no entry {request.service!r}")
+            raise PlainStatus(grpc.StatusCode.NOT_FOUND, f"unknown service {request.service!r}")
         return _STATUS(status=_STATUS.SERVING if serving else _STATUS.NOT_SERVING)
 
     async def watch(self, request: Any, caller: Caller) -> AsyncIterator[Any]:

@@ -36,8 +36,8 @@ def refuses_unknown_fields(method: MethodDescriptor) -> bool:
 def unknown_field_sentence(field: int | str, message_name: str) -> str:
     """The error message for a request with an unknown field, given by number or by name."""
     return (
-        f"this version of the server does not know field {field!r} of {message_name}, which may "
-        "be a condition: nothing was done"
+        f"this version of the server does not know field {field!r} of {message_name}. The field "
+        "may be a precondition, so the request was not executed"
     )
 
 

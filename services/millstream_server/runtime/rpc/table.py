@@ -157,7 +157,7 @@ class _Wrapper:
                 raise ServiceError(
                     Reason.PERMISSION_DENIED,
                     "only nodes of this cluster may call this method, and the caller has no "
-                    "certificate of a node",
+                    "node certificate",
                 )
             response = await self._run(data, context, caller)
             encoded = None if self._writes_stream else self._checked(response)
@@ -230,7 +230,7 @@ class _Wrapper:
             raise ServiceError(
                 Reason.REQUEST_TOO_LARGE,
                 f"the response has {len(data)} bytes, but at most {_RESPONSE_BYTES_MAX} can be "
-                "sent: request less at a time",
+                "sent: request less data per call",
             )
         self._metrics.sent.inc()
         return data

@@ -57,7 +57,7 @@ class WebCall:
             self._response.end(Status(fault.code, str(fault), []))
             return
         except TimeoutError:
-            late = "the request was not read in time"
+            late = "the deadline expired while the request was being read"
             self._response.end(Status(grpc.StatusCode.DEADLINE_EXCEEDED, late, []))
             return
         if timeout_s is not None:
@@ -69,7 +69,7 @@ class WebCall:
         try:
             await self._ended.wait()
         except asyncio.CancelledError:
-            call.stream_lost(None, "the client is gone")
+            call.stream_lost(None, "the client has disconnected")
             await self._ended.wait()
             raise
 

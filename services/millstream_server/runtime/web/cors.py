@@ -16,7 +16,7 @@ def checked_origin(text: str) -> str:
     if match is None or int(match[3] or 0) > _PORT_MAX:
         raise ValueError(
             f"{text!r} is not an origin such as https://app.example.com or http://localhost:8000: "
-            "it has no wildcard, no path and no slash at its end"
+            "an origin must not have a wildcard, a path or a trailing slash"
         )
     scheme, host, port = match.groups()
     return f"{scheme}://{host}" if port == _USUAL_PORTS[scheme] else match[0]

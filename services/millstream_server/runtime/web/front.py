@@ -24,7 +24,7 @@ from millstream_server.runtime.web.response import JSON, Response, respond_whole
 from millstream_server.runtime.web.statuses import Status
 
 _PATH = re.compile(r"/([\w.]+)/(\w+)", re.ASCII)
-_ONLY_POST = "this port takes calls of gRPC, gRPC-Web and Connect, which are sent with POST"
+_ONLY_POST = "this port serves gRPC, gRPC-Web and Connect calls, which are sent with POST"
 _CONTENT_TYPES = (
     "content-type must be application/json or application/proto for a unary method, "
     "application/connect+json or application/connect+proto for a stream, or "
@@ -80,7 +80,7 @@ class WebFront:
         try:
             fields = self._admit(request)
             if list_bytes(request.fields) > HEADER_LIST_BYTES_MAX:
-                message = f"the headers take more than {HEADER_LIST_BYTES_MAX} bytes"
+                message = f"the request headers exceed {HEADER_LIST_BYTES_MAX} bytes"
                 raise _NoCall(431, Reason.REQUEST_TOO_LARGE, message)
             if request.method == b"POST":
                 await self._call(find_handler, request, exchange, fields)

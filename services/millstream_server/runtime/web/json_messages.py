@@ -51,7 +51,7 @@ def response_to_json(method: MethodDescriptor, data: bytes) -> bytes:
 def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     found = dict(pairs)
     if len(found) != len(pairs):
-        raise ValueError("an object has the same name twice")
+        raise ValueError("an object has a duplicate key")
     return found
 
 

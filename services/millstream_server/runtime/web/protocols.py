@@ -90,7 +90,7 @@ class WebProtocol:
             return None
         seconds = read(self.fields[name])
         if seconds is None:
-            raise ServiceError(Reason.INVALID_REQUEST, f"{name.decode()} is no time")
+            raise ServiceError(Reason.INVALID_REQUEST, f"{name.decode()} is not a valid timeout")
         return seconds
 
     def request(self, body: bytes) -> bytes:
@@ -138,7 +138,7 @@ def _from_envelope(body: bytes, *, may_be_compressed: bool) -> tuple[bool, bytes
     if len(body) < _PREFIX.size or _PREFIX.unpack_from(body)[1] != len(body) - _PREFIX.size:
         raise ServiceError(
             Reason.INVALID_REQUEST,
-            "the body must be one message, behind a byte of flags and four bytes of its length",
+            "the body must be one message, prefixed with a flags byte and a four-byte length",
         )
     flags = body[0]
     if flags and not (flags == _COMPRESSED and may_be_compressed):

@@ -169,7 +169,7 @@ async def test_sasl_gets_its_own_error_and_a_line_in_the_log(open_port):
         (bare(26, 0), "the request EndTxn is not supported"),
         (bare(999, 0), "the request 999 is not supported"),
         (bare(0, 2), "version 2 of Produce is not supported, only 3 to 13"),
-        (bare(14, 0), "a request SyncGroup of version 0 is malformed: it is truncated"),
+        (bare(14, 0), "the SyncGroup request of version 0 is malformed: it is truncated"),
     ],
 )
 async def test_what_is_no_request_closes_its_connection_with_the_reason(open_port, data, reason):
@@ -275,7 +275,7 @@ async def test_an_idle_connection_is_closed_but_not_one_that_waits_for_us(open_p
 async def test_half_a_request_is_not_kept_for_long(open_port):
     port = open_port(stall_ms_max=50)
     assert await closed(await port.send(held(1)[:-1]))
-    assert port.reasons == ["the rest of a request did not come within 50 ms"]
+    assert port.reasons == ["the rest of a request did not arrive within 50 ms"]
 
 
 async def test_a_slow_reader_holds_up_its_own_requests_until_it_reads(open_port):
@@ -292,7 +292,7 @@ async def test_a_client_that_reads_nothing_is_closed(open_port):
     await port.send(held(1))
     answer((await port.begun(1))[0], 32 * _MIB)
     await until(lambda: port.reasons)
-    assert port.reasons == ["the client took nothing of its responses for 50 ms"]
+    assert port.reasons == ["the client has not read its responses for 50 ms"]
 
 
 async def test_without_memory_the_connection_that_holds_the_most_is_closed(open_port):
@@ -303,7 +303,7 @@ async def test_without_memory_the_connection_that_holds_the_most_is_closed(open_
     assert await closed(greedy)
     answer(*await port.begun(1))
     assert (await response(modest))[0] == 1
-    assert "this one holds the most" in port.reasons[0]
+    assert "this connection holds the most" in port.reasons[0]
 
 
 async def test_a_port_that_stops_answers_what_has_begun(open_port):
@@ -407,7 +407,7 @@ async def test_a_request_that_is_read_on_a_thread_is_served_or_rejected_as_any_o
     assert exchange.call.client_id == "mirror"
     assert await closed(await port.send(framed(data[:-10])))
     [reason] = port.reasons
-    assert reason.startswith("a request DescribeConfigs of version 1 is malformed")
+    assert reason.startswith("the DescribeConfigs request of version 1 is malformed")
 
 
 async def test_pipelined_requests_share_a_task_while_the_server_is_behind(open_port):

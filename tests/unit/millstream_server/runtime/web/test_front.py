@@ -181,7 +181,7 @@ async def test_what_is_refused_reaches_no_handler(broker: Broker, version: int) 
         ({"path": f"/{internal.full_name}/{internal.methods[0].name}"}, 501, "no public method"),
         ({"body": b"{"}, 400, "not a PublishRequest in JSON"),
         ({"body": bytes(BODY_BYTES_MAX + 1)}, 429, "larger than max"),
-        ({f"x{number}": "1" for number in range(500)}, 431, "the headers take more"),
+        ({f"x{number}": "1" for number in range(500)}, 431, "the request headers exceed"),
     ):
         found, fields, body = await ask(broker, version, **parts)
         assert found == status, parts
