@@ -19,7 +19,7 @@ def query(expression: str, legend: str = "") -> prometheus.Dataquery:
 
 
 def number(title: str, healthy: str, *queries: prometheus.Dataquery) -> stat.Panel:
-    """A tile of the top row; ``healthy`` tells the reader what good looks like."""
+    """A tile of the top row. ``healthy`` describes the value of a healthy cluster."""
     panel = stat.Panel().title(title).description(healthy).datasource(DATASOURCE)
     for index, target in enumerate(queries):
         panel = panel.with_target(target.ref_id(chr(ord("A") + index)))
@@ -70,7 +70,8 @@ def quantile(fraction: str, histogram: str, selector: str) -> str:
 
 
 def health_row(board: dashboard.Dashboard) -> dashboard.Dashboard:
-    # The controller counts partitions: those whose hosts are all down have nobody else to do so.
+    # The controller counts partitions, because no broker can report a partition whose brokers are
+    # all down.
     def partitions(metric: str) -> prometheus.Dataquery:
         return query(f"sum(millstream_{metric}_partitions{{{CLUSTER}}})")
 
@@ -99,7 +100,7 @@ def resources_row(board: dashboard.Dashboard) -> dashboard.Dashboard:
     applied = f"millstream_raft_applied_index{{{CLUSTER}}}"
     raft_lag = f"clamp_min({committed} - on (cluster) group_right () {applied}, 0)"
     ends = f"millstream_certificate_expiry_timestamp_seconds{{{CLUSTER}}} - time()"
-    # Other programs that Prometheus watches have metrics of these names, too.
+    # Other programs that Prometheus scrapes have metrics with the same names.
     ours = f"and on (job, instance) millstream_build_info{{{CLUSTER}}}"
     descriptors = f"process_open_fds{{{CLUSTER}}} / process_max_fds{{{CLUSTER}}} {ours}"
     memory = f"process_resident_memory_bytes{{{CLUSTER}}} {ours}"

@@ -1,8 +1,9 @@
 """``decide(image, request, ...)`` turns a request into commands.
 
-Pure: random values (a topic id) and the node's configuration (the defaults) are arguments. A
-decision changes nothing. Its commands do, once they are committed. They carry the epochs and
-versions that the decision was based on, so ``apply_entry`` rejects them if these have changed.
+These functions are pure: random values (a topic id) and the node's configuration (the defaults) are
+arguments. A decision changes nothing. Its commands do, once they are committed. They carry the
+epochs and versions that the decision was based on, so ``apply_entry`` rejects them if these have
+changed.
 """
 
 from collections.abc import Callable, Mapping

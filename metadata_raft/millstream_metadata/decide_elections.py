@@ -1,7 +1,8 @@
-"""Decisions on elections that an operator requests or that balance the leaders. Pure, like
-``decide.py``.
+"""Decisions on elections that an operator requests or that balance the leaders.
 
 Failover needs no decision: the commands that end a leader's session elect the next leader.
+
+Like ``decide.py``, this module has only pure functions.
 """
 
 from collections.abc import Collection, Iterator

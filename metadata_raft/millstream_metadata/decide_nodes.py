@@ -1,4 +1,7 @@
-"""Decisions about registrations and sessions. Pure, like ``decide.py``."""
+"""Decisions about registrations and sessions.
+
+Like ``decide.py``, this module has only pure functions.
+"""
 
 from collections.abc import Sequence
 

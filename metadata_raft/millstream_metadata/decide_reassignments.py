@@ -1,4 +1,7 @@
-"""Decisions that move the replicas of existing topics. Pure, like ``decide.py``."""
+"""Decisions that move the replicas of existing topics.
+
+Like ``decide.py``, this module has only pure functions.
+"""
 
 from collections.abc import Sequence
 from contextlib import suppress

@@ -1,10 +1,12 @@
-"""Decisions on topics and their configuration. Pure, like ``decide.py``.
+"""Decisions on topics and their configuration.
 
 A new partition may have replicas on brokers that are down. Voters of version 0.2.0 reject such a
 broker in AddTopic and AddPartitions, and every voter must compute the same image. So the partition
 is created on its available brokers, with the min.insync.replicas of its full replication factor,
 and the same entry starts a reassignment that adds the other brokers outside of the ISR. The
 reassignment ends when they have caught up.
+
+Like ``decide.py``, this module has only pure functions.
 """
 
 from collections import Counter

@@ -1,5 +1,8 @@
-"""Chooses brokers for replicas and coordinators for shards. Pure: every node must get the same
-result from the same input, so nothing here iterates over a set without sorting."""
+"""Chooses brokers for replicas and coordinators for shards.
+
+Every node must get the same result from the same input. The functions are therefore pure, and never
+iterate over a set without sorting it.
+"""
 
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence

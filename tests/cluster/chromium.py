@@ -1,4 +1,5 @@
-"""Runs scripts in pages of a headless Chromium, by its DevTools protocol on a pair of pipes."""
+"""Runs scripts in pages of a headless Chromium, using its DevTools protocol over a pair of
+pipes."""
 
 import json
 import os
@@ -29,8 +30,8 @@ class Chromium:
     def __init__(self, folder: Path, *flags: str) -> None:
         command = [installed("chromium", "chromium"), *_FLAGS, f"--user-data-dir={folder}", *flags]
         if os.geteuid() == 0:
-            command.append("--no-sandbox")  # it does not start as root otherwise
-        # It expects the pipes as descriptors 3 and 4.
+            command.append("--no-sandbox")  # Chromium does not start as root otherwise
+        # Chromium expects the pipes as descriptors 3 and 4.
         self._process = subprocess.Popen(
             ["sh", "-c", 'exec "$@" 3<&0 4>&1 1>&2', "sh", *command],
             env={**os.environ, "HOME": str(folder)},
@@ -43,7 +44,7 @@ class Chromium:
         self._tab = self.ask("Target.attachToTarget", **target, flatten=True)
 
     def close(self) -> None:
-        """It ends when its pipe does."""
+        """Stop the browser, which exits when its pipe is closed."""
         try:
             self._process.communicate(timeout=30)
         finally:
@@ -55,20 +56,20 @@ class Chromium:
         self.until(f"location.href == {json.dumps(url)} && document.readyState == 'complete'")
 
     def run(self, script: str) -> Any:
-        """What the body of an asynchronous function returns."""
+        """Run the body of an asynchronous JavaScript function, and return its result."""
         code = f"(async () => {{ {script} }})()"
         done = self.ask("Runtime.evaluate", expression=code, awaitPromise=True, returnByValue=True)
         assert "exceptionDetails" not in done, done
         return done["result"].get("value")
 
     def until(self, expression: str) -> Any:
-        """The value of an expression, once it counts as true."""
+        """Wait until an expression is truthy, and return its value."""
         while not (value := self.run(f"return {expression}")):
             time.sleep(0.02)
         return value
 
     def ask(self, method: str, **parameters: Any) -> Any:
-        """The result of a command of the protocol."""
+        """Send a DevTools command, and return its result."""
         assert self._process.stdin is not None
         command = {"id": 1, "method": method, "params": parameters, **self._tab}
         self._process.stdin.write(json.dumps(command).encode() + b"\0")

@@ -1,4 +1,5 @@
-"""What is done to files of one broker's log directory: every kind of file, every kind of damage."""
+"""Corrupts files in a broker's log directory, for every kind of file and every kind of
+corruption."""
 
 import os
 import random
@@ -27,7 +28,7 @@ def zero(content: bytearray, chance: random.Random) -> None:
 
 
 def swap(content: bytearray, chance: random.Random) -> None:
-    """Let two blocks change places."""
+    """Swap two blocks."""
     block = min(BLOCK_BYTES, max(1, len(content) // 2))
     one, two = chance.sample(range(max(2, len(content) // block)), 2)
     first, second = slice(one * block, (one + 1) * block), slice(two * block, (two + 1) * block)
@@ -35,7 +36,7 @@ def swap(content: bytearray, chance: random.Random) -> None:
 
 
 def lose_middle(content: bytearray, chance: random.Random) -> None:
-    """Leave bytes out of the middle."""
+    """Remove bytes from the middle."""
     start = chance.randrange(1, max(2, len(content) - 1))
     del content[start : start + chance.randint(1, max(1, (len(content) - start) // 2))]
 
@@ -64,7 +65,7 @@ TOP_FILES = {
 
 @dataclass(frozen=True, slots=True)
 class Damage:
-    """One kind of damage to one kind of file."""
+    """One kind of corruption, applied to one kind of file."""
 
     file: str
     change: str
@@ -73,8 +74,8 @@ class Damage:
         return f"{self.file}/{self.change}"
 
     def inflict(self, folder: Path, chance: random.Random) -> Path | None:
-        """Change a file of this kind in a folder, in place; which one, or None if there is none
-        that can be changed so."""
+        """Corrupt a file of this kind in a folder, in place. Returns the file, or None if no file
+        can be corrupted in this way."""
         pattern = LOG_FILES.get(self.file) or TOP_FILES[self.file]
         paths = [path for path in sorted(folder.glob(pattern)) if path.stat().st_size > 1]
         chance.shuffle(paths)
@@ -90,7 +91,7 @@ class Damage:
 
 
 def _overwrite(path: Path, content: bytes) -> None:
-    """The same file, for a broker may have it open."""
+    """Overwrite the file in place, because a broker may have it open."""
     with open(path, "r+b") as file:
         file.write(content)
         file.truncate()
@@ -99,18 +100,18 @@ def _overwrite(path: Path, content: bytes) -> None:
 
 
 def log_folder(data_folder: Path, topic_id: bytes, partition: int) -> Path:
-    """Where a broker has the log of a partition."""
+    """The folder of a partition's log on a broker."""
     return data_folder / "data" / "log" / f"{topic_id.hex()}-{partition}"
 
 
 def damaged_folders(data_folder: Path) -> list[Path]:
-    """Logs that a broker set aside because rot was found in them."""
+    """The logs that a broker set aside because it found corruption in them."""
     return sorted((data_folder / "data" / "log").glob("*.damaged"))
 
 
 def is_sound(folder: Path) -> bool:
-    """True if every byte of a log is right and no offset is missing. A log that is being written
-    may look otherwise for a moment."""
+    """True if a log has no corrupt byte and no missing offset. A log that is being written may
+    briefly fail this check."""
     next_offset: int | None = None
     try:
         paths = sorted(folder.glob("*.log"))

@@ -1,8 +1,8 @@
-"""The commands of the manual, README.md and docs/: found in its pages, and run as a reader would.
+"""Finds the commands in the manual (README.md and docs/), and runs them as a reader would.
 
-A block ``console`` has commands after ``$`` with what they print, ``sh`` has a script, ``python`` a
-program, and a block ``text`` behind that its output. Blocks of settings are saved as the file that
-was named last.
+A ``console`` block has commands after ``$`` and their output. An ``sh`` block has a script. A
+``python`` block has a program, and a ``text`` block after it has the program's output. A block of
+settings is saved under the file name that was mentioned last.
 """
 
 import os
@@ -19,14 +19,14 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))]
-# In the manual, and what stands there instead where tests run.
+# The address in the manual. Tests replace it with the address of their node.
 ADDRESS = "127.0.0.1:9092"
 TIMEOUT_S = 60.0
 
 _PART = re.compile(r"^#+ ([^\n]*)$|^( *)```(\w+)\n(.*?)^ *```$", re.DOTALL | re.MULTILINE)
 SETTINGS = ("toml", "properties")
 _FILE = re.compile(rf"`([\w.-]+\.(?:{'|'.join(SETTINGS)}))`")
-# What is another each time.
+# Patterns of output that differs between runs.
 _CHANGING = re.compile(
     r'(?<="timestampMs": ")\d+|(?<="topicId": ")[^"]+|(?<=\(id )[^)]+|\d{4}-\d\d-\d\dT[\d:.]+Z'
     r"|(?<=Cluster )[0-9a-f-]{36}"
@@ -35,14 +35,14 @@ _CHANGING = re.compile(
 
 @dataclass(frozen=True)
 class Example:
-    """Something to type, or to save and run."""
+    """A command to type, or a file to save and run."""
 
     page: str
-    # The one above it.
+    # The heading above the example.
     heading: str
     language: str
     code: str
-    # None: whatever it prints. Of settings: the name of their file.
+    # The expected output, or None for any output. For settings, the name of their file.
     output: str | None = None
 
     def __str__(self) -> str:
@@ -79,13 +79,13 @@ def _typed(block: str) -> Iterator[tuple[str, str | None]]:
 
 
 def comparable(output: str) -> str:
-    """Output without what is another each time, and with single spaces."""
+    """Return the output with single spaces, and without the parts that differ between runs."""
     return " ".join(_CHANGING.sub("…", output).split())
 
 
 class Terminal:
-    """Runs examples in a folder, one after the other; scripts may define functions for later ones.
-    Programs that go on for ever are ended once they have printed what they should."""
+    """Runs examples in a folder, in order. Scripts may define functions for later scripts. A
+    program that runs forever is stopped once it has printed the expected output."""
 
     def __init__(self, folder: Path, environment: Mapping[str, str], port: int = 9092) -> None:
         self._folder = folder
@@ -98,14 +98,14 @@ class Terminal:
         self._background: list[subprocess.Popen[str]] = []
 
     def close(self) -> None:
-        """End what runs in the background."""
+        """Stop the background processes."""
         for process in self._background:
             process.terminate()
         for process in self._background:
             process.wait(TIMEOUT_S)
 
     def start(self, example: Example) -> None:
-        """Run a command that goes on; it must begin with what the manual says."""
+        """Start a long-running command. Its output must begin as the manual shows."""
         command = example.code.strip().removesuffix("&")
         if command.startswith("millstream up"):
             command = f"{command} --port {self._port}"
@@ -129,7 +129,7 @@ class Terminal:
     def _has_begun(self, example: Example, output: Path) -> bool:
         if example.output:
             return comparable(self._printed(output)) == comparable(example.output)
-        # A command that comes too early reports that it waits, so wait as a person would.
+        # A command that is run too early reports that it is waiting, so wait as a person would.
         if example.code.startswith("millstream serve"):
             return '"event": "ready"' in self._printed(output)
         with suppress(OSError), socket.create_connection(("127.0.0.1", self._port), timeout=1):
@@ -137,7 +137,8 @@ class Terminal:
         return False
 
     def check(self, example: Example) -> None:
-        """Run it; it must succeed, and print what the manual says. Settings are saved."""
+        """Run an example, which must succeed and print the output in the manual. Settings are saved
+        to their file."""
         if example.language in SETTINGS:
             (self._folder / str(example.output)).write_text(self._here(example.code))
             return
@@ -190,7 +191,7 @@ class Terminal:
         printed = self._printed(output)
         if ended_here:
             return str(example.output)
-        # Commands that must fail say so by what they print.
+        # The expected output shows whether a command must fail.
         assert process.returncode == 0 or "ERROR" in str(example.output), f"{example}\n{printed}"
         functions = re.findall(r"^\w+\(\) \{.*?^\}$", code, re.DOTALL | re.MULTILINE)
         self._defined += "\n".join(functions) + "\n" if functions else ""
@@ -198,5 +199,5 @@ class Terminal:
 
     def _printed(self, output: Path) -> str:
         text = output.read_text(errors="replace").replace(f":{self._kafka_port}", ":9093")
-        # With another port than the usual one, hints name it.
+        # Hints include the port if it is not the default port.
         return text.replace(f" -b 127.0.0.1:{self._port}", "").replace(f":{self._port}", ":9092")

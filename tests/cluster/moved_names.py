@@ -1,7 +1,7 @@
-"""A broker that comes back at another address of the same name, and clients that have to find it.
+"""Moves a broker to another address under the same host name, and checks that clients find it.
 
-Run it where the network and ``/etc/hosts`` are its own. Its last line is a JSON object: how many
-seconds each client needed once the name led there.
+Run this program with its own network namespace and ``/etc/hosts``. Its last line is a JSON object
+with the seconds that each client needed after the name resolved to the new address.
 """
 
 import asyncio
@@ -21,19 +21,19 @@ from tests.fakes.broker import FakeCluster
 NAME = "broker-1.example"
 FIRST, SECOND = "127.0.7.1", "127.0.7.2"
 LIMIT_MS = 60_000
-# By itself gRPC looks a missing name up again 26 s after the first time, and then after 43 s.
+# By default gRPC retries a failed name lookup after 26 s, and then after 43 s.
 MISSING_S = 28.0
 _HOSTS = Path("/etc/hosts")
 
 
 def lead_to(address: str) -> None:
-    """Let the name lead there; nowhere if that is empty."""
+    """Make the name resolve to this address, or to nothing if the address is empty."""
     entry = f"{address} {NAME}\n" if address else ""
     _HOSTS.write_text(f"127.0.0.1 localhost\n{entry}")
 
 
 async def as_node(channels: NodeChannels, server: str) -> None:
-    """What a node does that needs another one: it tries again and again."""
+    """Retry continuously, like a node that needs to reach another node."""
     while True:
         stub = metadata_grpc.MetadataServiceStub(channels.to(1, server))
         try:
@@ -45,7 +45,7 @@ async def as_node(channels: NodeChannels, server: str) -> None:
 
 
 async def main() -> None:
-    """Move the broker, then let its name be missing for a while."""
+    """Move the broker, then leave its name unresolvable for a while."""
     cluster = FakeCluster()
     (broker,) = cluster.brokers
     broker.host, broker.advertised_host = FIRST, NAME

@@ -1,4 +1,5 @@
-"""Calls of a real node by the generated stubs alone, and what may not change when it refuses."""
+"""Calls a real node with only the generated stubs, and checks that rejected calls change
+nothing."""
 
 import contextlib
 import time
@@ -20,12 +21,12 @@ from tools.embedded_node import EmbeddedNode
 
 TIMEOUT_S = 20
 TIMESTAMP_MS = 1_700_000_000_000
-# Larger than what the node takes: it is to refuse, not the client.
+# This exceeds the node's limit, so that the node rejects a large message, not the client.
 _OPTIONS = [("grpc.max_send_message_length", 64 << 20), ("grpc.use_local_subchannel_pool", 1)]
 
 
 class Refused(NamedTuple):
-    """How a call ended that was refused."""
+    """The status of a rejected call."""
 
     status: grpc.StatusCode
     # Name of the reason without its prefix; empty if the status carries none.
@@ -34,14 +35,14 @@ class Refused(NamedTuple):
 
 
 class World(NamedTuple):
-    """What a refused request must leave as it was."""
+    """The state that a rejected request must not change."""
 
     version: int
     end_offset: int
 
 
 def encode(values: list[bytes], **header: Any) -> bytes:
-    """A batch as an honest producer encodes it, but for the ``header`` fields given."""
+    """Encode a batch as a correct producer does, except for the given ``header`` fields."""
     payload = header.pop("payload", None) or encode_records(values)
     header = {"record_count": len(values), **header}
     return build_batch(
@@ -50,12 +51,12 @@ def encode(values: list[bytes], **header: Any) -> bytes:
 
 
 def parsed(batch: bytes) -> record_pb2.RecordBatch:
-    """The batch as the stubs take it."""
+    """Convert a batch to the message that the stubs take."""
     return record_pb2.RecordBatch.FromString(batch)
 
 
 def refusal_of(error: grpc.RpcError) -> Refused:
-    """What a failed call says."""
+    """Extract the status of a failed call."""
     call: Any = error
     reason = ""
     for key, value in call.trailing_metadata() or ():
@@ -104,7 +105,7 @@ class PlainClient:
         self._await_groups()
 
     def _await_groups(self) -> None:
-        """The first search for a coordinator creates the topic of committed offsets."""
+        """Find a coordinator. The first such request creates the topic of committed offsets."""
         search = metadata.FindCoordinatorRequest(group_id="readers")
         with contextlib.suppress(grpc.RpcError):
             self.metadata.FindCoordinator(search, timeout=TIMEOUT_S)
@@ -136,14 +137,14 @@ class PlainClient:
         return result
 
     def refused_produce(self, *batches: bytes | record_pb2.RecordBatch, **fields: Any) -> str:
-        """The reason of a produce request that must be refused with a sentence."""
+        """Return the reason of a produce request that must be rejected with an error message."""
         result = self.produce(*batches, **fields)
         assert result.message
         assert not result.HasField("base_offset")
         return reason_name(result.error)
 
     def refused(self, method: Any, request: Any) -> Refused:
-        """How a call ends that must be refused; an answer that streams is read first."""
+        """Return the status of a call that must be rejected. A streaming response is read first."""
         try:
             answer = method(request, timeout=TIMEOUT_S)
             if isinstance(answer, grpc.RpcError):
@@ -153,7 +154,7 @@ class PlainClient:
         raise AssertionError(f"was not refused: {answer}")
 
     def world(self) -> World:
-        """Image version and the end of the topic's log."""
+        """The image version and the log end offset of the topic."""
         cluster = self.metadata.DescribeCluster(
             metadata.DescribeClusterRequest(
                 consistency=metadata.ReadConsistency(linearizable=True)
@@ -168,7 +169,7 @@ class PlainClient:
 
     @contextlib.contextmanager
     def unchanged(self) -> Iterator[None]:
-        """What happens inside leaves the image and the log as they were."""
+        """Assert that the block changes neither the image nor the log."""
         before = self.world()
         yield
         assert self.world() == before

@@ -1,4 +1,4 @@
-"""A Prometheus on loopback that scrapes a local cluster by the configuration that we ship."""
+"""A Prometheus on loopback that scrapes a local cluster with the configuration that we ship."""
 
 import json
 import re
@@ -28,7 +28,7 @@ def program(name: str) -> str:
 
 
 class Prometheus:
-    """Runs within ``with``."""
+    """A Prometheus server that runs for the duration of a ``with`` block."""
 
     def __init__(self, folder: Path, plan: ClusterPlan, rules: Mapping[str, Any]) -> None:
         """``rules`` is the content of the rules file."""
@@ -75,13 +75,13 @@ class Prometheus:
         self._ports.close()
 
     def query(self, expression: str) -> list[float]:
-        """The values of an expression now."""
+        """The current values of an expression."""
         path = "/api/v1/query?" + urllib.parse.urlencode({"query": expression})
         found = json.loads(self._get(path))["data"]["result"]
         return [float(one["value"][1]) for one in found]
 
     def firing(self) -> set[str]:
-        """The alerts that fire, without the name's first word."""
+        """The names of the firing alerts, without their first word."""
         alerts = json.loads(self._get("/api/v1/alerts"))["data"]["alerts"]
         texts = " ".join(text for one in alerts for text in one["annotations"].values())
         assert "error expanding" not in texts
@@ -101,7 +101,7 @@ class Prometheus:
         return set(names)
 
     def wait_quiet(self, *names: str) -> None:
-        """Wait until none but these alerts fire."""
+        """Wait until no alerts other than these are firing."""
         deadline_s = time.monotonic() + _PATIENCE_S
         while others := self.firing() - set(names):
             assert time.monotonic() < deadline_s, f"never cleared: {others}"
@@ -116,7 +116,7 @@ class Prometheus:
 def panel_queries() -> Iterator[tuple[str, str]]:
     """Titles of all panels with their expressions, for all clusters, topics and groups."""
     filled = {"__rate_interval": "10s", "__range": "1m"}
-    # Not ".*", which fits series without the label that the reader chooses by.
+    # ".*" would also match series that lack the label by which the user filters.
     filled.update(cluster=".+", topic=".+", group=".+")
     for path in sorted((DEPLOY / "grafana").glob("*.json")):
         for panel in json.loads(path.read_text())["panels"]:

@@ -1,4 +1,4 @@
-"""Who leads the metadata quorum, by the word of all its nodes."""
+"""Finds the leader of the metadata quorum on which all its nodes agree."""
 
 import time
 from collections.abc import Callable, Iterable
@@ -20,7 +20,7 @@ def plaintext(node: NodePlan) -> grpc.Channel:
 def leader_told_by(
     node: NodePlan, connect: Callable[[NodePlan], grpc.Channel] = plaintext
 ) -> int | None:
-    """The quorum's leader as one metadata node knows it; none if it knows of none."""
+    """The quorum's leader according to one metadata node, if that node knows a leader."""
     with connect(node) as channel:
         stub = pb_grpc.ControllerServiceStub(channel)
         described = stub.DescribeQuorum(
@@ -32,10 +32,8 @@ def leader_told_by(
 def agreed_leader(
     cluster: LocalCluster, connect: Callable[[NodePlan], grpc.Channel] = plaintext
 ) -> NodePlan:
-    """The node that leads by the word of all metadata nodes that run, once they agree.
-
-    A node that was stopped a moment ago may still believe in the leader of then, or know of none.
-    """
+    """Wait until all running metadata nodes agree on a leader, and return it. A node that was
+    paused a moment ago may still report the previous leader, or no leader."""
     deadline_s = time.monotonic() + _LIMIT_S
     while True:
         told = {leader_told_by(node, connect) for node in _running(cluster)}

@@ -1,4 +1,4 @@
-"""A metadata quorum that hostile callers are sent against, and what they must leave as it was."""
+"""A metadata quorum for tests with hostile callers, and the state that they must not change."""
 
 import contextlib
 import http.client
@@ -17,16 +17,16 @@ from tests.fakes.certificate_authority import Authority, node_name
 
 CLUSTER_ID = "under-attack"
 METADATA, COORDINATORS = 3, 1
-# Only what callers do may change anything, not a machine that is busy for a moment.
+# Long timeouts ensure that only the callers can cause a change, not a briefly busy machine.
 _PATIENT = {"raft.election.timeout.ms": 3_000, "broker.session.timeout.ms": 30_000}
 _WAIT_S = 30.0
-# The target is to refuse what is too large, not the caller.
+# The node should reject a message that is too large, not the caller's own channel.
 _OPTIONS = (("grpc.max_send_message_length", 64 << 20), ("grpc.use_local_subchannel_pool", 1))
 _REFUSED = re.compile(r"^millstream_refused_peers_total\{.*\} ([0-9.]+)$", re.MULTILINE)
 
 
 class World(NamedTuple):
-    """What a refused caller must leave as it was."""
+    """The state that a rejected caller must not change."""
 
     leader_id: int | None
     term: int
@@ -34,7 +34,7 @@ class World(NamedTuple):
 
 
 class QuorumTarget:
-    """A running cluster, with TLS where an authority is given."""
+    """A running cluster, which uses TLS if a CA is given."""
 
     def __init__(self, folder: Path, authority: Authority | None, *, brokers: int = 1) -> None:
         self.authority = authority
@@ -56,7 +56,7 @@ class QuorumTarget:
     def __enter__(self) -> Self:
         self.cluster.start()
         self._admin = Admin.from_config(self.client_properties())
-        self.leader()  # or a node that has not heard of it yet might tell another world
+        self.leader()  # otherwise a node that is behind might report another state
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -64,11 +64,12 @@ class QuorumTarget:
         self.cluster.stop()
 
     def client_properties(self) -> dict[str, Any]:
-        """Keys of an honest client."""
+        """The settings of a legitimate client."""
         return {**self.properties, "bootstrap.servers": self.cluster.bootstrap_servers}
 
     def channel(self, node: NodePlan, files: tuple[Path, Path] | None = None) -> grpc.Channel:
-        """A channel to a node; with TLS by a caller with this certificate, or with none."""
+        """A channel to a node. With TLS, the caller presents this certificate, or no
+        certificate."""
         if self.authority is None:
             return grpc.insecure_channel(node.address, options=_OPTIONS)
         certificate, key = (path.read_bytes() for path in files) if files else (None, None)
@@ -78,25 +79,26 @@ class QuorumTarget:
         return grpc.secure_channel(node.address, credentials, options=_OPTIONS)
 
     def as_node(self, node: NodePlan, node_id: int) -> grpc.Channel:
-        """A channel of somebody who stole, or is, a node of the cluster."""
+        """A channel of a caller with the identity of a cluster node, whether stolen or
+        legitimate."""
         name = node_name(CLUSTER_ID, node_id)
         files = self.authority.issue(f"caller-{node_id}", name) if self.authority else None
         return self.channel(node, files)
 
     def leader(self) -> NodePlan:
-        """The leading metadata node, once all of them know it."""
+        """Return the leader of the metadata quorum, once all metadata nodes know it."""
         broker_id = METADATA + 1
         return agreed_leader(self.cluster, lambda node: self.as_node(node, broker_id))
 
     def world(self) -> World:
-        """As `metadata quorum describe` and `cluster describe` tell it."""
+        """The state that `metadata quorum describe` and `cluster describe` report."""
         quorum = self._admin.describe_quorum()
         return World(quorum.leader_id, quorum.term, self._admin.describe_cluster().version)
 
     @contextlib.contextmanager
     def unchanged(self) -> Iterator[None]:
-        """What happens inside changes neither leader nor term nor image, commits nothing but the
-        rounds that renew sessions, and ends no process."""
+        """Assert that the block does not change the leader, the term or the image, commits nothing
+        except session renewals, and causes no process to exit."""
         before, committed = self.world(), self._admin.describe_quorum().commit_index
         yield
         assert self.world() == before
@@ -105,7 +107,7 @@ class QuorumTarget:
 
     @contextlib.contextmanager
     def told(self, node: NodePlan, text: str, *, counted: bool = True) -> Iterator[None]:
-        """What happens inside makes the node log a line with this text, and count a refusal."""
+        """Assert that the block makes the node log a line with this text and count a rejection."""
         position, refusals = len(self.log(node)), self.refusals(node)
         yield
         until = time.monotonic() + _WAIT_S
@@ -120,11 +122,11 @@ class QuorumTarget:
         return node.log_path.read_text(errors="replace")
 
     def refusals(self, node: NodePlan) -> float:
-        """How many callers the node says to have refused, for any reason."""
+        """The number of callers that the node reports as rejected, for any reason."""
         return sum(map(float, _REFUSED.findall(self.metrics(node))))
 
     def metrics(self, node: NodePlan) -> str:
-        """What the node serves on its admin port."""
+        """The metrics that the node serves on its admin port."""
         connection = http.client.HTTPConnection("127.0.0.1", node.admin_port, timeout=_WAIT_S)
         with contextlib.closing(connection):
             connection.request("GET", "/metrics")
@@ -132,6 +134,6 @@ class QuorumTarget:
 
 
 def refusal(error: grpc.RpcError) -> tuple[grpc.StatusCode, str]:
-    """How a call ended."""
+    """The final status of a call."""
     call: Any = error
     return call.code(), call.details() or ""

@@ -1,4 +1,4 @@
-"""The released version, from the project's own history, as processes beside those of this tree.
+"""Runs a released version from the git history as processes beside those of this tree.
 
 A node runs the source that a link in its folder points to, so a restart can change its version.
 """
@@ -42,7 +42,7 @@ def unpack_release(folder: Path, commit: str) -> Path:
 
 
 def run_version(node: NodePlan, source: Path = _ROOT) -> None:
-    """From its next start on the node runs this source; without ``source`` that of this tree."""
+    """Select the source that the node runs from its next start. The default is this tree."""
     link = node.folder / _LINK
     link.unlink(missing_ok=True)
     link.symlink_to(source)
@@ -55,14 +55,15 @@ def python(source: Path) -> list[str]:
 
 
 def command(node: NodePlan, verb: str = "serve") -> list[str]:
-    """The command line of a node, in the version that it is at."""
+    """The command line of a node, for its currently selected version."""
     program = ["-m", "millstream_server.cli", verb, "--config", str(node.config_path)]
     return [*python(node.folder / _LINK), *program]
 
 
 @contextmanager
 def program(source: Path, servers: str, topic: str) -> Iterator[dict[str, Any]]:
-    """Run ``released_client`` with the SDK of that source; what it found is there at the end."""
+    """Run ``released_client`` with the SDK of that source. The yielded dictionary has the client's
+    results after the block."""
     found: dict[str, Any] = {}
     arguments = [str(Path(__file__).with_name("released_client.py")), servers, topic]
     with subprocess.Popen(
@@ -77,7 +78,7 @@ def program(source: Path, servers: str, topic: str) -> Iterator[dict[str, Any]]:
 
 
 def format_with(source: Path, plan: ClusterPlan) -> None:
-    """Make the data folders of a cluster with the ``format`` of that source."""
+    """Create the data folders of a cluster with the ``format`` command of that source."""
 
     def format_one(node: NodePlan) -> None:
         run_version(node, source)

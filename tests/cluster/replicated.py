@@ -1,5 +1,5 @@
-"""A cluster of real processes whose topic "logs" has three replicas, and a writer that notes what
-was acknowledged."""
+"""A cluster of real processes whose topic "logs" has three replicas, and a writer that tracks its
+acknowledged records."""
 
 import threading
 import time
@@ -28,14 +28,14 @@ def wait_until(holds: Callable[[], bool], what: str, pause_s: float = 0.05) -> N
 
 
 def partitions(cluster: LocalCluster) -> list[PartitionInfo]:
-    """The partitions of the topic, as any broker that runs tells them."""
+    """The partitions of the topic, as any running broker reports them."""
     with Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
         [topic] = admin.describe_topics([TOPIC])
         return list(topic.partitions)
 
 
 def wait_in_sync(cluster: LocalCluster, size: int = 3) -> None:
-    """Wait until every partition has so many replicas in sync, and a leader."""
+    """Wait until every partition has a leader and an ISR of this size."""
 
     def in_sync() -> bool:
         return all(
@@ -47,7 +47,7 @@ def wait_in_sync(cluster: LocalCluster, size: int = 3) -> None:
 
 
 def sample(cluster: LocalCluster, node: str, name: str, **labels: str) -> float | None:
-    """A value that a node's admin port shows now."""
+    """The current value of a metric on a node's admin port."""
     return next(iter(values(cluster.node(node).admin_port, name, **labels)), None)
 
 
@@ -57,13 +57,13 @@ class Writer:
     def __init__(
         self, cluster: LocalCluster, *, padding: bytes = b"", pause_s: float = 0.002
     ) -> None:
-        """Every value ends with ``padding``; ``pause_s`` is between batches of 20."""
+        """Every value ends with ``padding``. ``pause_s`` is the pause between batches of 20."""
         self._cluster = cluster
         self._padding = padding
         self._pause_s = pause_s
         self._stop = threading.Event()
         self._thread = threading.Thread(target=self._run, daemon=True)
-        # Tells the records of this writer from those of others in the topic.
+        # Distinguishes the records of this writer from other records in the topic.
         self.prefix = uuid.uuid4().hex[:8].encode() + b"-"
         self.acknowledged: dict[tuple[int, int], bytes] = {}
         self.failures: list[BaseException] = []
@@ -96,13 +96,13 @@ class Writer:
                 time.sleep(self._pause_s)
 
     def wait_for_more(self, count: int) -> None:
-        """Wait until so many more records are acknowledged."""
+        """Wait until this many more records are acknowledged."""
         goal = len(self.acknowledged) + count
         wait_until(lambda: len(self.acknowledged) >= goal, f"{count} more acknowledgements")
 
 
 def check_nothing_lost(cluster: LocalCluster, writer: Writer) -> None:
-    """Everything acknowledged is where it was said to be, and nothing of it twice."""
+    """Assert that every acknowledged record is at its acknowledged offset, without duplicates."""
     assert not writer.failures, writer.failures[:3]
     found = _read_written(cluster, writer)
     lost = {place for place, value in writer.acknowledged.items() if found.get(place) != value}
@@ -111,7 +111,7 @@ def check_nothing_lost(cluster: LocalCluster, writer: Writer) -> None:
 
 
 def _read_written(cluster: LocalCluster, writer: Writer) -> dict[tuple[int, int], bytes]:
-    """What the topic holds of a writer, read until all that was acknowledged was seen."""
+    """Read a writer's records from the topic, until all acknowledged records have been seen."""
     found: dict[tuple[int, int], bytes] = {}
     missing = set(writer.acknowledged)
     with Consumer(

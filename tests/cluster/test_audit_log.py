@@ -1,4 +1,4 @@
-"""What an operator did on a running node stands in its log: one line for each call."""
+"""A running node logs an operator's actions, with one line for each call."""
 
 import json
 
@@ -21,7 +21,7 @@ def test_each_administrative_call_is_one_line_with_names(shared_node: EmbeddedNo
         admin.delete_topics([topic])
         with pytest.raises(MillstreamError):
             admin.delete_groups(["nobody"])
-    # The client hears of a refusal a moment before the line is written.
+    # The client receives a rejection shortly before the line is written.
     wait_until(lambda: '"group": "nobody"' in shared_node.log_path.read_text(), "the last line")
     lines = [json.loads(line) for line in shared_node.log_path.read_text().splitlines()]
     told = [

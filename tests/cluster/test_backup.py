@@ -1,4 +1,4 @@
-"""Backups by the steps of docs/operations.md: a copy of stopped folders, and topics as files."""
+"""Backups as in docs/operations.md: copying the folders of stopped nodes, and exporting topics."""
 
 import json
 import os
@@ -16,7 +16,7 @@ from tools.embedded_node import EmbeddedNode
 
 
 def millstream(servers: str, *arguments: str, stdin: bytes = b"") -> bytes:
-    """What a command writes to stdout."""
+    """Run a command, and return its stdout."""
     return subprocess.run(
         [sys.executable, "-m", "millstream_server.cli", *arguments],
         input=stdin,
@@ -28,7 +28,7 @@ def millstream(servers: str, *arguments: str, stdin: bytes = b"") -> bytes:
 
 
 def read_as_group(servers: str, count: int) -> list[bytes | None]:
-    """The next records of the group "readers", committed."""
+    """Read and commit the next records of the group "readers"."""
     with Consumer(
         "logs", bootstrap_servers=servers, group_id="readers", auto_offset_reset="earliest"
     ) as consumer:

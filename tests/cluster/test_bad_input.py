@@ -21,7 +21,7 @@ EARLIEST, LATEST = broker.Position(earliest=True), broker.Position(latest=True)
 
 @pytest.fixture(scope="module")
 def client(tmp_path_factory: pytest.TempPathFactory) -> Iterator[PlainClient]:
-    """A client of a node that creates no topics by itself."""
+    """A client of a node that does not create topics automatically."""
     node = EmbeddedNode(tmp_path_factory.mktemp("node"), auto_create_topics_enable=False)
     node.start()
     made = PlainClient(node, "target")
@@ -83,7 +83,7 @@ BAD_BATCHES = {
 def test_a_bad_batch(client: PlainClient, case: str) -> None:
     reason, batch = BAD_BATCHES[case]
     assert client.refused_produce(batch) == reason
-    # A good one beside it is not appended either.
+    # A valid batch in the same request is not appended either.
     assert client.refused_produce(GOOD, batch) == reason
 
 

@@ -1,4 +1,4 @@
-"""A real node answers gRPC-Web and Connect: judged by ``buf curl``, and by pages in Chromium."""
+"""A real node serves gRPC-Web and Connect, as checked with ``buf curl`` and pages in Chromium."""
 
 import json
 import subprocess

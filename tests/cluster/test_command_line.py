@@ -30,7 +30,7 @@ class Shell:
         self._process: subprocess.Popen[str] | None = None
 
     def up(self, admin_port: int) -> dict[str, Any]:
-        """Start the node; what it says when it can be used."""
+        """Start the node, and return the output that it prints when it is ready."""
         command = [*self._up, "-X", f"admin.listener=127.0.0.1:{admin_port}"]
         self._process = subprocess.Popen(
             command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True
@@ -40,7 +40,7 @@ class Shell:
         return said
 
     def down(self) -> int:
-        """Ctrl-C; the exit code."""
+        """Send Ctrl-C, and return the exit code."""
         assert self._process is not None
         self._process.send_signal(signal.SIGINT)
         code = self._process.wait(timeout=TIMEOUT_S)
@@ -75,7 +75,7 @@ class Shell:
 
 @pytest.fixture(scope="module")
 def ports() -> Iterator[list[int]]:
-    """For gRPC and for the admin port. The one between them goes to Kafka clients."""
+    """Free ports for gRPC and for the admin port. The port between them is the Kafka port."""
     with ports_in_a_row(3) as first:
         yield [first, first + 2]
 

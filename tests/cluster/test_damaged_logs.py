@@ -1,4 +1,4 @@
-"""Damaged files of a broker are found, never served, and repaired from its peers."""
+"""A broker's corrupt files are detected, never served, and repaired from other replicas."""
 
 import os
 import subprocess
@@ -26,7 +26,7 @@ def test_one_brokers_damaged_files_are_repaired_from_its_peers(tmp_path: Path) -
 
 
 def elect(cluster: LocalCluster, *arguments: str) -> "subprocess.CompletedProcess[str]":
-    """As ``docs/troubleshooting.md`` says."""
+    """Run an unclean election, as ``docs/troubleshooting.md`` describes."""
     command = [sys.executable, "-m", "millstream_server.cli", "partition", "elect"]
     return subprocess.run(
         [*command, f"{TOPIC}:0", "--unclean", *arguments, "-y", "--format", "json"],

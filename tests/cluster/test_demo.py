@@ -1,4 +1,5 @@
-"""``make demo``, small: zeros when nothing is wrong, and failure when records read are spoiled."""
+"""A small ``make demo`` counts no errors in a correct run, and fails if its reads are tampered
+with."""
 
 import json
 import os
@@ -30,7 +31,8 @@ def environment(tmp_path: Path, **variables: str) -> dict[str, str]:
 
 
 def run_demo(tmp_path: Path, **variables: str) -> tuple[int, dict[str, Any], str]:
-    """Exit code, the JSON object of the last line of stdout, and everything for people."""
+    """Return the exit code, the JSON object on the last line of stdout, and the human-readable
+    output."""
     done = subprocess.run(
         [sys.executable, "-m", "tools.demo"],
         cwd=REPOSITORY,
@@ -50,7 +52,7 @@ def test_everything_sent_is_read_once_in_order_and_committed(tmp_path: Path):
     assert list(result) == KEYS, shown
     assert (result["produced"], result["acknowledged"], result["consumed"]) == (5000, 5000, 5000)
     assert {name: result[name] for name in ZEROS} == dict.fromkeys(ZEROS, 0), shown
-    # The leader of partition 0 was killed half-way; the longest wait for an answer shows it.
+    # The leader of partition 0 was killed half-way, which shows in the longest wait for a response.
     assert shown.count("with kill -9") == 1, shown
     assert result["ack_gap_ms_max"] > 0
     assert code == 0

@@ -1,4 +1,4 @@
-"""The programs of ``client_sdk/python/examples`` do what they say."""
+"""The programs in ``client_sdk/python/examples`` work as documented."""
 
 import http.client
 import json

@@ -72,7 +72,7 @@ def required(name, extra, found):
 
 
 def own_paths(distribution):
-    """Its files and folders, without the folders of namespace packages, which others share."""
+    """A distribution's files and folders, except the shared folders of namespace packages."""
     paths = set()
     for file in distribution.files:
         if file.parts[0] != "..":

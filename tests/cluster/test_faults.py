@@ -1,4 +1,5 @@
-"""A real cluster behind proxies under faults, judged; and what is tampered with is found."""
+"""Fault campaigns against a real cluster behind proxies pass the checker, which detects
+tampering."""
 
 import json
 import os
@@ -16,8 +17,8 @@ pytestmark = pytest.mark.slow
 
 
 def run(folder: Path, **variables: str) -> tuple[int, dict[str, Any], str]:
-    """The exit code, the result line and the story of one campaign."""
-    # A process of its own, for it enters a mount namespace.
+    """The exit code, the result line and the event log of one campaign."""
+    # The campaign runs in its own process, because it enters a mount namespace.
     done = subprocess.run(
         [sys.executable, "-m", "tools.campaigns.faults"],
         cwd=ROOT,

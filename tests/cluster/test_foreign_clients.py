@@ -1,4 +1,4 @@
-"""People without our SDK: a client generated from the protos alone, and a gRPC command line."""
+"""Clients without our SDK: one generated from the protos alone, and a gRPC command-line tool."""
 
 import base64
 import json

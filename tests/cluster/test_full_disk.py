@@ -1,4 +1,5 @@
-"""A full disk refuses appends with a typed error, loses nothing, and recovers when room is made."""
+"""A full disk rejects appends with a typed error, loses nothing, and recovers when space is
+freed."""
 
 import contextlib
 import subprocess
@@ -36,7 +37,7 @@ VALUE = b"x" * 50_000
 
 @pytest.fixture
 def small_disk(tmp_path: Path) -> Iterator[Path]:
-    """A file system of its own, in memory."""
+    """A separate in-memory file system."""
     folder = tmp_path / "disk"
     with mounted(folder):
         yield folder
@@ -58,8 +59,8 @@ def mounted(folder: Path) -> Iterator[None]:
 
 
 def fill(address: str) -> tuple[int, int]:
-    """Produce until the disk is full; how many records were acknowledged, and of how many nobody
-    knows."""
+    """Produce until the disk is full. Returns the number of acknowledged records, and the number of
+    records with an unknown outcome."""
     acknowledged = unknown = 0
     with Producer(
         bootstrap_servers=address, delivery_timeout_ms=2000, request_timeout_ms=1000
@@ -163,8 +164,8 @@ def test_where_no_disk_has_room_leads_stay_and_records_can_be_read(tmp_path: Pat
             for _ in range(20):
                 producer.send_and_wait("full", VALUE)
         leader_id = leader_of(address)
-        # The follower's first: while it has room it would be made the leader, and could not lead
-        # when its disk is full a moment later.
+        # Fill the follower's disk first. While it has free space it would be elected leader, and it
+        # could not lead once its disk is full a moment later.
         leads_on = {cluster.node(f"broker-{n}").node_id: n - 1 for n in (1, 2)}
         own = folders[leads_on[leader_id or 0]]
         for folder in sorted(folders, key=own.__eq__):
@@ -175,7 +176,7 @@ def test_where_no_disk_has_room_leads_stay_and_records_can_be_read(tmp_path: Pat
                     "the controller knows that the follower's disk is full",
                 )
         acknowledged = 20 + fill(address)[0]
-        end = time.monotonic() + 10  # longer than leads take to leave a full disk
+        end = time.monotonic() + 10  # longer than moving leadership off a full disk takes
         while time.monotonic() < end:
             assert count(address) >= acknowledged
             assert leader_of(address) == leader_id

@@ -1,7 +1,8 @@
-"""Groups of real consumers on a real node: nothing is lost, nothing comes twice without a reason.
+"""Groups of real consumers on a real node lose no records and get no needless duplicates.
 
-Where members only come and go, every record of a partition comes once and in order, over all its
-owners; where one of them or the coordinator crashes, records may come again, and none is skipped.
+If members only join and leave, every record of a partition is delivered once and in order, across
+all its owners. If a member or the coordinator crashes, records may be redelivered, but none is
+skipped.
 """
 
 import asyncio
@@ -66,7 +67,7 @@ def committed(node: EmbeddedNode, group: str) -> dict[TopicPartition, int]:
 
 
 def read_count(consumer: Consumer, count: int) -> None:
-    """Read so many records and come back once more, so that they are processed."""
+    """Read this many records and poll once more, so that they count as processed."""
     got = 0
     while got < count:
         records = consumer.getmany(timeout_ms=10_000)
@@ -140,7 +141,7 @@ def test_ctrl_c_commits_and_leaves(shared_node: EmbeddedNode, tmp_path: Path) ->
     make_topic(shared_node, "interrupted")
     writer, ledger = Writer(shared_node.address, "interrupted"), Ledger()
     place = (shared_node.address, "g-interrupted", "interrupted")
-    # Its session would end too late for the other member.
+    # This member's session would expire too late for the other member.
     process = ProcessReader(*place, tmp_path / "rows", session_timeout_ms=60_000)
     process.wait_rows(100)
     member = Reader(*place, ledger, "member")
@@ -159,7 +160,7 @@ def test_a_static_member_finds_its_partitions_again(shared_node: EmbeddedNode) -
     writer, ledger = Writer(shared_node.address, "static"), Ledger()
     place = (shared_node.address, "g-static", "static", ledger)
     first = Reader(*place, "first", group_instance_id="i1")
-    # It stays a member until somebody with its name is there.
+    # This static member stays in the group until a consumer with its instance id joins.
     lasting = {"group_instance_id": "i2", "session_timeout_ms": 60_000}
     second = AsyncReader(*place, "second", **lasting)
     first.wait_owned(2)
@@ -412,7 +413,7 @@ def test_latest_skips_nothing_of_partitions_that_are_added_later(shared_node: Em
         running.getmany(timeout_ms=2_000)
         first = widen(2)
         assert next(iter(running)).value == first
-    second = widen(3)  # while nobody is there
+    second = widen(3)  # while the group has no members
 
     async def read() -> bytes | None:
         async with AsyncConsumer("widened", **options) as consumer:

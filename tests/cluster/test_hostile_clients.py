@@ -1,4 +1,4 @@
-"""Clients that send garbage, too much or nothing at all: refused, and nobody else notices."""
+"""Clients that send garbage, too much or nothing are rejected, and other clients are unaffected."""
 
 import socket
 import threading
@@ -206,7 +206,7 @@ def big_topic(client: PlainClient) -> bytes:
 
 
 def test_readers_that_never_read(client: PlainClient, big_topic: bytes) -> None:
-    """They cost the node little memory, and another reader nothing."""
+    """These readers cost the node little memory, and do not affect another reader."""
     position = broker.FetchPosition(topic_id=big_topic)
     request = broker.FetchRequest(positions=[position], credit_bytes=1 << 40)
     before = rss_megabytes(client.node.pid)

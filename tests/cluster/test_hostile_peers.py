@@ -1,6 +1,8 @@
-"""Hostile content on the quorum's port, from callers that get as far as a voter would: refused,
-logged, and nothing changed. With TLS the caller holds a voter's certificate; without, it needs
-none."""
+"""Hostile input on the quorum's port is rejected and logged, and changes nothing.
+
+The callers have the same access as a voter. With TLS they hold a voter's certificate, and without
+TLS they need none.
+"""
 
 import contextlib
 import socket
@@ -41,7 +43,7 @@ def nothing_changes(target: QuorumTarget) -> Iterator[None]:
 
 
 def follower_of(target: QuorumTarget) -> int:
-    """A voter that does not lead: its stream may be replaced for a moment."""
+    """A voter that is not the leader, so its stream may be replaced briefly."""
     return 1 if target.leader().node_id != 1 else 2
 
 
@@ -53,7 +55,7 @@ def hello(from_node_id: int, to_node_id: int, cluster_id: str = CLUSTER_ID) -> b
 
 
 def send(target: QuorumTarget, caller: int, frames: Sequence[bytes]) -> tuple[str, str]:
-    """Send frames to the leader on a stream of a voter; the status that ends it."""
+    """Send frames to the leader on a voter's stream, and return the stream's final status."""
     held = threading.Event()
 
     def requests() -> Iterator[bytes]:
@@ -137,7 +139,7 @@ def test_an_oversized_request_without_a_stream(target: QuorumTarget) -> None:
 
 
 def test_stock_pysyncobj_gets_no_answer_and_is_disconnected(target: QuorumTarget) -> None:
-    """It greets with its address and then asks for a vote, as zlib-compressed pickles."""
+    """Such a peer sends its address and then requests a vote, as zlib-compressed pickles."""
     poller = createPoller("auto")
     received: list[object] = []
     closed: list[bool] = []
@@ -191,5 +193,5 @@ def test_garbage(target: QuorumTarget, said: bytes, plain: str) -> None:
 def refusal_told(
     target: QuorumTarget, node: NodePlan, plain: str = NO_HTTP2
 ) -> contextlib.AbstractContextManager[None]:
-    """The node says why it closes a connection that begins with neither TLS nor HTTP/2."""
+    """The node logs why it closes a connection that begins with neither TLS nor HTTP/2."""
     return target.told(node, '"reason": "TLS: ' if target.authority is not None else plain)

@@ -20,7 +20,7 @@ CLUSTER_ID = "six"
 
 
 class SixNodes:
-    """Node 1 does everything, node 2 holds the other replicas."""
+    """Node 1 has all roles, and node 2 holds the other replicas."""
 
     def __init__(self, folder: Path, ports: ReservedPorts) -> None:
         authority = Authority(folder / "tls")
@@ -28,7 +28,7 @@ class SixNodes:
         self.addresses = [f"[::1]:{first}", f"[::1]:{second}"]
         common = {
             "cluster_id": CLUSTER_ID,
-            # Another spelling than that of the listener.
+            # The address is spelled differently from the listener's address.
             "controller_quorum_voters": f"1@[0:0:0:0:0:0:0:1]:{first}",
             "plaintext_allow": True,
         }

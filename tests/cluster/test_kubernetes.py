@@ -1,4 +1,4 @@
-"""The manifests, run as Kubernetes runs them: pods of their own, probes, Services, a rollout."""
+"""Runs the manifests as Kubernetes does, with isolated pods, probes, Services and a rollout."""
 
 import json
 import shutil
@@ -16,7 +16,7 @@ PATIENCE_S = 500
 
 
 def namespaces_are_allowed() -> bool:
-    """True if a process may have a network, mounts and process ids to itself."""
+    """True if a process may create its own network, mount and PID namespaces."""
     command = "ip link add trial type bridge"
     trial = [*ISOLATED, "--pid", "--fork", "--mount-proc", "/bin/sh", "-c", command]
     return subprocess.run(trial, capture_output=True, check=False).returncode == 0

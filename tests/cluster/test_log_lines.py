@@ -1,4 +1,4 @@
-"""What the nodes of a cluster log while an operator restarts them one after another."""
+"""Checks the lines that the nodes of a cluster log during a rolling restart."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""The disk of a metadata node is lost and replaced, by the words of ``docs/troubleshooting.md``."""
+"""The disk of a metadata node is lost, and is replaced as ``docs/troubleshooting.md`` describes."""
 
 import re
 import shutil
@@ -42,7 +42,7 @@ def quorum(tmp_path: Path) -> Iterator[Quorum]:
 
 
 def documented_command(node: NodePlan) -> list[str]:
-    """The one of the page, for this node."""
+    """The command from the documentation, adapted to this node."""
     commands = re.findall(
         r"^ *millstream (format --replace-lost-disk .*)$", PAGE.read_text(), re.MULTILINE
     )
@@ -67,7 +67,7 @@ def create(quorum: Quorum, *names: str) -> None:
 
 
 def topics(node: NodePlan) -> set[str]:
-    """As a voter knows them once it holds everything acknowledged anywhere."""
+    """The topics that a voter knows once it has every acknowledged change."""
     found: set[str] = set()
     request = pb.ListTopicsRequest(consistency=LINEARIZABLE)
     with grpc.insecure_channel(node.address) as channel:
@@ -100,7 +100,7 @@ def test_replaced_disk_as_documented(quorum: Quorum) -> None:
     lose_disk(quorum, lost)
     create(quorum, "meanwhile")
 
-    # Neither a start nor an ordinary format makes the empty folder a voter's.
+    # Neither a start nor an ordinary format turns the empty folder into a voter's folder.
     quorum.restart(lost.name)
     assert ends(quorum.cluster, lost)
     assert "format --replace-lost-disk" in said(lost)
@@ -109,7 +109,8 @@ def test_replaced_disk_as_documented(quorum: Quorum) -> None:
     assert "already has a log" in formatted.stderr
     assert "format --replace-lost-disk" in formatted.stderr
 
-    # Not while another voter is down, either: it may alone hold what the lost disk held.
+    # The replacement also fails while another voter is down, because only that voter may still have
+    # the entries of the lost disk.
     quorum.kill(other.name)
     refused = millstream(*documented_command(lost))
     assert refused.returncode == 1
@@ -125,7 +126,7 @@ def test_replaced_disk_as_documented(quorum: Quorum) -> None:
     assert "raft voter does not vote until its log is complete" in said(lost)
     assert "raft voter has a complete log and votes" in said(lost)
 
-    # Its vote and its disk count again: the cluster lives on with it and any other.
+    # The node's vote and disk count again: it forms a quorum with any other voter.
     known = {*before, "meanwhile"}
     for gone, left in ((leader, other), (other, leader)):
         quorum.wait_caught_up()
@@ -139,7 +140,8 @@ def test_replaced_disk_as_documented(quorum: Quorum) -> None:
 
 
 def cut_journal(node: NodePlan) -> bool:
-    """Cut the last two records off, of which nobody made a note yet; False if somebody did."""
+    """Truncate the last two records of the journal. Returns False if the vote file's journal mark
+    already covers them."""
     journal, vote = (node.folder / "data/metadata" / name for name in ("journal", "vote"))
     content = journal.read_bytes()
     for _ in range(2):
@@ -154,7 +156,7 @@ def cut_journal(node: NodePlan) -> bool:
 
 
 def cut_follower(quorum: Quorum, attempt: int) -> NodePlan:
-    """A follower whose journal was cut while it was down; it is down."""
+    """Return a stopped follower whose journal was truncated while it was down."""
     leader = quorum.leader()
     cut = next(node for node in quorum.voters if node.name != leader)
     create(quorum, *(f"before-{attempt}-{number}" for number in range(20)))
@@ -168,8 +170,8 @@ def cut_follower(quorum: Quorum, attempt: int) -> NodePlan:
 
 
 def test_voter_whose_journal_was_cut_is_told_stops_and_heals(quorum: Quorum) -> None:
-    # Only the leader that got its acknowledgements knows what it lost: not one that was elected
-    # while it was down, as may happen on a busy machine.
+    # Only the leader that received the follower's acknowledgements can detect the loss. A leader
+    # that was elected while the follower was down, as may happen on a busy machine, cannot.
     for attempt in range(ATTEMPTS):
         cut = cut_follower(quorum, attempt)
         quorum.restart(cut.name)

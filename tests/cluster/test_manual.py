@@ -15,7 +15,7 @@ from tests.programs import installed, skip_or_fail
 pytestmark = pytest.mark.slow
 
 BROKERS = 4
-# Beginnings of commands that are not run here, and why.
+# The prefixes of the commands that are not run here, with the reasons.
 NOT_RUN = {
     "python3 -m venv": "the tests have an environment; test_extras.py tries each extra alone",
     "pip install": "needs a package registry",
@@ -51,7 +51,7 @@ PROGRAMS = {
     "docs/grpc-cli.md": ("grpcurl", "ghz", "jq"),
     "docs/kafka.md": ("kcat",),
 }
-# It asks before it does it, and nobody is at the terminal here.
+# The command asks for confirmation, and there is no terminal here.
 ASKING = re.compile(r"millstream broker decommission \d+")
 UP = Example(
     "docs/clients.md",

@@ -1,5 +1,5 @@
-"""A real Prometheus watches a small cluster as it is told to in deploy/: every panel of the
-dashboards has data, and each alert fires for its fault and clears after it."""
+"""A real Prometheus monitors a small cluster with the configuration in deploy/. Every dashboard
+panel has data, and each alert fires for its fault and clears afterwards."""
 
 import contextlib
 import math
@@ -27,8 +27,8 @@ COORDINATOR_ID = 4
 
 
 class Watched:
-    """A cluster with TLS, of one metadata node, two brokers and a coordinator whose certificate
-    ends soon."""
+    """A TLS cluster with one metadata node, two brokers, and a coordinator whose certificate
+    expires soon."""
 
     def __init__(self, folder: Path) -> None:
         self.authority = Authority(folder / "authority")
@@ -55,7 +55,7 @@ class Watched:
 
     @contextlib.contextmanager
     def traffic(self) -> Iterator[None]:
-        """Records are written, read by a group and committed, all of them in the end."""
+        """Write records, which a group eventually reads and commits in full."""
         stop = threading.Event()
 
         def run() -> None:
@@ -93,7 +93,7 @@ class Watched:
 
 
 def check_panels(prometheus: Prometheus) -> None:
-    """Wait until every query of the dashboards is answered with numbers."""
+    """Wait until every query of the dashboards returns numbers."""
     empty = dict(panel_queries())
     deadline_s = time.monotonic() + 90
     while empty and time.monotonic() < deadline_s:
@@ -106,7 +106,8 @@ def check_panels(prometheus: Prometheus) -> None:
 
 
 def open_descriptors(pid: int) -> int:
-    """How many a process has open, once those of past calls are closed."""
+    """The number of file descriptors that a process has open, once those of past calls are
+    closed."""
     before, now = -1, 0
     while before != now:
         before, now = now, len(list(Path(f"/proc/{pid}/fd").iterdir()))
@@ -115,7 +116,7 @@ def open_descriptors(pid: int) -> int:
 
 
 def hurried_rules() -> dict[str, Any]:
-    """The alerts as shipped, but minutes take seconds."""
+    """The shipped alerts, with their durations shortened from minutes to seconds."""
     rules: dict[str, Any] = yaml.safe_load((DEPLOY / "prometheus" / "alerts.yml").read_text())
     for rule in rules["groups"][0]["rules"]:
         if "for" in rule:
@@ -148,12 +149,12 @@ def test_every_panel_has_data_and_each_alert_fires_for_its_fault(tmp_path: Path)
         seen |= prometheus.wait_firing("CertificateExpires")
         prometheus.wait_quiet("CertificateExpires")
 
-        # What runs out, while all nodes run.
+        # Exhaust resources while all nodes are running.
         pid = cluster.pid("coordinator-1")
         assert pid is not None
         limits = resource.prlimit(pid, resource.RLIMIT_NOFILE)
         opened = open_descriptors(pid)
-        # A scrape needs two or three of its own.
+        # A scrape needs two or three file descriptors.
         resource.prlimit(pid, resource.RLIMIT_NOFILE, (opened + 3, limits[1]))
         watched.write_unread()
         fill_up(disk / "filler")
@@ -171,7 +172,7 @@ def test_every_panel_has_data_and_each_alert_fires_for_its_fault(tmp_path: Path)
             pass
         prometheus.wait_quiet()
 
-        # What fails or is killed.
+        # Cause failures and kill processes.
         log = cluster.node("broker-1").folder / "data" / "log"
         log.rename(log.with_name("away"))
         with Admin.from_config(watched.client) as admin:
@@ -185,7 +186,7 @@ def test_every_panel_has_data_and_each_alert_fires_for_its_fault(tmp_path: Path)
         seen |= prometheus.wait_firing("NodeDown", "PartitionsWithoutLeader", "CoordinatorLoading")
         cluster.kill("metadata-1")
         seen |= prometheus.wait_firing("NoController")
-        shutil.rmtree(log)  # what the broker made in its place
+        shutil.rmtree(log)  # the log that the broker created in its place
         log.with_name("away").rename(log)
         cluster.restart("metadata-1")
         wait_until(lambda: prometheus.query("millstream_active_controller") == [1], "a controller")

@@ -1,4 +1,4 @@
-"""A pod that comes back with another address is found as soon as its name leads there."""
+"""A pod that returns with another address is found as soon as its name resolves to that address."""
 
 import json
 import subprocess
@@ -10,7 +10,7 @@ import pytest
 from tests.programs import installed
 
 ISOLATED = ["unshare", "--net", "--mount", "--propagation", "private"]
-# Half of what gRPC needs by itself, and many times what is needed here.
+# Half of the time that gRPC needs by default, and many times the time that is needed here.
 PATIENCE_S = 13.0
 
 

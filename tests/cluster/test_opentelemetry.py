@@ -1,4 +1,4 @@
-"""OpenTelemetry's own SDKs ship logs to a broker, which answers as OTLP demands."""
+"""OpenTelemetry's own SDKs ship logs to a broker, which responds as OTLP requires."""
 
 import json
 import os

@@ -14,7 +14,7 @@ PARTITIONS = 3
 
 
 def read_all(node: EmbeddedNode, topic: str) -> dict[bytes, list[tuple[int, int]]]:
-    """The places of every value in the log, in the order of the log."""
+    """The positions of every value in the log, in log order."""
     places: dict[bytes, list[tuple[int, int]]] = {}
     parts = [TopicPartition(topic, number) for number in range(PARTITIONS)]
     with Consumer(bootstrap_servers=node.address, auto_offset_reset="earliest") as consumer:

@@ -1,4 +1,4 @@
-"""A real metadata quorum under load is killed, stopped and damaged; short forms of raft-kill."""
+"""Short raft-kill runs: a real metadata quorum under load is killed, paused and corrupted."""
 
 from collections.abc import Sequence
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""raft-kill finds faults: each is planted into every voter of a real quorum."""
+"""raft-kill detects planted bugs. Each bug is planted in every voter of a real quorum."""
 
 from pathlib import Path
 
@@ -16,7 +16,7 @@ pytestmark = pytest.mark.slow
 
 async def test_stale_reads_of_a_resumed_leader_are_found(tmp_path: Path) -> None:
     command = mutant_command(answer_reads_without_a_majority)
-    # It shows only where the others have a leader before the paused one runs again.
+    # This bug shows only if the other voters elect a leader before the paused voter resumes.
     for seed in range(1, 6):
         campaign = Campaign(tmp_path / str(seed), seed=seed, command=command)
         await campaign.run([BRIEF] * 4, [])

@@ -47,7 +47,7 @@ def replica_counts(cluster: LocalCluster) -> list[int]:
 
 
 def millstream(cluster: LocalCluster, *arguments: str) -> Any:
-    """What a command says, as JSON. Raises CalledProcessError."""
+    """Run a command, and return its JSON output. Raises CalledProcessError."""
     done = subprocess.run(
         [sys.executable, "-m", "millstream_server.cli", *arguments, "--format", "json", "-y"],
         env={**os.environ, "MILLSTREAM_BOOTSTRAP_SERVERS": cluster.plan.bootstrap_servers},
@@ -130,7 +130,7 @@ def test_a_drained_broker_leads_nothing_until_it_starts_again(cluster: LocalClus
         writer.wait_for_more(100)
         cluster.kill(name)
         cluster.restart(name)
-        cluster.wait_ready()  # or it may still count as in sync since before it was killed
+        cluster.wait_ready()  # otherwise it may still be in the ISR from before the kill
         wait_in_sync(cluster)
         millstream(cluster, "partition", "elect", "--all")
         writer.wait_for_more(100)

@@ -1,4 +1,4 @@
-"""What survives a stop, and what is refused at a start."""
+"""Checks which state survives a restart, and in which cases a node refuses to start."""
 
 import json
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Every process of a cluster is restarted in turn, as Kubernetes does it, and nobody notices."""
+"""A rolling restart of every process of a cluster, as in Kubernetes, does not affect clients."""
 
 from pathlib import Path
 

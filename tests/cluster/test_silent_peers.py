@@ -1,4 +1,4 @@
-"""Connections to a process that hangs are given up by pings, not by TCP after many minutes."""
+"""Pings detect a connection to a hung process, which TCP would close only after many minutes."""
 
 import asyncio
 import os
@@ -40,7 +40,7 @@ _GIVEN_UP_S = 45.0
 
 @pytest.fixture
 def server() -> Iterator[tuple[int, int]]:
-    """(process id, port) of a server that answers once and then holds its streams."""
+    """The process id and port of a server that responds once and then keeps its streams open."""
     process = subprocess.Popen([sys.executable, "-c", _SERVER], stdout=subprocess.PIPE, text=True)
     assert process.stdout is not None
     yield process.pid, int(process.stdout.readline())

@@ -1,5 +1,5 @@
-"""A cluster over mutual TLS: it works as without, and whoever has not the right certificate is
-refused, told to the operator, and changes nothing. The last test kills its leader."""
+"""A cluster over mutual TLS works like a plaintext cluster. A caller without the right certificate
+is rejected and reported to the operator, and changes nothing. The last test kills the leader."""
 
 import json
 import re
@@ -48,7 +48,7 @@ def target(
 
 
 def produce_and_consume(target: QuorumTarget, values: Sequence[bytes], group: str) -> None:
-    """Through a topic of its own, and a group that commits."""
+    """Send records through a new topic, and read them with a group that commits."""
     topic = f"topic-of-{group}"
     with Producer.from_config(target.client_properties()) as producer:
         for value in values:
@@ -70,7 +70,7 @@ def create_topic(target: QuorumTarget, name: str) -> None:
 
 
 def test_clients_produce_consume_and_commit_on_replicated_partitions(target: QuorumTarget) -> None:
-    """Acknowledged by all: the other broker copied the records over TLS."""
+    """An acknowledgement by all replicas shows that the other broker replicated over TLS."""
     create_topic(target, "topic-of-readers")
     produce_and_consume(target, [b"%d" % n for n in range(500)], "readers")
     with Admin.from_config(target.client_properties()) as admin:
@@ -97,7 +97,7 @@ def test_the_command_line_works_and_tells_the_quorum(target: QuorumTarget, tmp_p
 
 
 def outcome(channel: grpc.Channel, path: str) -> tuple[grpc.StatusCode, str]:
-    """How a call of an internal method ends, with an empty request."""
+    """Call an internal method with an empty request, and return the status."""
     method = INTERNAL[path]
     kinds = ("unary", "stream")
     opened: Any = getattr(
@@ -115,7 +115,7 @@ def outcome(channel: grpc.Channel, path: str) -> tuple[grpc.StatusCode, str]:
 def test_a_wrong_certificate_gets_no_connection(
     target: QuorumTarget, authority: Authority, tmp_path: Path, wrong: str
 ) -> None:
-    """Whatever it says: each names the node that it should, and fails at another thing."""
+    """Any certificate here has the right node name, but is invalid for another reason."""
     name = node_name(CLUSTER_ID, 1)
     files = {
         "none": None,
@@ -234,7 +234,7 @@ def test_no_key_is_logged_and_the_certificates_end_is_measured(target: QuorumTar
 def test_a_node_with_a_wrong_certificate_does_not_start(
     target: QuorumTarget, authority: Authority, tmp_path: Path
 ) -> None:
-    """A broker with the certificate of another: it says so and ends."""
+    """A broker with another node's certificate reports the problem and exits."""
     cluster: LocalCluster = target.cluster
     broker = cluster.node("broker-1")
     keys = authority.node_keys(*authority.issue("stray", node_name(CLUSTER_ID, 7), *LOOPBACK))
@@ -268,7 +268,7 @@ def wait_until(condition: Callable[[], bool]) -> None:
 
 
 def expiry(target: QuorumTarget, node: NodePlan) -> str:
-    """What the node tells of its certificate's end."""
+    """The expiry time of its certificate that the node reports."""
     (line,) = re.findall(r"^millstream_certificate_expiry\S+ (\S+)$", target.metrics(node), re.M)
     return str(line)
 
@@ -276,8 +276,8 @@ def expiry(target: QuorumTarget, node: NodePlan) -> str:
 def test_certificates_of_another_authority_are_taken_into_use_while_the_cluster_runs(
     target: QuorumTarget, authority: Authority, tmp_path: Path
 ) -> None:
-    """As an operator does it: the new authority is trusted first. The next test makes everybody
-    connect anew."""
+    """Follows an operator's procedure: the new CA is trusted first. The next test forces all peers
+    to reconnect."""
     following = Authority(tmp_path)
     nodes = target.cluster.plan.nodes
     before = {node.name: expiry(target, node) for node in nodes}

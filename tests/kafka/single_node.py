@@ -7,7 +7,7 @@ from tools.embedded_node import EmbeddedNode
 
 @contextmanager
 def single_node(folder, **config):
-    """Gives the running node."""
+    """Yield the running node."""
     node = EmbeddedNode(folder, offsets_topic_num_partitions=2, flush_mode="page_cache", **config)
     try:
         node.start()

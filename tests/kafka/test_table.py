@@ -1,4 +1,4 @@
-"""The manual's table of clients and features says what the tests run."""
+"""The manual's table of clients and features matches the tests that are run."""
 
 from tests.kafka import test_features
 from tests.kafka.table import CLIENTS, table

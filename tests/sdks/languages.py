@@ -8,14 +8,14 @@ from functools import cache
 
 from tools.figures import ROOT
 
-# By folder in client_sdk: the name for people, and the program that builds it.
+# By folder in client_sdk: the display name, and the program that builds the SDK.
 LANGUAGES = {
     "python": ("Python", sys.executable),
     "go": ("Go", "go"),
     "typescript": ("TypeScript", "npm"),
     "java": ("Java", "mvn"),
 }
-# These encode record batches themselves. The others send and get plain records.
+# These SDKs encode record batches themselves. The others send and receive plain records.
 WITH_BATCHES = ("python", "go")
 
 

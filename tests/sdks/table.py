@@ -6,7 +6,7 @@ from tests.sdks.languages import LANGUAGES
 
 
 def table(outcomes):
-    """Markdown, from outcomes by the name of a test and then by language."""
+    """Render the table as Markdown, from outcomes keyed by test name and then by language."""
     rows = [
         ["scenario", *(name for name, _ in LANGUAGES.values())],
         ["---"] * (len(LANGUAGES) + 1),

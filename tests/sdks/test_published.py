@@ -1,4 +1,4 @@
-"""What the SDKs tell their users is true: first steps, test vectors, the table of scenarios."""
+"""Checks the SDKs' published material: first steps, test vectors and the table of scenarios."""
 
 import inspect
 import re
@@ -20,7 +20,7 @@ _BLOCK = re.compile(r"(.*?)^```(\w+)\n(.*?)^```$", re.DOTALL | re.MULTILINE)
 
 
 def copy_sources(target, *folders):
-    """As a fresh clone has them: without anything that was built."""
+    """The SDKs as a fresh clone has them, without build outputs."""
     command = ["git", "ls-files", "--cached", "--others", "--exclude-standard", *folders]
     for name in subprocess.check_output(command, cwd=ROOT, text=True).splitlines():
         (target / name).parent.mkdir(parents=True, exist_ok=True)
@@ -28,7 +28,7 @@ def copy_sources(target, *folders):
 
 
 @pytest.mark.slow
-# The first steps in Python are those of the manual, which tests/cluster/test_manual.py takes.
+# The first steps in Python are in the manual, which tests/cluster/test_manual.py runs.
 @pytest.mark.parametrize("language", sorted(set(LANGUAGES) - {"python"}), indirect=True)
 def test_the_readme_leads_to_a_first_record(language, millstream_cluster, tmp_path):
     clone, project = tmp_path / "clone", tmp_path / "project"

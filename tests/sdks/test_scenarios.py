@@ -1,5 +1,7 @@
-"""What every SDK must do, tried against running nodes. Each test is a row of the table in the
-manual, so its name is written for people."""
+"""The scenarios that every SDK must pass, run against real nodes.
+
+Each test is a row of the table in the manual, so its name is written for the manual's readers.
+"""
 
 import itertools
 import threading
@@ -59,7 +61,7 @@ def test_reads_the_test_vectors_in_each_codec(stage):
     topic, batches, expected = stage.topic(), [], []
     for case in vectors.stored():
         for batch in map(decoded, case["batches"].values()):
-            # Without the producer id, which this cluster has not handed out.
+            # The producer id is omitted, because this cluster has not issued it.
             header = parse_header(batch)
             kept = ("record_count", "base_timestamp_ms", "max_timestamp_ms", "attributes")
             fields = {name: getattr(header, name) for name in kept}
@@ -138,7 +140,7 @@ def test_drops_records_of_the_old_position_after_a_seek(stage):
     driver = stage.driver().consumer(topic, fetch_max_bytes=65_536)
     driver.read(1)
     for offset in (1_505, 3, 2_000, 2_000, 777, 0, 2_501):
-        # Records of the first position are on their way when the second is set.
+        # Records from the first position are in flight when the second position is set.
         for target in (offset + 200, offset):
             driver.ask("seek", topic=topic, partition=0, offset=target)
         offsets = [one["offset"] for one in driver.read(100)]
@@ -306,7 +308,7 @@ def test_uses_mutual_tls_and_rejects_an_unknown_ca(language, tls_node, tls_drive
     try:
         tls_driver.producer(**keys).send(numbered(topic, 1))
         error = tls_driver.flush()[0]["error"]
-    except DriverError as refusal:  # some connect when they are made
+    except DriverError as refusal:  # some clients connect when they are created
         (error,) = refusal.args
     assert error["reason"] in ("TIMED_OUT", "UNAVAILABLE")
 
@@ -322,7 +324,8 @@ class TestRestoredCluster:
         assert values(member.read(12)) == expected
         member.ask("commit")
         assert [one.offset for one in admin.list_group_offsets(topic).values()] == [13]
-        # It has no committed offset to return to, and the end of the log would skip records.
+        # The consumer has no committed offset to return to, and the log end offset would skip
+        # records.
         with pytest.raises(DriverError, match="restored from a backup"):
             alone.read(1)
         alone.ask("seek", topic=topic, partition=0, offset=1)
@@ -341,7 +344,7 @@ class TestEmptiedCluster:
 
 def test_loses_and_duplicates_nothing_when_a_leader_is_killed(cluster_stage, cluster):
     topic = cluster_stage.topic(3)
-    # The first bootstrap server, which most clients have asked for everything else too.
+    # This is the first bootstrap server, to which most clients have sent all other requests too.
     broker = cluster.plan.with_role("broker")[0]
     assert broker.node_id in {one.leader_id for one in cluster_stage.describe(topic).partitions}
     driver = cluster_stage.driver().producer(batch_size=200).consumer(topic)
@@ -380,7 +383,7 @@ def test_reports_a_log_that_was_truncated_and_has_grown_past_its_position(langua
     assert values(driver.read(10)) == [b"new"] * 10
 
 
-# The last one with the cluster: its broker stays frozen until the end.
+# This must be the last test that uses the cluster, because its broker stays frozen.
 def test_leaves_a_frozen_broker_and_stays_in_its_group(language, frozen_broker):
     cases, admin = frozen_broker
     driver, topic, member_id = cases[language]

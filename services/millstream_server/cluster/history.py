@@ -9,7 +9,7 @@ A client keeps a token and returns it when it reconnects. All numbers are little
 
     u64 metadata version | for each recent registration: u32 node id, u64 epoch, 8 bytes of its id
 
-Pure.
+This module does no I/O.
 """
 
 import heapq

@@ -1,4 +1,7 @@
-"""Detects that the followed metadata node is behind. Pure: time is an argument."""
+"""Detects that the followed metadata node is behind.
+
+This module does no I/O, and takes the time as an argument.
+"""
 
 # Limits the doubling of the timeout. The next node may have to send a large image first.
 _LIMIT_DOUBLINGS_MAX = 3

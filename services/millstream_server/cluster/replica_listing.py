@@ -1,4 +1,7 @@
-"""Lists how many replicas each broker has, and which partitions are being moved. Pure."""
+"""Lists how many replicas each broker has, and which partitions are being moved.
+
+This module does no I/O.
+"""
 
 from collections import Counter
 from itertools import islice

@@ -1,4 +1,4 @@
-"""The plan of a local cluster: its nodes with their ports, folders and configuration. Pure data.
+"""The plan of a local cluster: its nodes with their ports, folders and configuration.
 
 Node ids are consecutive: metadata nodes first, then brokers, then coordinators.
 """

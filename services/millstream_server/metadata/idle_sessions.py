@@ -1,4 +1,7 @@
-"""Finds the request sessions that have been unused for too long. Pure: time is an argument."""
+"""Finds the request sessions that have been unused for too long.
+
+This module does no I/O, and takes the time as an argument.
+"""
 
 from collections.abc import Mapping
 

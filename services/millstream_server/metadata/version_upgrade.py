@@ -54,7 +54,7 @@ class VersionUpgrade:
                     reason="; ".join(map(str, limits)),
                 )
             logged = limits
-            # Connections open without a change of the image, so the wait has a limit.
+            # A connection can open without a change of the image, so the wait has a timeout.
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(self._interval_ms / 1000):
                     await self._nodes_changed.wait()

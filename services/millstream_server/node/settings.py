@@ -1,4 +1,4 @@
-"""Converts the node's configuration to the settings of each service. Pure."""
+"""Converts the node's configuration to the settings of each service. This module does no I/O."""
 
 from millstream_metadata.decision import ClusterDefaults
 from millstream_raft.raft_config import RaftConfig

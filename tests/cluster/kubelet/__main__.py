@@ -1,7 +1,8 @@
-"""Play the story of one overlay: ``python -m tests.cluster.kubelet OVERLAY FOLDER [--loopback]``.
+"""Runs the scenario for one overlay: ``python -m tests.cluster.kubelet OVERLAY FOLDER
+[--loopback]``.
 
-Without ``--loopback`` the process must have a network and a mount namespace to itself
-(``unshare --net --mount``). The last line of stdout is one JSON object.
+Without ``--loopback`` the process needs its own network and mount namespaces (``unshare --net
+--mount``). The last line of stdout is one JSON object.
 """
 
 import asyncio
@@ -23,7 +24,7 @@ _SERVERS = f"millstream.{NAMESPACE}.svc:9092"
 
 
 async def play(overlay: str, folder: Path, *, loopback: bool) -> None:
-    """Print the figures, or raise what went wrong."""
+    """Print the measurements, or raise the error of the step that failed."""
     source = DEPLOY / "kubernetes" / overlay
     documents = rendered(source)
     assert documents is not None

@@ -1,4 +1,4 @@
-"""Changes a topic's configuration again and again, and ends with the first change that fails.
+"""Changes a topic's configuration repeatedly, and exits at the first change that fails.
 
 python -m tests.cluster.kubelet.administrator TOPIC SERVERS [PROPERTIES_FILE]
 """
@@ -16,7 +16,7 @@ _PATIENCE_MS = 20_000
 
 
 def main(topic: str, servers: str, properties: str = "") -> None:
-    """Until SIGTERM."""
+    """Run until SIGTERM."""
     stopping = threading.Event()
     signal.signal(signal.SIGTERM, lambda *_: stopping.set())
     config = {

@@ -1,4 +1,4 @@
-"""The Secret that the TLS overlay asks for, made by what the overlay's own text says."""
+"""Creates the Secret that the TLS overlay needs, following the instructions in the overlay."""
 
 import asyncio
 import re
@@ -21,13 +21,13 @@ def documented_names(text: str, namespace: str) -> dict[str, list[str]]:
 
 
 def names_of(pod: Pod, documented: dict[str, list[str]]) -> list[str]:
-    """Those of one pod. Raises KeyError if nothing is written about its workload."""
+    """The names in one pod's certificate. Raises KeyError if its workload is not documented."""
     workload, _, number = pod.name.rpartition("-")
     return [re.sub(r"(?<=[0-9-])N(?=\.)", number, name) for name in documented[workload]]
 
 
 class Certificates:
-    """Those of all pods and of a client, by one authority."""
+    """The certificates of all pods and of a client, issued by one CA."""
 
     def __init__(
         self,
@@ -36,7 +36,7 @@ class Certificates:
         documented: dict[str, list[str]],
         more: Iterable[str],
     ) -> None:
-        """``more``: names that all certificates get."""
+        """``more`` has additional names for all certificates."""
         self._authority = Authority(folder)
         self._names = {pod.name: [*names_of(pod, documented), *more] for pod in pods}
         client = self._authority.client()
@@ -50,7 +50,7 @@ class Certificates:
         )
 
     def issue_secret(self) -> dict[str, bytes]:
-        """The files of the Secret, all certificates new."""
+        """The files of the Secret, with newly issued certificates."""
         secret = {"ca.crt": self._authority.ca.read_bytes()}
         for pod, names in self._names.items():
             certificate, key = self._authority.issue(pod, *names)
@@ -59,7 +59,7 @@ class Certificates:
         return secret
 
     async def served_at(self, address: str, port: int) -> str:
-        """The certificate that a new connection is shown, PEM."""
+        """The certificate that the server presents to a new connection, as PEM."""
         _, writer = await asyncio.open_connection(address, port, ssl=self._context)
         shown = writer.get_extra_info("ssl_object").getpeercert(binary_form=True)
         writer.transport.abort()

@@ -1,4 +1,4 @@
-"""One pod: init containers in their order, then containers that probes watch, and the end."""
+"""Runs one pod: its init containers in order, then its containers with probes, then termination."""
 
 import asyncio
 import dataclasses
@@ -18,14 +18,15 @@ from tools.campaigns.faults.fleet import catches
 
 _POLL_S = 0.05
 _BACK_OFF_S = 10.0
-# For so long connections still go to a pod that is being deleted: proxies learn it late.
+# A terminating pod still receives connections for this long, because proxies are notified late.
 _ROUTED_S = 1.0
 _LOG_LINES = 15
 
 
 @dataclass(frozen=True)
 class Ended:
-    """A container that ended, or was ended for a probe, though the pod was to go on."""
+    """A container that exited, or was killed after a failed probe, while its pod should keep
+    running."""
 
     pod: str
     container: str
@@ -37,7 +38,8 @@ class Ended:
 
 
 class RunningPod:
-    """From its creation to its end. ``restarts``: whether containers that end are started again."""
+    """A pod from creation to termination. If ``restarts`` is true, containers that exit are
+    restarted."""
 
     def __init__(
         self,
@@ -66,17 +68,17 @@ class RunningPod:
 
     @property
     def address(self) -> str:
-        """The pod's own."""
+        """The pod's IP address."""
         return self.sandbox.address
 
     @property
     def is_ready(self) -> bool:
-        """What its readiness probes say of all containers together."""
+        """True if the readiness probes report all containers as ready."""
         return not self.terminating and bool(self._ready) and all(self._ready.values())
 
     @property
     def exit_code(self) -> int | None:
-        """Of a pod with one container, if that has ended."""
+        """The exit code of the pod's only container, or None if it has not exited."""
         [process] = self._processes.values()
         return process.exit_code
 
@@ -86,13 +88,13 @@ class RunningPod:
         return self.is_ready or time.monotonic() < self._routed_until_s
 
     def log(self, container: str) -> str:
-        """What a container wrote so far."""
+        """The output of a container so far."""
         path = self.sandbox.folder / f"{container}.log"
         return path.read_text(errors="replace") if path.exists() else ""
 
     async def takes_signals(self, container: str) -> None:
-        """Wait until the program of a container handles SIGTERM, which is long before it is ready:
-        a first process that does not is not even ended by it."""
+        """Wait until a container's program handles SIGTERM, which is long before it is ready. A
+        process with PID 1 ignores the signal unless it has a handler."""
         while True:
             process = self._processes.get(container)
             if process is not None and any(
@@ -102,12 +104,12 @@ class RunningPod:
             await asyncio.sleep(_POLL_S)
 
     async def completed(self) -> int | None:
-        """Wait for the end of a pod that ends by itself; its exit code."""
+        """Wait for a pod that exits by itself, and return its exit code."""
         await self._life
         return self.exit_code
 
     async def delete(self) -> bool:
-        """End it as an order to delete it does; False if containers had to be killed."""
+        """Terminate the pod as a deletion does. Returns False if containers had to be killed."""
         if self.is_ready:
             self._routed_until_s = time.monotonic() + _ROUTED_S
         self.terminating = True
@@ -124,7 +126,7 @@ class RunningPod:
         return all(in_time)
 
     def kill(self) -> None:
-        """End it at once, as its machine may."""
+        """Kill the pod immediately, as a machine failure would."""
         self.terminating = True
         self._life.cancel()
         for process in self._processes.values():
@@ -161,7 +163,7 @@ class RunningPod:
             await asyncio.sleep(_BACK_OFF_S)
 
     async def _run(self, container: Container) -> int | None:
-        """Run a container to its end."""
+        """Run a container until it exits."""
         process = self._start(
             container, self._image.command(container.command, container.arguments)
         )
@@ -182,7 +184,7 @@ class RunningPod:
         hook.kill()
 
     async def _watch(self, container: Container) -> None:
-        """Probe a container that runs: first whether it has started, then the rest."""
+        """Probe a running container: first with the startup probe, then with the other probes."""
         startup = container.probes.get("startupProbe")
         if startup is not None:
             async for passing in self._results(startup):
@@ -211,7 +213,7 @@ class RunningPod:
                 return
 
     async def _results(self, probe: Probe) -> AsyncIterator[bool | None]:
-        """What a probe says after each time that it asked; None: undecided."""
+        """Yield the state of a probe after each attempt, or None while it is undecided."""
         counts = ProbeCount(probe)
         await asyncio.sleep(probe.delay_s)
         while True:
@@ -228,7 +230,7 @@ class RunningPod:
 
 
 def _with_children(pid: int | None) -> list[int]:
-    """A process and those that it started."""
+    """A process and its descendants."""
     try:
         children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
     except OSError:
@@ -237,7 +239,7 @@ def _with_children(pid: int | None) -> list[int]:
 
 
 async def _ended(process: NodeProcess, deadline_s: float) -> bool:
-    """Wait for the end of a process; False if it did not end in time."""
+    """Wait for a process to exit. Returns False on a timeout."""
     while time.monotonic() < deadline_s:
         if not process.is_running:
             return True
@@ -246,7 +248,7 @@ async def _ended(process: NodeProcess, deadline_s: float) -> bool:
 
 
 def whole_log(pods: Mapping[str, RunningPod]) -> str:
-    """The last lines of every pod, for whoever looks for the cause of a failure."""
+    """The last output lines of every pod, for diagnosing a failure."""
     return "\n".join(
         f"--- {name} ({pod.address}, {'ready' if pod.is_ready else 'not ready'})\n"
         + "\n".join(pod.log("millstream").splitlines()[-_LOG_LINES:])

@@ -1,4 +1,4 @@
-"""What a cluster goes through in Kubernetes, from its first start to pods that move."""
+"""The lifecycle of a cluster in Kubernetes, from its first start to rescheduled pods."""
 
 import asyncio
 import dataclasses
@@ -26,11 +26,11 @@ _WRITES = {"acks": "all", "rate": "200", "patience": "20000"}
 
 
 class StoryError(Exception):
-    """The cluster did not do what it promises."""
+    """The cluster violated one of its guarantees."""
 
 
 class Story:
-    """Plays it step by step; each step raises what went wrong."""
+    """Runs the scenario step by step. A step that fails raises an error."""
 
     def __init__(
         self,
@@ -40,21 +40,22 @@ class Story:
         servers: str,
         certificates: Certificates | None,
     ) -> None:
-        """``certificates``: None where everything is plaintext."""
+        """``certificates`` is None for a plaintext cluster."""
         self._kubelet = kubelet
         self._volumes = volumes
         self._certificates = certificates
         self._notes = folder / "notes"
         self._notes.mkdir()
         self._servers = servers
-        # A file with what clients need besides the address; empty: nothing.
+        # A properties file with the clients' settings other than the address. Empty if there are
+        # none.
         self._properties = str(certificates.properties) if certificates else ""
         self._sets = kubelet.manifests.sets
         self._jobs = 0
         self._begun_s = time.monotonic()
 
     async def play(self) -> Mapping[str, Any]:
-        """All of it; the figures of the load."""
+        """Run all steps, and return the measurements of the load."""
         await self.start_one_after_another()
         await self.run_job("topic", "create", TOPIC, "-p", str(PARTITIONS))
         self.start_clients()
@@ -67,8 +68,9 @@ class Story:
         return await self.judge_clients()
 
     async def start_one_after_another(self) -> None:
-        """One is deleted as soon as it runs. Images are pulled and volumes attached at different
-        speeds: the last pod of every workload comes when the others are a cluster already."""
+        """Start the cluster, and delete one pod as soon as it runs. Images are pulled and volumes
+        are attached at different speeds, so the last pod of every workload starts after the others
+        have formed a cluster."""
         hasty = self._kubelet.create(self._sets[0].pods()[0])
         await hasty.takes_signals("millstream")
         if not await hasty.delete():
@@ -86,7 +88,7 @@ class Story:
         await self._kubelet.wait_ready([pod.name for pod in pods], _PATIENCE_S)
 
     async def run_job(self, *words: str) -> None:
-        """A command of ``millstream``, run in the same namespace."""
+        """Run a ``millstream`` command in the same namespace."""
         self._jobs += 1
         environment = {"MILLSTREAM_BOOTSTRAP_SERVERS": self._servers}
         if self._properties:
@@ -100,7 +102,7 @@ class Story:
         self._say(f"millstream {' '.join(words)}")
 
     def start_clients(self) -> None:
-        """One that writes, two members of a group, and one that changes the metadata."""
+        """Start a writer, two members of a group, and a client that changes the metadata."""
         self._start_client("writer", "writer", **_WRITES)
         for name in ("member-1", "member-2"):
             self._start_client(name, "member", group="readers")
@@ -109,7 +111,7 @@ class Story:
         self._kubelet.create(application("administrator", command, {}), restarts=False)
 
     async def wait_for_acknowledgements(self, more: int) -> None:
-        """Until the writer was answered so many times more."""
+        """Wait until the writer has received this many more responses."""
         wanted = self._acknowledged() + more
         deadline_s = time.monotonic() + _PATIENCE_S
         while self._acknowledged() < wanted:
@@ -118,7 +120,7 @@ class Story:
             await asyncio.sleep(0.5)
 
     async def roll_out(self) -> None:
-        """A changed template, for all workloads at once, as ``kubectl apply`` brings it."""
+        """Roll out a changed template to all workloads at once, as ``kubectl apply`` does."""
         late = await asyncio.gather(
             *(self._kubelet.roll_out(_changed(each), _PATIENCE_S) for each in self._sets)
         )
@@ -127,7 +129,8 @@ class Story:
             raise StoryError(f"killed after their grace period: {late}")
 
     async def move_a_broker(self) -> None:
-        """Its machine is lost; it comes back with another address, and leads again."""
+        """Simulate the loss of a pod's machine. The pod returns with another address, and leads
+        again."""
         [workload] = [each for each in self._sets if each.name.endswith("-broker")]
         broker = workload.pod(0)
         self._kubelet.pods[broker.name].kill()
@@ -137,7 +140,8 @@ class Story:
         await self.run_job("partition", "elect", "--all")
 
     async def renew_certificates(self, certificates: Certificates) -> None:
-        """A changed Secret, with the pods as they are: each shows its new certificate."""
+        """Change the Secret without restarting the pods. Each pod must present its new
+        certificate."""
         secret = certificates.issue_secret()
         self._volumes.renew(TLS_SECRET, secret)
         deadline_s = time.monotonic() + _PATIENCE_S
@@ -150,7 +154,7 @@ class Story:
         self._say("all certificates are renewed")
 
     async def judge_clients(self) -> Mapping[str, Any]:
-        """End the clients, read everything once more, and compare."""
+        """Stop the clients, read all records again, and compare them with the written records."""
         for name in ("administrator", "writer", "member-1", "member-2"):
             client = self._kubelet.pods[name]
             if not await client.delete() or client.exit_code:
@@ -198,7 +202,7 @@ class Story:
 
 
 def _changed(workload: StatefulSet) -> StatefulSet:
-    """With a template of another revision."""
+    """Return the workload with a template of another revision."""
     metadata = workload.template["metadata"]
     changed = {**metadata, "annotations": {**metadata.get("annotations", {}), "revision": "2"}}
     return dataclasses.replace(workload, template={**workload.template, "metadata": changed})

@@ -50,7 +50,8 @@ class Kcat(Client):
         for headers, some in groupby(records, lambda one: one.headers):
             options = repeated("-H", (f"{name}={value.decode()}" for name, value in headers))
             lines = b"".join(b"%b\t%b\n" % (one.key or b"", one.value or b"") for one in some)
-            # -E: go on when the only broker hangs up. -Z: what is empty is null.
+            # -E: continue when the only broker disconnects. -Z: treat empty keys and values as
+            # null.
             run(self._command(settings, "-PEZ", "-t", topic, "-p0", "-K\t", *options), lines)
 
     def consume(self, topic, count):

@@ -1,9 +1,11 @@
-"""Detects a peer that floods the connection with frames that carry no data. Pure.
+"""Detects a peer that floods the connection with frames that carry no data.
 
 Each frame without data adds a small cost to the connection's balance. Transferred data and elapsed
 time reduce the balance again. Ordinary clients send one or two window updates per message and a few
 pings per second, whereas an attacker sends only such frames (CVE-2019-9512 to 9518, CVE-2023-44487,
 CVE-2024-27316).
+
+This module does no I/O.
 """
 
 from millstream.transport.frames import ConnectionFault, ErrorCode

@@ -1,4 +1,4 @@
-"""Parses the bytes of a connection into frames. Pure.
+"""Parses the bytes of a connection into frames. This module does no I/O.
 
 The payload of a DATA frame is passed to the handler as it arrives, without its padding, so a frame
 may be larger than the buffer. Consecutive DATA frames with identical headers may be passed in one

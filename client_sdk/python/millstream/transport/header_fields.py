@@ -1,7 +1,9 @@
-"""Encodes and decodes header blocks (HPACK, RFC 7541) and gRPC's header fields. Pure.
+"""Encodes and decodes header blocks (HPACK, RFC 7541) and gRPC's header fields.
 
 Blocks are encoded without the dynamic table. The same headers therefore always have the same bytes,
 and need to be encoded only once.
+
+This module does no I/O.
 """
 
 import base64

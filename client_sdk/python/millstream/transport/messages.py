@@ -1,5 +1,5 @@
 """The framing of gRPC messages in a stream: a compression flag, a four-byte length, and the
-message. Pure."""
+message. This module does no I/O."""
 
 import struct
 import zlib

@@ -1,4 +1,4 @@
-"""Queues and orders the outgoing frames of a connection. Pure.
+"""Queues and orders the outgoing frames of a connection. This module does no I/O.
 
 Control frames, headers and small messages are sent first. Large messages are then sent round-robin,
 one frame per stream. The connection takes a limited number of bytes at a time, so a small message

@@ -1,4 +1,4 @@
-"""Formats the address and the identity of a peer as grpcio does. Pure."""
+"""Formats the address and the identity of a peer as grpcio does. This module does no I/O."""
 
 from collections.abc import Mapping
 from typing import Any

@@ -1,4 +1,4 @@
-"""HTTP/2 flow control on the receiving side, which decides how much a peer may send. Pure.
+"""HTTP/2 flow control on the receiving side, which decides how much a peer may send.
 
 *Held* bytes are those in memory: complete messages that have not been read yet, and the parts of
 messages that are still arriving. The windows bound the held bytes, and still let every message
@@ -9,6 +9,8 @@ through:
 - While a connection or the whole process exceeds its limit, only the stream with the oldest
   incomplete message may continue. Memory therefore stays bounded, and incomplete messages never
   block each other.
+
+This module does no I/O.
 """
 
 from collections.abc import Callable

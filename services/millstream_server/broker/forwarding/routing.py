@@ -10,7 +10,7 @@ from millstream_server.cluster.metadata_plane import NodePlane
 from millstream_server.cluster.topic_lookup import NamedPartitions, lacks_any
 from millstream_server.runtime.rpc.callers import Caller
 
-# The errors of a leader that is being elected, or does not know of its new partition yet.
+# The errors returned while a leader is being elected, or does not know of its new partition yet.
 _NOT_READY = frozenset(
     {
         Reason.LEADER_NOT_AVAILABLE,
@@ -25,7 +25,7 @@ READY_POLL_S = 0.02
 
 
 def not_ready(error: ServiceError) -> bool:
-    """True if nothing happened, and a leader may be ready in a moment."""
+    """True if the request had no effect, and a leader may be ready in a moment."""
     return error.reason in _NOT_READY and not error.indeterminate
 
 
@@ -39,7 +39,7 @@ class Routing:
 
     @property
     def image(self) -> Image:
-        """The newest image known here."""
+        """The newest image that this node has."""
         return self._cluster.image
 
     async def catch_up(self, wanted: NamedPartitions) -> None:
@@ -54,7 +54,7 @@ class Routing:
         await self._cluster.read_barrier(timeout_ms=self._config.leader_wait_ms)
 
     def topic(self, name: str) -> TopicState:
-        """The topic of a name. Raises ServiceError UNKNOWN_TOPIC."""
+        """Return the topic with this name. Raises ServiceError UNKNOWN_TOPIC."""
         topic = self.image.topic(name)
         if topic is None:
             raise ServiceError(Reason.UNKNOWN_TOPIC, f"there is no topic {name!r}", {"topic": name})
@@ -83,7 +83,8 @@ class Routing:
         return leader_id
 
     def remote_leader(self, topic: TopicState, number: int, forwarded: bool) -> int | None:
-        """The leader to forward to, None if it is this node. A call is forwarded once only."""
+        """Return the leader to forward to, or None if it is this node. A call is forwarded only
+        once."""
         leader_id = self.leader(topic, number)
         if leader_id == self.node_id:
             return None

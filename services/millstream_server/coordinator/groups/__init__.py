@@ -1,1 +1,1 @@
-"""The logic of consumer groups. Pure: it has no I/O and no clock."""
+"""The logic of consumer groups. This package does no I/O and reads no clock."""

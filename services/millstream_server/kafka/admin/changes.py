@@ -22,7 +22,8 @@ T = TypeVar("T")
 
 
 class Change:
-    """One request. Each of its parts becomes the gRPC request that does the same, its *twin*."""
+    """One administrative request. Each of its parts is translated into the equivalent gRPC request,
+    which is called its *twin*."""
 
     def __init__(self, plane: MetadataPlane, call: Call, timeout_ms: int) -> None:
         self._plane = plane
@@ -71,7 +72,7 @@ class Change:
 
 
 class Changes:
-    """Begins changes."""
+    """Creates a ``Change`` for each administrative request."""
 
     def __init__(self, plane: MetadataPlane, images: FreshImages, config: ClusterConfig) -> None:
         self._plane = plane
@@ -117,7 +118,8 @@ def check_once(count: int, what: str) -> None:
 
 
 def check_replica_ids(node_ids: Iterable[int]) -> None:
-    """Raises ServiceError for lists that a twin cannot carry. The controller checks the rest."""
+    """Raises ServiceError for a replica list that the gRPC request cannot represent. The controller
+    checks the rest."""
     lowest = min(node_ids, default=None)
     if lowest is None:
         raise ServiceError(

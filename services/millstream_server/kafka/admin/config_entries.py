@@ -1,4 +1,4 @@
-"""The configuration of topics and nodes in Kafka's terms. Pure."""
+"""The configuration of topics and nodes in Kafka's terms. This module does no I/O."""
 
 from collections.abc import Mapping
 from dataclasses import replace
@@ -90,7 +90,8 @@ def topic_entries(
 def node_entries(config: ClusterConfig, image: Image) -> list[Entry]:
     """Return the settings of this node, by name."""
     settings = dict(config.node_settings)
-    # Kafka's programs would take our 0, which means "by the number of brokers", literally.
+    # Kafka's tools would take Millstream's 0, which means "depends on the number of brokers",
+    # literally.
     for name in ("default.replication.factor", "offsets.topic.replication.factor"):
         factor = default_factor(image, int(settings[name].value))
         settings[name] = replace(settings[name], value=factor)

@@ -26,7 +26,7 @@ _FIRST_VERSION = 13
 
 
 class Departures:
-    """Calls ``on_over`` when a broker is no longer to be listed."""
+    """Tracks recently failed brokers. Calls ``on_over`` when one should no longer be listed."""
 
     def __init__(
         self, plane: MetadataPlane, dead_nodes: DeadNodes, on_over: Callable[[], None]
@@ -38,7 +38,7 @@ class Departures:
         self._node_ids: list[int] = []
 
     def image_changed(self, delta: Delta) -> None:
-        """Note the nodes that were fenced."""
+        """Record the nodes that were fenced."""
         for node_id in delta.changed_node_ids:
             before = delta.previous.node(node_id)
             if before is not None and not before.fenced and delta.image.nodes[node_id].fenced:

@@ -44,7 +44,7 @@ class _Question(NamedTuple):
     """The fields of a Metadata request that its response depends on."""
 
     version: int
-    # None: all.
+    # None means all topics.
     topics: tuple[_Wanted, ...] | None
     topic_operations: bool
     cluster_operations: bool
@@ -125,9 +125,10 @@ class Discovery:
         return response
 
     def _check_in_touch(self, call: Call) -> None:
-        """Raises ConnectionAbortedError to send the client to another node, which no error code
-        does. Not at once: without a quorum no node knows more, and clients must still find the
-        leaders. If a client keeps retrying, this node's image is evidently not helping it."""
+        """Raises ConnectionAbortedError to send the client to another node, because no error code
+        has that effect. The first requests are still served: without a quorum no node has newer
+        metadata, and clients must still find the leaders. If a client keeps retrying, this node's
+        image is evidently not helping it."""
         if self._plane.in_touch():
             self._stale_answers.clear()
             return

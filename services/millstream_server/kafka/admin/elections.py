@@ -67,7 +67,8 @@ async def elect_leaders(
 
 
 def _in_need(image: Image, kind: int) -> list[Place]:
-    """Includes the partitions whose election will fail, because Kafka reports them."""
+    """Return the partitions that need an election. This includes those whose election will fail,
+    because Kafka reports them."""
     return [
         (topic.name, one.number)
         for topic in image.topics.values()

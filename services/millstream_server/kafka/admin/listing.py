@@ -1,4 +1,4 @@
-"""The nodes and topics of an image as Kafka's clients see them. Pure.
+"""The nodes and topics of an image as Kafka's clients see them. This module does no I/O.
 
 Coordinators count as brokers, because clients keep connections only to nodes that are listed.
 """
@@ -41,7 +41,8 @@ def controller_id(nodes: Sequence[NodeState]) -> int:
 def listed_topic(
     topic: TopicState, listed: Collection[int], online: Collection[int], version: int
 ) -> MetadataResponseTopic:
-    """``listed``: ids of the nodes in the response; ``online``: of those whose disks work."""
+    """``listed`` has the ids of the nodes in the response, and ``online`` the ids of the nodes
+    whose disks work."""
     unlisted = ErrorCode.LEADER_NOT_AVAILABLE
     if version >= _FIRST_VERSION_WITH_LISTENER_NOT_FOUND:
         unlisted = ErrorCode.LISTENER_NOT_FOUND

@@ -23,7 +23,7 @@ from millstream_server.kafka.protocol.messages import delete_records as delete
 from millstream_server.kafka.protocol.messages import describe_log_dirs as describe
 from millstream_server.kafka.protocol.route import Call
 
-# In place of an offset: all records.
+# This value in place of an offset deletes all records.
 _HIGH_WATERMARK = -1
 _DELETIONS_AT_A_TIME = 500
 

@@ -1,4 +1,5 @@
-"""For requests that name partitions: Kafka groups them by topic, and their twins list them."""
+"""Helpers for requests that name partitions. Kafka's requests group partitions by topic, while the
+equivalent gRPC requests have a flat list."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TypeVar
@@ -19,7 +20,7 @@ def find_partition(image: Image, place: Place) -> tuple[bytes, PartitionState]:
     topic_id = image.topic_ids.get(name, b"")
     partition = image.partition(topic_id, number)
     if partition is None:
-        # Without the name, which may be long, and would be repeated for each partition.
+        # The message omits the name, which may be long and would be repeated for each partition.
         raise ServiceError(Reason.UNKNOWN_PARTITION, "there is no such topic or partition")
     return topic_id, partition
 

@@ -25,7 +25,7 @@ from millstream_server.kafka.protocol.messages import create_topics as create
 from millstream_server.kafka.protocol.messages import delete_topics as delete
 from millstream_server.kafka.protocol.route import Call
 
-# In place of a number of partitions or replicas: as configured, or as the assignments have.
+# This number of partitions or replicas means: use the default, or the explicit assignments.
 _NOT_GIVEN = -1
 
 

@@ -1,1 +1,1 @@
-"""Kafka's requests about groups and their offsets, answered by the coordinator of this node."""
+"""Kafka's requests about groups and their offsets, served by the coordinator of this node."""

@@ -22,7 +22,7 @@ from millstream_server.kafka.protocol.route import Call
 
 _log = structlog.get_logger()
 _GROUP = 0
-# By key type. After other codes, clients keep asking until their time is up.
+# The error for each unsupported key type. After other codes, clients retry until they time out.
 _UNSUPPORTED = {
     1: (
         ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
@@ -31,21 +31,21 @@ _UNSUPPORTED = {
     2: (ErrorCode.INVALID_REQUEST, "share groups are not supported"),
 }
 _FIRST_VERSION_WITH_KEYS = 4
-# Longest wait for shards to be created, and then for owners that live.
+# The longest wait for the shards to be created, and then for them to have live owners.
 _WAIT_MS = 2_000
 
 
 class CoordinatorFinder:
-    """Answers from the image of this node."""
+    """Serves FindCoordinator from the image of this node."""
 
     def __init__(self, plane: MetadataPlane, dead_nodes: DeadNodes) -> None:
         self._dead_nodes = dead_nodes
         self._plane = plane
-        # Coordinators without a listener that the log has told of: node epoch by node id.
+        # The coordinators whose missing listener has been logged: the node epoch by node id.
         self._told: dict[int, int] = {}
 
     async def find(self, request: FindCoordinatorRequest, call: Call) -> FindCoordinatorResponse:
-        """The first request creates the topic that stores groups."""
+        """Serve FindCoordinator. The first request creates the topic that stores groups."""
         several = call.version >= _FIRST_VERSION_WITH_KEYS
         keys = list(dict.fromkeys(request.coordinator_keys)) if several else [request.key]
         if request.key_type == _GROUP:

@@ -82,7 +82,7 @@ class LocalGroups:
         *,
         allow_empty_id: bool = False,
     ) -> T:
-        """Like ``call``, with the line in the audit log that the gRPC request ``twin`` gets."""
+        """Like ``call``, but also write the audit line of the equivalent gRPC request, ``twin``."""
         self.admission.check_group_id(group_id, allow_empty=allow_empty_id)
         return await retry_while(
             lambda: call.audited(twin, self._shard(group_id).call(handler), bytes.hex), _WAIT_S

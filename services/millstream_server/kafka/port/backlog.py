@@ -1,4 +1,4 @@
-"""Detects a client whose requests will time out before the node reaches them. Pure.
+"""Detects a client whose requests will time out before the node reaches them.
 
 librdkafka sends any number of requests without waiting for responses, and socket buffers hold
 thousands of small ones. When the oldest request times out, the client reconnects and sends all of
@@ -12,6 +12,8 @@ The client's next connection has to wait for a moment. A librdkafka producer tha
 connections starts over from its bootstrap servers, on another thread than the one that reconnects.
 If that thread is late, it closes the new connection while a batch is in flight, and the batch is
 stored twice.
+
+This module does no I/O.
 """
 
 # Clients that limit their requests in flight allow five. Their queue cannot grow.
@@ -22,7 +24,7 @@ _SLOW_S = 0.25
 
 
 class Backlog:
-    """Follows the queue of one connection, from samples about a second apart."""
+    """Tracks the request queue of one connection, from samples about a second apart."""
 
     __slots__ = ("_bytes", "_request_bytes", "_requests", "_sampled_s", "_since_s")
 
@@ -34,7 +36,7 @@ class Backlog:
         self._request_bytes = 0
 
     def began(self, request_bytes: int) -> None:
-        """A request has left the queue."""
+        """Record that a request has left the queue."""
         self._requests += 1
         self._bytes += request_bytes
 
@@ -58,7 +60,7 @@ class ReconnectPauses:
         self._ends_s: dict[str, float] = {}
 
     def begin(self, host: str, now_s: float) -> None:
-        """A producer on this host is being disconnected."""
+        """Record that a producer on this host is being disconnected."""
         self._ends_s = {other: end_s for other, end_s in self._ends_s.items() if end_s > now_s}
         self._ends_s[host] = now_s + self._pause_s
 

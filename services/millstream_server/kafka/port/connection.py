@@ -68,7 +68,7 @@ class Port(Protocol):
         """Keep a new connection, or drop it."""
 
     def forget(self, connection: "Connection") -> None:
-        """The connection has ended."""
+        """Remove a connection that has closed."""
 
     def hold(self, more_bytes: int) -> None:
         """Account for a change in the bytes that a connection holds. May drop any connection."""
@@ -176,8 +176,8 @@ class Connection(asyncio.BufferedProtocol):
     # Requests
 
     def ask_for_turn(self) -> None:
-        """Continue with the requests soon. Not at once, because a response may come from the middle
-        of a replica's work."""
+        """Schedule the next requests. They do not begin immediately, because a response may be set
+        in the middle of a replica's work."""
         if not self._has_turn:
             self._has_turn = True
             self.share.run_soon(self._take_turn)
@@ -277,8 +277,8 @@ class Connection(asyncio.BufferedProtocol):
     # Responses
 
     def answered(self) -> None:
-        """See ``Carrier``. One that waits behind others keeps the next request waiting, so large
-        responses do not pile up."""
+        """See ``Carrier``. A response that is queued behind others blocks the next request, so
+        large responses do not pile up."""
         exchanges = self._exchanges
         while exchanges and (response := exchanges[0].response) is not None:
             self.let_next_begin(exchanges.popleft())
@@ -346,7 +346,7 @@ class Connection(asyncio.BufferedProtocol):
             )
 
     def _unread_bytes(self) -> int:
-        """The input that waits in the socket."""
+        """The number of bytes that are waiting in the socket."""
         size = array("i", [0])
         if (endpoint := self._transport.get_extra_info("socket")) is not None:
             with suppress(OSError, ValueError):  # the socket is closed

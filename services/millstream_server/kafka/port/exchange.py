@@ -28,7 +28,7 @@ class Carrier(Protocol):
         """True if responses should be as small as they can be."""
 
     def let_next_begin(self, exchange: "Exchange") -> None:
-        """The next request need not wait for this one's response."""
+        """Let the next request begin without waiting for this request's response."""
 
     def answered(self) -> None:
         """Send the responses that are next in order."""
@@ -71,7 +71,7 @@ class Exchange:
         self.response: Pieces | None = None
         # Called if the connection ends before the response.
         self.on_abandoned: Callable[[], object] | None = None
-        # Called if another request waits for this one to end.
+        # Called if another request is waiting for this request to complete.
         self.on_hurried: Callable[[], object] | None = None
 
     def answer(self, response: object | None) -> None:
@@ -111,7 +111,7 @@ class Exchange:
             self._fail(error)
 
     def _fail(self, error: BaseException) -> None:
-        """The handler has a bug. The protocol has no response for that."""
+        """Handle a bug in the handler. The protocol has no response for that case."""
         _log.error("a Kafka request failed", request=self._api.name, exc_info=error)
         self.connection.abort()
 

@@ -1,4 +1,4 @@
-"""Splits the bytes of a connection into length-prefixed requests. Pure."""
+"""Splits the bytes of a connection into length-prefixed requests. This module does no I/O."""
 
 from collections import deque
 
@@ -7,7 +7,7 @@ from millstream_server.kafka.protocol.encoding.wire import INT32, MalformedReque
 
 _HTTP = (b"PRI ", b"GET ", b"POST", b"HEAD", b"OPTI")
 _TLS = b"\x16\x03"
-# Shorter chunks are joined as they come, since each takes some 200 bytes to keep.
+# Shorter chunks are joined on arrival, because each chunk has about 200 bytes of overhead.
 _CHUNK_BYTES_MIN = 1024
 
 

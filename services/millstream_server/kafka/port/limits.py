@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """The first three are set by the node's configuration."""
+    """The limits of the Kafka port. The first three come from the node's configuration."""
 
     request_bytes_max: int
     connections_max: int
@@ -17,9 +17,10 @@ class Limits:
     backlog_ms_max: int = 15_000
     # After such a client is disconnected, new connections of its host are not served for this long.
     reconnect_pause_ms: int = 2_000
-    # Requests that have not begun and responses that were not taken, of all connections. Above half
-    # of it fetches get one batch each; above it, the connection that holds the most is closed.
-    # ``RequestMemory`` keeps requests well below it.
+    # The limit on queued requests and unsent responses, over all connections. Above half of the
+    # limit, each fetch gets only one batch. Above the limit, the connection that holds the most is
+    # closed. ``RequestMemory`` keeps requests well below the limit.
     held_bytes_max: int = 512 * 1024 * 1024
-    # Requests of one connection whose responses are not sent yet; beyond it, none is read.
+    # The limit on the requests of one connection whose responses are not sent yet. At the limit, no
+    # more requests are read.
     unanswered_max: int = 256

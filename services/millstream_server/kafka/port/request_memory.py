@@ -1,7 +1,9 @@
-"""Decides which large requests may be read, so that together they fit into memory. Pure.
+"""Decides which large requests may be read, so that together they fit into memory.
 
 Closing a connection to free memory would lose responses, and its producer would send stored batches
 again. So large requests wait in their sockets. Requests that fit into one read never wait.
+
+This module does no I/O.
 """
 
 from typing import Protocol
@@ -16,7 +18,7 @@ class Reader(Protocol):
 
 class RequestMemory:
     """While requests hold more than an eighth of the limit, only the oldest incomplete request is
-    read. That one waits too while complete requests hold more than half of the limit."""
+    read. That request also waits while complete requests hold more than half of the limit."""
 
     def __init__(self, bytes_max: int) -> None:
         self._bytes_max = bytes_max

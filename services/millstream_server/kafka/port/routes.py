@@ -12,8 +12,8 @@ from millstream_server.kafka.protocol.messages import api_versions, produce, sas
 from millstream_server.kafka.protocol.messages.api_names import API_NAMES
 from millstream_server.runtime.rpc.access import Operation, always
 
-# A larger request that may have very many elements is read on a thread. Reading the largest takes
-# longer than Raft's election timeout.
+# A larger request that may have very many elements is parsed on a thread. Parsing the largest
+# requests takes longer than Raft's election timeout.
 _READ_ON_LOOP_BYTES_MAX = 128 * 1024
 
 
@@ -40,7 +40,7 @@ class Routes:
             )
             for key, route in sorted(self.by_key.items())
         ]
-        # Requests so far, by name.
+        # The number of requests so far, by API name.
         self.counts = {route.api.name: 0 for route in self.by_key.values()}
 
     def read(self, data: memoryview) -> tuple[DirectRoute, int, int, str, Any]:

@@ -1,4 +1,4 @@
-"""The name of a node in certificates, such as ``node-3.my-cluster.millstream.internal``. Pure.
+"""The name of a node in certificates, such as ``node-3.my-cluster.millstream.internal``.
 
 A node's certificate has this name as a DNS subject alternative name. Only this name identifies the
 holder as a node, in both directions. The client side lets the TLS library verify it as the host
@@ -6,6 +6,8 @@ name, so that nothing is sent to the wrong node, and the server side reads it fr
 certificate. It is a DNS name instead of a URI as in SPIFFE, because TLS libraries verify only host
 names on the client side. ``.internal`` is reserved for private use, so no public CA can issue a
 certificate for such a name.
+
+This module does no I/O.
 """
 
 import re

@@ -1,6 +1,6 @@
 """The operation that a call performs and the resources that it touches, in Kafka's ACL model.
 
-The tables of calls of gRPC and of the Kafka port both use these terms. Pure.
+The tables of calls of gRPC and of the Kafka port both use these terms. This module does no I/O.
 """
 
 from collections.abc import Callable, Iterable, Sequence

@@ -21,7 +21,7 @@ from millstream_server.runtime.rpc.table import CallTable
 # A message above ``MESSAGE_BYTES_MAX`` is rejected with a reason. The transport cannot give a
 # reason, so it accepts messages up to this size.
 _RECEIVED_BYTES_MAX = 2 * MESSAGE_BYTES_MAX
-# Streams of one connection.
+# The maximum number of concurrent streams on one connection.
 STREAMS_MAX = 1_000
 # Collectors send large batches, and drop a batch that is rejected.
 _OTLP_EXPORT = "/opentelemetry.proto.collector.logs.v1.LogsService/Export"

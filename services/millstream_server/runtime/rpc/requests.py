@@ -70,7 +70,8 @@ def parser_of(method: MethodDescriptor) -> Callable[[bytes], Any]:
 
 
 def _discards(message: Message) -> bool:
-    """Drop unknown fields; true if there were any. Much faster than checking every record."""
+    """Drop unknown fields, and return True if there were any. This is much faster than checking
+    every record."""
     size = message.ByteSize()
     message.DiscardUnknownFields()
     return message.ByteSize() != size

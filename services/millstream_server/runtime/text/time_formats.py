@@ -1,4 +1,4 @@
-"""Parses points in time and durations as people write them. Pure: "now" is an argument."""
+"""Parses points in time and durations as people write them. The current time is an argument."""
 
 import re
 from datetime import UTC, datetime, timedelta, tzinfo

@@ -82,7 +82,7 @@ class WebCall:
         return data
 
     async def wait(self) -> None:
-        """See ``CallStream``: the request is there from the beginning."""
+        """See ``CallStream``. The whole request has already arrived when the call starts."""
 
     async def receive(self) -> bytes | None:
         """See ``CallStream``."""
@@ -96,7 +96,8 @@ class WebCall:
         await self._response.send(message)
 
     def send_headers(self, stream: "WebCall", metadata: Fields) -> None:
-        """See ``CallConnection``. The head does not wait for them, so they go with the status."""
+        """See ``CallConnection``. The HTTP headers do not wait for this metadata, so it is sent
+        with the status."""
         self._first_metadata = metadata
 
     def send_status(

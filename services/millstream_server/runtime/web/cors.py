@@ -1,5 +1,5 @@
 """Origins of web pages (RFC 6454), and the CORS headers that allow their calls (Fetch Standard).
-Pure."""
+This module does no I/O."""
 
 import re
 from collections.abc import Mapping
@@ -26,7 +26,7 @@ def response_fields(origin: bytes) -> list[tuple[bytes, bytes]]:
     """Let a page of a listed origin read a response."""
     return [
         (b"access-control-allow-origin", origin),
-        # The certificate that a port with TLS asks for counts as a credential.
+        # A client certificate, which a TLS port requests, counts as a credential.
         (b"access-control-allow-credentials", b"true"),
         (b"vary", b"origin"),
     ]

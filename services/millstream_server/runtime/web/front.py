@@ -88,7 +88,7 @@ class WebFront:
                 exchange.respond(204, fields + cors.preflight_fields(dict(request.fields)))
                 exchange.end(b"")
             else:
-                # Not even Connect's GET: pages can send that without their origin.
+                # Connect's GET is rejected too, because pages can send it without an origin header.
                 fields.append((b"allow", b"OPTIONS, POST"))
                 raise _NoCall(405, Reason.UNSUPPORTED, _ONLY_POST)
         except _NoCall as refusal:

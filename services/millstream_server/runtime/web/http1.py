@@ -237,7 +237,7 @@ class Http1Connection(Accepted):
         if not self._transport.is_closing() and (data := self._http.send(event)):
             self._transport.write(data)
 
-    # The end
+    # Closing
 
     def _begin_idling(self) -> None:
         unsent = self._transport.get_write_buffer_size()
@@ -245,7 +245,7 @@ class Http1Connection(Accepted):
 
     def _idled(self, unsent_before: int) -> None:
         if self._transport.get_write_buffer_size() < unsent_before:
-            self._begin_idling()  # a slow link still takes the last response
+            self._begin_idling()  # the client is still reading the last response
         else:
             self.close()
 

@@ -1,4 +1,4 @@
-"""Turns requests from JSON into Protobuf, and responses back. Pure.
+"""Turns requests from JSON into Protobuf, and responses back. This module does no I/O.
 
 Unknown fields follow the rule of ``requests``. A name does not tell whether its field may be
 ignored, so calls that change something reject all unknown fields.
@@ -15,7 +15,8 @@ from google.protobuf.descriptor import FieldDescriptor, MethodDescriptor
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.rpc.requests import refuses_unknown_fields, unknown_field_sentence
 
-# Less than for Protobuf: parsed JSON takes up to thirty times its size in memory.
+# This is lower than the limit for Protobuf, because parsed JSON takes up to thirty times its size
+# in memory.
 JSON_BYTES_MAX = 4 * 1024 * 1024
 _BASE64 = re.compile(r"[A-Za-z0-9+/_-]*+={0,2}")
 
@@ -31,7 +32,7 @@ def request_from_json(method: MethodDescriptor, text: bytes) -> bytes:
     message = message_factory.GetMessageClass(method.input_type)()
     try:
         document = json.loads(text.decode(), object_pairs_hook=_object)
-        # JSON allows halves of surrogate pairs, on which the library breaks.
+        # JSON allows unpaired surrogates, which the Protobuf library cannot handle.
         json.dumps(document, ensure_ascii=False).encode()
         _check(document, method.input_type, strict)
         json_format.ParseDict(document, message, ignore_unknown_fields=not strict)

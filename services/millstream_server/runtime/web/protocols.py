@@ -1,4 +1,4 @@
-"""The framing of messages and the timeout header in gRPC-Web and Connect. Pure.
+"""The framing of messages and the timeout header in gRPC-Web and Connect. This module does no I/O.
 
 Sources: PROTOCOL-WEB in gRPC's repository, and the Connect Protocol Reference.
 """
@@ -34,7 +34,7 @@ class Framing(Enum):
     CONNECT_UNARY = auto()
 
 
-# None of these is a type that a form or a request without a preflight can have.
+# Neither a form nor a request without a preflight can have one of these content types.
 _FRAMINGS = {
     b"application/grpc-web": Framing.GRPC_WEB,
     b"application/grpc-web+proto": Framing.GRPC_WEB,

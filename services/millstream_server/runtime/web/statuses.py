@@ -1,4 +1,4 @@
-"""Encodes the status of a call for gRPC-Web and Connect. Pure."""
+"""Encodes the status of a call for gRPC-Web and Connect. This module does no I/O."""
 
 import base64
 import json
@@ -62,16 +62,16 @@ class Status:
         return [field for field in self.trailers if field[0] != _DETAILS]
 
     def grpc_web_trailers(self) -> bytes:
-        """The last message of a response with gRPC-Web."""
+        """The last message of a gRPC-Web response."""
         fields = status_fields(self.code, self.message, self.trailers)
         return b"".join(b"%s: %s\r\n" % field for field in fields)
 
     def connect_error(self) -> bytes:
-        """The body of a unary call with Connect that failed."""
+        """The body of a failed unary Connect call."""
         return json.dumps(self._error()).encode()
 
     def connect_end(self) -> bytes:
-        """The last message of a stream with Connect."""
+        """The last message of a Connect stream."""
         end: dict[str, Any] = {} if self.code is _S.OK else {"error": self._error()}
         for name, value in self.metadata:
             end.setdefault("metadata", {}).setdefault(name.decode(), []).append(value.decode())
