@@ -141,7 +141,8 @@ def decide_unregistration(image: Image, node_id: int) -> Commands:
     count = sum(1 for _ in image.partitions_of_node(node_id))
     if count:
         raise ServiceError(
-            Reason.NODE_IN_USE, f"node {node_id} holds replicas of {count} partitions"
+            Reason.NODE_IN_USE,
+            f"node {node_id} holds replicas of {count} partitions: decommission it first",
         )
     shards = image.shards_owned_by(node_id)
     if shards:

@@ -1,7 +1,8 @@
 """A worker that ships the orders of ``orders_service.py``. Start several to share the partitions.
 
 A record that always fails would block its partition. The worker therefore tries each order a few
-times, and then moves it to a dead-letter topic.
+times, and then moves it to a dead-letter topic. Unless the cluster creates topics automatically,
+run ``millstream topic create orders-dead-letters`` first.
 
 An offset is committed only after the order was shipped or its dead letter was acknowledged. A
 worker that is killed loses no order, but its successor may process the last few again. After

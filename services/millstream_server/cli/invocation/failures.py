@@ -26,7 +26,8 @@ _ADVICE = {
     "TOPIC_ALREADY_EXISTS": "use it, choose another name, or pass --if-not-exists",
     "UNKNOWN_GROUP": "`millstream group list` shows the groups",
     "GROUP_NOT_EMPTY": "stop the group's members first; `millstream group describe` shows them",
-    "INVALID_CONFIG": "`millstream topic describe-config` lists the settings",
+    "INVALID_CONFIG": "`millstream topic describe-config` lists the settings of a topic, and "
+    "docs/configuration.md those of clients",
     "LEADER_NOT_AVAILABLE": "try again in a moment; `millstream cluster health` shows what is down",
     "QUORUM_UNAVAILABLE": "`millstream metadata quorum describe` shows the metadata nodes",
     "DISK_FULL": "free disk space on the broker, or reduce the retention",

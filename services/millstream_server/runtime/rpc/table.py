@@ -147,9 +147,10 @@ class _Wrapper:
         with which the conversion of a Connect request failed."""
         metrics, peer, begin_s = self._metrics, context.peer(), time.perf_counter()
         metrics.call_started(peer)
-        completed, admitted = False, True
+        completed, admitted, forwarded = False, True, False
         try:
             caller = self._table.callers.identify(context)
+            forwarded = caller.forwarded
             if not self._reads_stream:
                 metrics.received.inc()
             if self._nodes_only and not caller.from_node:
@@ -169,7 +170,8 @@ class _Wrapper:
             await context.abort(status.code, status.message)
         finally:
             code = code_of(context)
-            if self._nodes_only:
+            # The errors of a forwarded call are the client's, and say nothing about the peer.
+            if self._nodes_only and not forwarded:
                 path = self._service.path(self._row.method)
                 self._table.refused.note_call(path, context, code, from_node=admitted)
             if not completed and code is grpc.StatusCode.OK:  # or the connection broke

@@ -12,6 +12,7 @@ from millstream.v1 import metadata_service_pb2 as public
 from millstream.v1.metadata_service_pb2_grpc import MetadataServiceStub
 from millstream_metadata.decision import ClusterDefaults
 from millstream_server.runtime.rpc.callers import Caller, Callers
+from millstream_server.runtime.rpc.refused_peers import RefusedPeers
 from tests.fakes.broker_node import BrokerNode
 from tests.fakes.cluster import FakeMetadata
 from tests.fakes.metadata_cluster import running_cluster
@@ -101,3 +102,21 @@ async def test_the_controller_sees_the_client_of_a_metadata_write(
         async with grpc.aio.insecure_channel(node.identity.address) as channel:
             await getattr(MetadataServiceStub(channel), method)(request_message, timeout=10)
     assert receiver.clients == {ADA}
+
+
+async def test_the_controller_does_not_report_a_peer_for_its_clients_mistake(
+    receiver: EveryPeerIsANode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    reported = []
+    monkeypatch.setattr(
+        RefusedPeers, "note_call", lambda *call, from_node: reported.append(call[3])
+    )
+    request = public.CreateTopicRequest(name="logs", configs={"retention.ms": "abc"})
+    async with running_cluster(callers=receiver) as cluster:
+        node = await cluster.node(1, callers=EveryCallerIsAda())
+        await node.view.wait_registered()
+        async with grpc.aio.insecure_channel(node.identity.address) as channel:
+            call = MetadataServiceStub(channel).CreateTopic(request, timeout=10)
+            assert await call.code() is grpc.StatusCode.INVALID_ARGUMENT
+    assert receiver.clients == {ADA}
+    assert grpc.StatusCode.INVALID_ARGUMENT not in reported
