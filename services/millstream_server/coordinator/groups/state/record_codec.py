@@ -99,7 +99,7 @@ def _scope_of(record: Record) -> str:
     return "" if isinstance(record, CommittedOffsetRecord) else record.group_id
 
 
-GROUP_CODEC = RecordCodec[Record](encode_record, decode_record, _scope_of)
+GROUP_CODEC: RecordCodec[Record] = RecordCodec(encode_record, decode_record, _scope_of)
 
 
 def _encode_key(record: Record) -> pb.GroupRecordKey:
