@@ -165,6 +165,6 @@ def test_a_throttled_move_takes_its_time_and_ends(cluster: LocalCluster) -> None
 
 def test_an_unclean_election_is_refused_while_there_is_a_leader(cluster: LocalCluster) -> None:
     with Admin(bootstrap_servers=cluster.bootstrap_servers) as admin:
-        with pytest.raises(Exception, match="leads") as caught:
+        with pytest.raises(Exception, match="is already the leader") as caught:
             admin.elect_leaders("unclean", [TopicPartition(TOPIC, 0)])
         assert caught.value.code == "ELECTION_NOT_NEEDED"  # type: ignore[attr-defined]

@@ -41,7 +41,7 @@ def test_a_request_arrives_as_it_was(key: str, value: bytes, number: int, as_pro
         (b'{"acks": "ACKS_MOST"}', "ACKS_MOST"),
         (b'{"records": [{"value": "not, this!!1"}]}', "value must be base64"),
         (b'{"records": [""]}', "must be an object"),
-        (b'{"topic": "a", "topic": "b"}', "twice"),
+        (b'{"topic": "a", "topic": "b"}', "duplicate key"),
         (b'{"timeoutMs": 1, "timeout_ms": 2}', "the same field"),
         (b"\xff", "INVALID_REQUEST"),
         pytest.param(b"[" * 100_000, "INVALID_REQUEST", id="deep"),

@@ -73,7 +73,7 @@ def test_time_outs() -> None:
     assert protocol("JSON; charset=utf-8", connect_timeout_ms=b"1500").timeout_s() == 1.5
     assert protocol("grpc-web", grpc_timeout=b"2S").timeout_s() == 2
     assert protocol("json").timeout_s() is None
-    with pytest.raises(ServiceError, match="connect-timeout-ms is no time"):
+    with pytest.raises(ServiceError, match="connect-timeout-ms is not a valid timeout"):
         protocol("json", connect_timeout_ms=b"-1").timeout_s()
 
 
