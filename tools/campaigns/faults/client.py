@@ -6,7 +6,7 @@ Roles:
 
 - ``writer`` produces records. Its options are ``topics``, ``rate``, ``acks`` and ``patience`` (the
   delivery timeout in milliseconds).
-- ``reader`` reads all partitions of the topics until it is told to stop and has caught up.
+- ``reader`` reads all partitions of the topics until it is asked to stop and has caught up.
 - ``final`` reads all partitions up to the end offsets at its start, and then exits.
 - ``member`` consumes as a member of a group.
 

@@ -1,7 +1,8 @@
 """Reads a log by offset, and determines why a read failed.
 
 Reads take no lock, so retention, compaction or a truncation can change a segment while it is being
-read. Such a read fails in the same way as a read of corrupt data, and the two must be told apart.
+read. Such a read fails in the same way as a read of corrupt data, so the reader must distinguish
+them.
 """
 
 import errno

@@ -1,4 +1,4 @@
-"""What a follower reports to its leader while its disk is slow or full."""
+"""The progress that a follower reports to its leader while its disk is slow or full."""
 
 import asyncio
 import errno

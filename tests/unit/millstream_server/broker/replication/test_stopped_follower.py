@@ -1,4 +1,4 @@
-"""What a leader buffers for a follower that reads nothing, such as a paused process."""
+"""The records that a leader buffers for a follower that reads nothing, such as a paused process."""
 
 import asyncio
 from collections.abc import AsyncIterator
