@@ -1,4 +1,4 @@
-"""Makes the repository root importable (``tests.fakes``), and sets what holds for every test."""
+"""Makes the repository root importable (``tests.fakes``), and configures all tests."""
 
 import gc
 import os
@@ -7,8 +7,11 @@ import signal
 import pytest
 from hypothesis import HealthCheck, settings
 
-# Durations decide nothing here: a loaded machine must not fail a test. CI runs the same examples
-# each time; elsewhere they are new each time, and a failure prints how to repeat it.
+from millstream_server.local_cluster import process
+from tests.forked_nodes.launcher import Launcher
+
+# There are no deadlines, because a busy machine must not fail a test. CI runs the same examples
+# each time. Elsewhere they are new each time, and a failure prints how to repeat it.
 settings.register_profile(
     "millstream",
     deadline=None,
@@ -18,16 +21,32 @@ settings.register_profile(
 )
 settings.load_profile("millstream")
 
-# A shell that starts its jobs in the background lets them ignore this, and so their children.
+# The background jobs of a shell ignore SIGINT, and their children would inherit that.
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection():
-    """What is collected stays to the end, so the garbage collector need not search it."""
+    """The collected tests live until the end, so the garbage collector need not scan them."""
     gc.disable()
     try:
         return (yield)
     finally:
         gc.freeze()
         gc.enable()
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _forked_nodes():
+    """Fork the nodes that tests start, instead of importing the server in each of them."""
+    launcher, spawn = Launcher(), process.spawn
+
+    def fork_or_spawn(command, environment, log, outlive_parent):
+        if outlive_parent or not launcher.can_fork(command, environment):
+            return spawn(command, environment, log, outlive_parent)
+        return launcher.fork(command, environment, log)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(process, "spawn", fork_or_spawn)
+        yield
+    launcher.close()

@@ -14,6 +14,7 @@ import sys
 import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
+from typing import BinaryIO
 
 _POLL_S = 0.02
 
@@ -33,6 +34,23 @@ def child_environment(environment: Mapping[str, str]) -> dict[str, str]:
     return {
         name: value for name, value in environment.items() if not name.startswith("MILLSTREAM_")
     }
+
+
+def spawn(
+    command: list[str], environment: dict[str, str], log: BinaryIO, outlive_parent: bool
+) -> subprocess.Popen[bytes]:
+    """Start a program in a new session, with its output in ``log``. Raises OSError."""
+    if not outlive_parent:
+        command = [sys.executable, "-I", "-S", "-c", _BECOME, str(os.getpid()), *command]
+    return subprocess.Popen(
+        command,
+        stdin=subprocess.DEVNULL,
+        stdout=log,
+        stderr=subprocess.STDOUT,
+        env=environment,
+        # Ctrl-C in the terminal must reach the supervisor only: it stops nodes in order.
+        start_new_session=True,
+    )
 
 
 class NodeProcess:
@@ -65,19 +83,9 @@ class NodeProcess:
         if it is already running."""
         if self.is_running:
             raise RuntimeError(f"{self._log_path.parent.name} is already running")
-        command = self._command
-        if not self._outlive_parent:
-            command = [sys.executable, "-I", "-S", "-c", _BECOME, str(os.getpid()), *command]
         with open(self._log_path, "ab") as log:
-            self._process = subprocess.Popen(
-                command,
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=subprocess.STDOUT,
-                env=child_environment(os.environ),
-                # Ctrl-C in the terminal must reach the supervisor only: it stops nodes in order.
-                start_new_session=True,
-            )
+            environment = child_environment(os.environ)
+            self._process = spawn(self._command, environment, log, self._outlive_parent)
 
     def terminate(self) -> None:
         """Ask the process to stop (SIGTERM)."""
