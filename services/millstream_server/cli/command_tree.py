@@ -41,7 +41,7 @@ class Group:
 COMMANDS: Sequence[Command | Group] = (
     Command("up", "up:up", Access.LOCAL),
     Command("produce", "produce:produce", Access.WRITE, ("pub",)),
-    Command("consume", "consume:consume", Access.READ, ("sub",)),
+    Command("consume", "consume:consume", Access.WRITE, ("sub",)),
     Group(
         "topic",
         "List, create, configure and delete topics.",

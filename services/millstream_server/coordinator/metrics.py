@@ -131,7 +131,8 @@ class _GroupCollector(Collector):
         )
         seconds = GaugeMetricFamily(
             prefix + "lag_seconds",
-            "Time since the coordinator first saw a record at or after the committed offset.",
+            "Lag in seconds: the time since the coordinator first saw that the partition has "
+            "a record at or after the group's committed offset.",
             labels=labels,
         )
         topics = self._shards.topics.by_id

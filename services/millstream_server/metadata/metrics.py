@@ -45,9 +45,10 @@ class MetadataMetrics:
 
         self.leader_elections = Counter(
             "millstream_leader_elections_total",
-            "Leader elections by this controller. clean: from in-sync or eligible replicas. "
+            "Leader elections by this controller, by kind. clean: from the ISR or the ELR. "
             "preferred: to balance leaders. unclean: requested by an operator. recovered: by "
-            "comparing logs, because no replica was in sync or eligible.",
+            "comparing the replicas' logs, because no replica in the ISR or the ELR could be "
+            "elected.",
             ["kind"],
             registry=registry,
         )

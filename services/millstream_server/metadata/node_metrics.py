@@ -31,8 +31,9 @@ class NodeCollector(Collector):
         """The current values."""
         up = GaugeMetricFamily(
             "millstream_node_up",
-            "1 if the node is up, and 0 if it is a fenced broker or coordinator, or a metadata "
-            "node without a connection to the controller. Only the active controller reports it.",
+            "1 if the node is up. 0 for a fenced broker or coordinator, and for a metadata "
+            "node that is not connected to the controller. Only the active controller "
+            "reports it.",
             # Not "role": scrape configurations set a target label of that name.
             labels=["node_id", "node_role"],
         )

@@ -36,8 +36,9 @@ _GAUGES = (
     ),
     (
         "millstream_recovering_partitions",
-        "Partitions whose leader was chosen by an unclean election or by comparing logs, and has "
-        "not confirmed its ISR yet; 0 except on the active controller.",
+        "Partitions whose new leader has not confirmed its ISR yet, after an unclean "
+        "election or an election that compared the replicas' logs; 0 except on the active "
+        "controller.",
     ),
 )
 

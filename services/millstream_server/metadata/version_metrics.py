@@ -31,9 +31,10 @@ class VersionCollector(Collector):
         )
         limits = GaugeMetricFamily(
             "millstream_metadata_version_limit",
-            "Highest metadata version that a node allows, for each node that holds the version "
-            "back. The cause is disconnected, software (an older release) or setting "
-            "(metadata.version.max). Only the active controller reports it.",
+            "Highest metadata version that a node allows. Reported for each node that "
+            "prevents a version upgrade, and only by the active controller. The label cause "
+            "is 'disconnected', 'software' (an older release) or 'setting' "
+            "(metadata.version.max).",
             labels=["node_id", "cause"],
         )
         for limit in self._limits():

@@ -56,9 +56,9 @@ class NodeConfig(BaseModel):
     kafka_advertised_listener: str = _key(
         "kafka.advertised.listener",
         "",
-        "host:port that Kafka clients connect to. Empty: the same as kafka.listener, but with the "
-        "host from advertised.listeners if the Kafka port listens on all interfaces or on the "
-        "same host as the gRPC port.",
+        "host:port that Kafka clients connect to. Empty: the same as kafka.listener. In that "
+        "case, if kafka.listener binds to all interfaces or to the same host as the gRPC "
+        "port, the host is taken from advertised.listeners.",
     )
     kafka_max_connections: int = _key(
         "kafka.max.connections", 10_000, "Maximum number of connections to the Kafka port.", ge=1
@@ -84,9 +84,9 @@ class NodeConfig(BaseModel):
     plaintext_allow: bool = _key(
         "plaintext.allow",
         False,
-        "Allow plaintext on non-loopback addresses. The admin port needs this on any such "
-        "address. The gRPC and Kafka ports need it if TLS is off, and anyone who can reach them "
-        "can then read and write.",
+        "Allow listening without TLS on non-loopback addresses. The admin port never uses "
+        "TLS, so it always needs this setting on such an address. The gRPC and Kafka ports "
+        "need it if TLS is off, and anyone who can reach them can then read and write.",
     )
     tls_certificate_file: str = _key(
         "tls.certificate.file",
@@ -184,8 +184,8 @@ class NodeConfig(BaseModel):
     group_empty_retention_ms: int = _key(
         "group.empty.retention.ms",
         0,
-        "Minimum time for which a group without members and committed offsets is kept. The next "
-        "check for expired offsets after that time deletes the group.",
+        "Minimum time to keep a group that has neither members nor committed offsets. After "
+        "this time, the next check for expired offsets deletes the group.",
         ge=0,
     )
     flush_mode: FlushMode = _key(

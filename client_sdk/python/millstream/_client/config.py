@@ -53,8 +53,8 @@ class ClientConfig:
     )
     keepalive_timeout_ms: int = key(
         30_000,
-        "Close a connection when a ping is unanswered for this long. Must be longer than a slow"
-        " link needs for the data in transit.",
+        "Close a connection when a ping is unanswered for this long. On a slow link, allow "
+        "enough time to transmit the data that is queued ahead of the ping.",
         minimum=100,
     )
     metadata_max_age_ms: int = key(
@@ -67,8 +67,9 @@ class ClientConfig:
     )
     tune_malloc: bool = key(
         True,
-        "Keep large buffers on the heap (mallopt, once per process; glibc only): less CPU for large"
-        " batches, but the process keeps up to 128 MiB of freed memory.",
+        "Tune glibc's allocator (with mallopt, once per process) to keep large buffers on "
+        "the heap. Large batches then need less CPU, but the process keeps up to 128 MiB of "
+        "freed memory. Has no effect without glibc.",
     )
     security_protocol: str = key(
         "PLAINTEXT", "PLAINTEXT or SSL.", choices=("PLAINTEXT", "SSL"), upper=True
@@ -207,7 +208,8 @@ class ConsumerConfig(ClientConfig):
     group_instance_id: str = key("", "Id that stays the same across restarts (static membership).")
     auto_offset_reset: str = key(
         "latest",
-        "Where to start without a committed offset. With none, the consumer raises an error.",
+        "Where to start in a partition that has no committed offset. If the value is none, "
+        "the consumer raises an error.",
         choices=("earliest", "latest", "none"),
         lower=True,
     )
@@ -246,7 +248,9 @@ class ConsumerConfig(ClientConfig):
         minimum=1_024,
     )
     max_partition_fetch_bytes: int = key(
-        1024 * 1024, "Maximum bytes of one partition in a message.", minimum=1_024
+        1024 * 1024,
+        "Maximum bytes of one partition's records in a single gRPC message from a broker.",
+        minimum=1_024,
     )
     partition_assignment_strategy: str = key(
         "uniform", "How the coordinator assigns partitions.", choices=("uniform", "range")

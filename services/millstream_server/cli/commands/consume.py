@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 from contextlib import suppress
+from dataclasses import replace
 from time import monotonic
 from typing import Annotated, Any, Protocol
 
@@ -56,7 +57,7 @@ def consume(
         typer.Option(
             "--last",
             metavar="N",
-            help="Print the N newest records of all partitions together, by timestamp, and exit.",
+            help="Print the N records with the newest timestamps across all partitions, and exit.",
             min=1,
         ),
     ] = None,
@@ -109,6 +110,10 @@ def consume(
 ) -> None:
     r"""Read records and write them to stdout.
 
+    The default format, `table`, prints no table here: like `wide`, it prints each record with the
+    `-f` template. `json`, `yaml` and `jsonl` all print one JSON object per line. With `--group`,
+    `--dry-run` reads from the group's committed offsets without joining the group or committing.
+
     A TIME can be `-2h` (two hours ago), `'yesterday 14:00'`, `2026-01-31T12:00`, or a Unix time in
     seconds or milliseconds. It is in UTC unless a time zone follows, such as `+01:00`,
     `Europe/Berlin` or `local`. For example:
@@ -129,6 +134,10 @@ def consume(
         raise UsageError("--until cannot be combined with -g, --last or -e")
     if until_ms is not None and until_ms > now_ms():
         raise UsageError(f"--until {until} is in the future: there are no later records to stop at")
+    if invocation.dry_run:
+        # Also overrides -X and --config, which can name a group and enable commits.
+        properties = {**invocation.properties, "enable.auto.commit": "false"}
+        invocation = replace(invocation, properties=properties)
     writer = _Writer(invocation, form)
     if start.kind == "time":
         invocation.output.note(f"Reading from {format_timestamp(start.number)}.")
@@ -272,6 +281,8 @@ def _read_as_member(
     exit_at_end: bool,
     writer: _Sink,
 ) -> None:
+    from millstream import TopicPartition
+
     resets = {"stored": "earliest", "start": "earliest", "end": "latest"}
     if start.kind not in resets:
         raise UsageError(
@@ -294,7 +305,11 @@ def _read_as_member(
     ends = {partition_id: end for partition_id, (_, end) in bounds.items()}
     progress = EndOfLog(ends if exit_at_end else None, starts)
     with invocation.consumer(config) as consumer:
-        consumer.subscribe(topics)
+        if invocation.dry_run:
+            # Joining would rebalance the group and take partitions from its members.
+            consumer.assign([TopicPartition(*partition_id) for partition_id in partition_ids])
+        else:
+            consumer.subscribe(topics)
         _read_all(consumer, progress, number, writer, shared=True)
 
 

@@ -110,8 +110,8 @@ def produce(
         bool,
         typer.Option(
             "--raw",
-            help="Send input that starts with a byte-order mark unchanged, instead of "
-            "converting it to UTF-8.",
+            help="Send the input unchanged. By default, input that starts with a byte-order mark "
+            "is converted to UTF-8.",
         ),
     ] = False,
 ) -> None:

@@ -46,7 +46,11 @@ _TO_EARLIEST = Annotated[bool, typer.Option("--to-earliest", help="Reset to the 
 _TO_LATEST = Annotated[bool, typer.Option("--to-latest", help="Reset to the high watermark.")]
 _TO_CURRENT = Annotated[
     bool,
-    typer.Option("--to-current", help="Keep the offsets, except for those that are out of range."),
+    typer.Option(
+        "--to-current",
+        help="Keep the committed offsets, but move an out-of-range offset to the start or the end "
+        "of the log.",
+    ),
 ]
 _TO_OFFSET = Annotated[
     int | None, typer.Option("--to-offset", metavar="OFFSET", help="Reset to this offset.", min=0)

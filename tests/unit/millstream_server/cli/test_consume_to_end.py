@@ -53,6 +53,17 @@ def test_a_member_commits_a_compacted_tail(servers, capsys):
         assert consumer.committed(TopicPartition("state", 0)) == 3
 
 
+def test_a_dry_run_reads_from_the_committed_offsets_and_commits_nothing(servers, capsys):
+    with Producer(bootstrap_servers=servers) as producer:
+        producer.send_many("previewed", ["a", "b", "c"]).result()
+    command = ["consume", "previewed", "-g", "preview", "-b", servers]
+    assert main([*command, "-n", "1"]) == 0
+    assert capsys.readouterr().out == "a\n"
+    for options in (["--dry-run"], ["--dry-run", "-X", "enable.auto.commit=true"], []):
+        assert main([*command, "-e", *options]) == 0
+        assert capsys.readouterr().out == "b\nc\n"
+
+
 def test_a_member_stops_when_all_its_unread_records_were_deleted(servers, capsys, caplog):
     with Producer(bootstrap_servers=servers) as producer:
         producer.send_many("trimmed", ["a", "b", "c"]).result()

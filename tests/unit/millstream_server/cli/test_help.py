@@ -57,7 +57,7 @@ def test_the_usage_line_shows_required_options_and_optional_arguments(help_of):
     ("path", "listed"),
     [
         ("topic list", []),
-        ("consume", []),
+        ("consume", ["--dry-run"]),
         ("health", []),
         ("topic create", ["--dry-run"]),
         ("topic delete", ["--dry-run", "--yes"]),
