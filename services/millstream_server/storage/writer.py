@@ -371,7 +371,7 @@ class DirectoryWriter:
 
     def _notify_written(self, rounds: list[_LogRound]) -> None:
         """Report the new written end offsets to the event loop before the sync, so that a leader
-        can push the records to its followers during the sync (invariant 13)."""
+        can push the records to its followers during the sync."""
         written = [
             (part.log, part.log.files.generation, part.log.written_end_offset)
             for part in rounds

@@ -57,8 +57,7 @@ class BrokerConfig:
     fetch_positions_max: int = 10_000
     # Longest `max_wait_ms` of a fetch stream.
     fetch_wait_ms_max: int = 60_000
-    # High watermark updates without records are pushed together, with at most this delay (invariant
-    # 13).
+    # High watermark updates without records are pushed together, with at most this delay.
     watermark_push_ms: int = 5
     # Bytes that a leader may have in flight to this follower on each lane. They cover a few of the
     # largest messages, so that the disk never waits for the next one. The follower may delay the

@@ -1,7 +1,7 @@
 """Tracks the high watermarks and log start offsets that a peer has not received yet.
 
 These offsets are normally sent with records. If no records follow, they are sent on their own after
-a short delay, for all partitions at once (invariant 13: at most 5 ms).
+a short delay, for all partitions at once (``watermark_push_ms``).
 """
 
 import asyncio

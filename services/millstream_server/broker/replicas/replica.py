@@ -293,7 +293,7 @@ class Replica:
 
     def add_follower(self, follower: FollowerListener) -> None:
         """Start notifying a follower's session of changes that it must push."""
-        if not self._followers:  # Batches are pushed before the leader's sync (invariant 13).
+        if not self._followers:  # Batches are pushed before the leader's sync.
             self._context.writer.listen(self.log, self._written_unsynced)
         self._followers[follower] = None
 
