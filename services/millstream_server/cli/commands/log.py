@@ -130,7 +130,9 @@ def verify(
     ] = False,
     compacted: Annotated[
         bool,
-        typer.Option("--compacted", help="Allow gaps between offsets, which a compacted log has."),
+        typer.Option(
+            "--compacted", help="Allow gaps between batches. Compaction does not leave any."
+        ),
     ] = False,
 ) -> None:
     """Check segment files for corruption.
