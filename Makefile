@@ -57,9 +57,13 @@ check: setup ## Run every static check: format, lint, types, imports, protos, SD
 COLLECT := $(BIN)/python -m pytest --collect-only >/dev/null
 
 .PHONY: test
-test: setup ## Run the whole test suite: WORKERS
+test: setup ## Run the test suite: WORKERS
 	@$(COLLECT) tests/unit & $(COLLECT) --ignore-glob 'tests/unit/*'; wait
-	@$(BIN)/python -m pytest --numprocesses $(or $(WORKERS),5) --dist loadfile --no-loadscope-reorder -rfEs
+	@$(BIN)/python -m pytest --numprocesses $(or $(WORKERS),5) --dist loadfile --no-loadscope-reorder -rfEs -m 'not campaign'
+
+.PHONY: test-campaigns
+test-campaigns: setup ## Check that the campaigns and the demo pass, and that they detect planted faults
+	@$(BIN)/python -m pytest --numprocesses 3 --dist loadfile -rfEs -m campaign tests/cluster tests/simulation
 
 .PHONY: conformance
 conformance: setup ## Run the same scenarios for every SDK, and print their table

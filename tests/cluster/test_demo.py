@@ -12,6 +12,8 @@ from typing import Any
 
 import pytest
 
+pytestmark = pytest.mark.campaign
+
 REPOSITORY = Path(__file__).resolve().parents[2]
 KEYS = [
     "produced", "acknowledged", "consumed", "lost", "duplicated", "redelivered",

@@ -13,7 +13,7 @@ import pytest
 from tests.checker.edn_rules import complaints
 from tools.figures import ROOT
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.campaign
 
 
 def run(folder: Path, **variables: str) -> tuple[int, dict[str, Any], str]:

@@ -8,7 +8,7 @@ import pytest
 from tools.campaigns.raft.kill import ALL, BRIEF, LEADER, PAUSE, Campaign
 from tools.campaigns.raft.quorum_damage import Damage, Fate, flip_bit, truncate
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.campaign
 
 
 async def run(

@@ -11,7 +11,7 @@ from tools.campaigns.raft.mutant import (
     write_the_journal_late,
 )
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.campaign
 
 
 async def test_stale_reads_of_a_resumed_leader_are_found(tmp_path: Path) -> None:

@@ -64,6 +64,7 @@ def test_a_diff_without_a_header_is_refused(tmp_path: Path) -> None:
         Mutant.read(path)
 
 
+@pytest.mark.campaign
 @pytest.mark.parametrize("name", QUICK)
 def test_the_simulator_finds_it(name: str, tmp_path: Path) -> None:
     (mutant,) = [one for one in MUTANTS if one.name.partition("-")[2] == name]
