@@ -12,10 +12,11 @@ Three checks come before a command is applied:
 """
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
 from typing import Any
 
 from google.protobuf.message import DecodeError
+from msgspec import Struct
+from msgspec.structs import replace
 
 from millstream_metadata import commands_nodes, commands_partitions, commands_topics
 from millstream_metadata.delta import Delta
@@ -36,8 +37,7 @@ REPLIES_PER_SESSION_MAX = 16
 REPLIES_WITHOUT_VERSION = frozenset({"allocate_producer_id", "altered_partitions"})
 
 
-@dataclass(frozen=True, slots=True)
-class Applied:
+class Applied(Struct, frozen=True):
     """What an entry did. A rejected or duplicate entry does not change the image."""
 
     image: Image

@@ -1,6 +1,6 @@
 """Applies the commands about controllers, brokers and coordinators, for ``apply_entry``."""
 
-from dataclasses import replace
+from msgspec.structs import replace
 
 from millstream_metadata import elections
 from millstream_metadata.image import NodeState

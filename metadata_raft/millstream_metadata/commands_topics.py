@@ -1,7 +1,8 @@
 """Applies the commands about topics, for ``apply_entry``."""
 
 from collections.abc import Iterable
-from dataclasses import replace
+
+from msgspec.structs import replace
 
 from millstream_metadata import elections
 from millstream_metadata.image import (

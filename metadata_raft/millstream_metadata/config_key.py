@@ -1,7 +1,8 @@
 """The definition of one topic setting, and the parsing of its values."""
 
-from dataclasses import dataclass
 from difflib import get_close_matches
+
+from msgspec import Struct
 
 from millstream_protocol.errors import Reason, ServiceError
 
@@ -9,8 +10,7 @@ INT32_MAX = 2**31 - 1
 INT64_MAX = 2**63 - 1
 
 
-@dataclass(frozen=True, slots=True)
-class ConfigKey:
+class ConfigKey(Struct, frozen=True):
     """One setting. Its value is an integer within limits, a ratio, a boolean, one or several of the
     allowed words, or any text."""
 

@@ -7,8 +7,9 @@ they add nothing to the log or to snapshots that an older node would drop.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Literal
+
+from msgspec import Struct
 
 from millstream_metadata.image import Image
 from millstream_metadata.metadata_version import COMMAND_VERSIONS, FIRST_VERSION, LATEST_VERSION
@@ -20,8 +21,7 @@ Cause = Literal["disconnected", "software", "setting"]
 Reports = Mapping[int, pb.MetadataVersionReport]
 
 
-@dataclass(frozen=True, slots=True, order=True)
-class VersionLimit:
+class VersionLimit(Struct, frozen=True, order=True):
     """The highest metadata version that one member allows, and the cause of that limit."""
 
     node_id: int

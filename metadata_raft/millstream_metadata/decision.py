@@ -1,15 +1,15 @@
 """The defaults that ``decide`` uses, and its result."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
 from typing import Any
+
+from msgspec import Struct, field
 
 from millstream_protocol.v1 import controller_service_pb2 as pb
 from millstream_protocol.v1 import metadata_command_pb2 as command_pb
 
 
-@dataclass(frozen=True, slots=True)
-class ClusterDefaults:
+class ClusterDefaults(Struct, frozen=True):
     """Defaults and limits for requests, from the configuration of the metadata nodes."""
 
     # The default number of partitions of a topic (num.partitions).
@@ -31,8 +31,7 @@ class ClusterDefaults:
     topic_configs: Mapping[str, str] = field(default_factory=dict)
 
 
-@dataclass(frozen=True, slots=True)
-class Decision:
+class Decision(Struct, frozen=True):
     """The commands to commit, and the reply to send after the commit. Without commands, the reply
     is already complete."""
 

@@ -1,7 +1,8 @@
 """What changed between two images, so that nodes need not compare everything."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+
+from msgspec import Struct, field
 
 from millstream_metadata.image import Image, NodeState, TopicState
 
@@ -12,8 +13,7 @@ CLEAN, PREFERRED, UNCLEAN, RECOVERED = "clean", "preferred", "unclean", "recover
 ELECTION_KINDS = (CLEAN, PREFERRED, UNCLEAN, RECOVERED)
 
 
-@dataclass(frozen=True, slots=True)
-class LossyElection:
+class LossyElection(Struct, frozen=True):
     """An election of a replica that was in neither the ISR nor the ELR."""
 
     topic_id: bytes
@@ -26,8 +26,7 @@ class LossyElection:
     possible_loss: bool
 
 
-@dataclass(frozen=True, slots=True)
-class Delta:
+class Delta(Struct, frozen=True):
     """The difference between ``previous`` and ``image``. It names all changes, and nothing else."""
 
     previous: Image

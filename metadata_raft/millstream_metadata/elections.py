@@ -9,7 +9,8 @@ or the ELR is known to hold every acknowledged record.
 """
 
 from collections.abc import Mapping
-from dataclasses import replace
+
+from msgspec.structs import replace
 
 from millstream_metadata.image import FLUSH_FSYNC, NodeState, PartitionState, RecoveredLog
 

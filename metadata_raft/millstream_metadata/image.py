@@ -7,11 +7,13 @@ image may write to them.
 """
 
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass, field, fields
 from functools import cached_property
 from operator import attrgetter
 from typing import Any
 from zlib import crc32
+
+from msgspec import Struct, field
+from msgspec.structs import astuple
 
 from millstream_metadata.metadata_version import FIRST_VERSION
 
@@ -20,8 +22,7 @@ FLUSH_FSYNC = "fsync"
 FLUSH_PAGE_CACHE = "page_cache"
 
 
-@dataclass(frozen=True, slots=True)
-class NodeState:
+class NodeState(Struct, frozen=True):
     """The registration of a broker or coordinator."""
 
     node_id: int
@@ -88,8 +89,7 @@ class NodeState:
         return "coordinator" in self.roles and not self.fenced and not self.shutting_down
 
 
-@dataclass(frozen=True, slots=True)
-class RecoveredLog:
+class RecoveredLog(Struct, frozen=True):
     """The end of the log of a member of LastKnownELR (invariant 7, unclean restarts)."""
 
     # Leader epoch of the last batch, and the offset after the last synced record.
@@ -103,8 +103,7 @@ class RecoveredLog:
         return self.last_epoch, self.synced_end_offset
 
 
-@dataclass(frozen=True, slots=True)
-class Reassignment:
+class Reassignment(Struct, frozen=True):
     """A move of a partition to other replicas. Until it completes, the partition has both the old
     and the new replicas."""
 
@@ -117,8 +116,24 @@ class Reassignment:
     min_isr: int
 
 
-@dataclass(frozen=True, slots=True)
-class PartitionState:
+class _EncodedState(Struct, frozen=True):
+    """A state whose last field caches its serialised form. That field is not part of its value."""
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, type(self)) and astuple(self)[:-1] == astuple(other)[:-1]
+
+    def __ne__(self, other: object) -> bool:
+        return not self == other
+
+    def __hash__(self) -> int:
+        return hash(astuple(self)[:-1])
+
+    def __repr__(self) -> str:
+        values = (f"{name}={getattr(self, name)!r}" for name in self.__struct_fields__[:-1])
+        return f"{type(self).__name__}({', '.join(values)})"
+
+
+class PartitionState(_EncodedState, frozen=True):
     """The state of a partition. Invariants 1 to 7, on metadata, define the terms."""
 
     number: int
@@ -159,7 +174,7 @@ class PartitionState:
     possible_loss: bool = False
     # This partition as a serialised field of a TopicRecord. The codec keeps it, so that writing a
     # snapshot only joins bytes.
-    encoded: bytes = field(default=b"", compare=False, repr=False)
+    encoded: bytes = b""
 
     @property
     def adding(self) -> tuple[int, ...]:
@@ -226,12 +241,11 @@ class PartitionState:
 #: and work that depends only on the shape is done once per shape. This matters because fencing a
 #: node changes thousands of partitions and must not delay the quorum.
 shape_of: Callable[[PartitionState], tuple[Any, ...]] = attrgetter(
-    *(one.name for one in fields(PartitionState)[1:-1])
+    *PartitionState.__struct_fields__[1:-1]
 )
 
 
-@dataclass(frozen=True, slots=True)
-class TopicState:
+class TopicState(_EncodedState, frozen=True):
     """A topic with its partitions, by number."""
 
     name: str
@@ -242,11 +256,10 @@ class TopicState:
     configs: Mapping[str, str]
     partitions: tuple[PartitionState, ...]
     # Serialised TopicRecord. The codec keeps it, so that writing a snapshot only joins bytes.
-    encoded: bytes = field(default=b"", compare=False, repr=False)
+    encoded: bytes = b""
 
 
-@dataclass(frozen=True, slots=True)
-class ShardLease:
+class ShardLease(Struct, frozen=True):
     """Which node coordinates the groups of one partition of ``__consumer_offsets``
     (invariant 28, shard ownership)."""
 
@@ -260,8 +273,7 @@ class ShardLease:
     producer_id: int
 
 
-@dataclass(frozen=True, slots=True)
-class RequestSession:
+class RequestSession(Struct, frozen=True):
     """The last replies to one client, for exactly-once writes (invariant 1b, request ids)."""
 
     session_id: int
@@ -277,8 +289,7 @@ class RequestSession:
         return next((reply for number, reply in self.replies if number == sequence), None)
 
 
-@dataclass(frozen=True)
-class Image:
+class Image(Struct, frozen=True, dict=True):
     """All metadata at one version. Topics are stored by id; a name is resolved once, where the
     request arrives."""
 

@@ -7,8 +7,9 @@ they changed.
 
 from collections import Counter
 from collections.abc import Callable
-from dataclasses import replace
 from typing import Any
+
+from msgspec.structs import replace
 
 from millstream_metadata.delta import CLEAN, RECOVERED, UNCLEAN, Delta, LossyElection
 from millstream_metadata.image import (

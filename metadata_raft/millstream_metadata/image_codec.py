@@ -6,10 +6,10 @@ fields may be anywhere in a Protobuf message.
 """
 
 from collections.abc import Iterable, Mapping
-from dataclasses import replace
 from typing import Any
 
 from google.protobuf.message import DecodeError
+from msgspec.structs import force_setattr, replace
 
 from millstream_metadata.image import (
     FLUSH_FSYNC,
@@ -114,7 +114,7 @@ def seal_partitions(partitions: Iterable[PartitionState]) -> None:
         if encoded is None:
             encoded = encoded_shapes[shape] = _encode_shape(partition)
         record = _numbered(partition.number, encoded)
-        object.__setattr__(partition, "encoded", _partition_field(record))
+        force_setattr(partition, "encoded", _partition_field(record))
 
 
 def sealed_topic(topic: TopicState) -> TopicState:
@@ -214,7 +214,7 @@ def _partition_of(
     if shape is None:
         shape = shapes[encoded_shape] = shape_of(_read_partition(record))
     partition = PartitionState(number, *shape)
-    object.__setattr__(partition, "encoded", _partition_field(encoded))
+    force_setattr(partition, "encoded", _partition_field(encoded))
     return partition
 
 

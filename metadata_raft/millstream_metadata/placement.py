@@ -6,7 +6,9 @@ iterate over a set without sorting it.
 
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, replace
+
+from msgspec import Struct
+from msgspec.structs import replace
 
 from millstream_metadata.image import Image, NodeState, ShardLease
 from millstream_protocol.errors import Reason, ServiceError
@@ -15,8 +17,7 @@ from millstream_protocol.errors import Reason, ServiceError
 Place = tuple[str, int]
 
 
-@dataclass(frozen=True, slots=True)
-class BrokerLoad:
+class BrokerLoad(Struct, frozen=True):
     """A broker that may take replicas, with its current load."""
 
     node_id: int

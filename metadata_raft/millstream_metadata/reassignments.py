@@ -11,7 +11,7 @@ removes a replica from the ISR. The new leader does that, once the replica repli
 ``in_sync_changes``.
 """
 
-from dataclasses import replace
+from msgspec.structs import replace
 
 from millstream_metadata.elections import Nodes, elected, stepped
 from millstream_metadata.image import PartitionState, Reassignment

@@ -5,11 +5,12 @@ which overrides the default in this table.
 """
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 from difflib import get_close_matches
 from functools import lru_cache
 from types import MappingProxyType
 from typing import NamedTuple
+
+from msgspec import Struct
 
 from millstream_metadata.config_key import INT32_MAX, INT64_MAX, ConfigKey
 from millstream_metadata.image import FLUSH_FSYNC, FLUSH_PAGE_CACHE
@@ -288,8 +289,7 @@ class TimestampBounds(NamedTuple):
         )
 
 
-@dataclass(frozen=True, slots=True)
-class TopicSettings:
+class TopicSettings(Struct, frozen=True):
     """The effective configuration of a topic, parsed. A retention of -1 means no limit."""
 
     cleanup_delete: bool

@@ -16,8 +16,9 @@ index therefore only gives the order. Versions and epochs must be counters insid
 """
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from typing import Protocol
+
+from msgspec import Struct
 
 from millstream_protocol.v1.metadata_command_pb2 import MetadataVersionReport
 
@@ -84,8 +85,7 @@ class CommitListener(Protocol):
         ``index``. This happens at startup, or when the node was too far behind the leader."""
 
 
-@dataclass(frozen=True, slots=True)
-class VoterStatus:
+class VoterStatus(Struct, frozen=True):
     """Another voter as this node sees it."""
 
     node_id: int
@@ -95,8 +95,7 @@ class VoterStatus:
     match_index: int
 
 
-@dataclass(frozen=True, slots=True)
-class ConsensusStatus:
+class ConsensusStatus(Struct, frozen=True):
     """The quorum as one node sees it at one moment. Nodes may disagree for a while."""
 
     node_id: int

@@ -8,9 +8,10 @@ one that lost its disk.
 
 import os.path
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass, replace
 
 from google.protobuf.message import DecodeError
+from msgspec import Struct
+from msgspec.structs import replace
 
 from millstream_protocol.v1 import raft_storage_pb2 as storage
 from millstream_raft import journal, snapshot_file, vote
@@ -39,8 +40,7 @@ FILE_NAME = "identity"
 MAGIC = b"MSRIDEN\0"
 
 
-@dataclass(frozen=True, slots=True)
-class RaftIdentity:
+class RaftIdentity(Struct, frozen=True):
     """The node that a folder belongs to. The voters of a cluster never change."""
 
     cluster_id: str
@@ -48,8 +48,7 @@ class RaftIdentity:
     voter_ids: frozenset[int]
 
 
-@dataclass(frozen=True, slots=True)
-class PeerLog:
+class PeerLog(Struct, frozen=True):
     """Another voter's report about its log, which ``format_node`` checks."""
 
     node_id: int

@@ -26,15 +26,16 @@ count, because they are true.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+
+from msgspec import Struct
+from msgspec.structs import replace
 
 
 class NotRecoverable(Exception):
     """The disk must not be replaced now; the message says why."""
 
 
-@dataclass(frozen=True, slots=True)
-class VoterReport:
+class VoterReport(Struct, frozen=True):
     """The state that another voter reports at one moment."""
 
     cluster_id: str
@@ -49,8 +50,7 @@ class VoterReport:
     unseen: frozenset[int] = frozenset()
 
 
-@dataclass(frozen=True, slots=True)
-class RecoveryPoint:
+class RecoveryPoint(Struct, frozen=True):
     """The state in which the voter starts with its new folder."""
 
     leader_id: int

@@ -25,7 +25,8 @@ this case a ``JournalMark`` is stored outside of the file.
 
 import struct
 import zlib
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from millstream_raft.directory_errors import DirectoryDamaged, NewerFormat
 from millstream_raft.raft_messages import LogEntry
@@ -63,8 +64,7 @@ def encode_file(entries: list[LogEntry]) -> bytes:
     return encode_header(length) + b"".join(encode_record(entry, 0) for entry in entries)
 
 
-@dataclass(frozen=True, slots=True)
-class JournalMark:
+class JournalMark(Struct, frozen=True):
     """The synced length of a journal file, stored outside of that file.
 
     ``first_index`` and ``whole_bytes`` (the length when the file was last written as a whole)
@@ -77,8 +77,7 @@ class JournalMark:
     synced_bytes: int
 
 
-@dataclass(frozen=True, slots=True)
-class JournalContent:
+class JournalContent(Struct, frozen=True):
     """The decoded content of a journal file."""
 
     entries: list[LogEntry]

@@ -8,7 +8,9 @@ In this file, "the core" is PySyncObj.
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+
+from msgspec import Struct
+from msgspec.structs import replace
 
 from millstream_raft.raft_messages import (
     AppendEntries,
@@ -22,8 +24,7 @@ from millstream_raft.raft_messages import (
 from millstream_raft.rules import ALL_RULES, Rule
 
 
-@dataclass(frozen=True, slots=True)
-class NodeView:
+class NodeView(Struct, frozen=True):
     """What the rules need to know about the node that received a message."""
 
     term: int
@@ -35,8 +36,7 @@ class NodeView:
     next_index: int
 
 
-@dataclass(frozen=True, slots=True)
-class Arrival:
+class Arrival(Struct, frozen=True):
     """An arriving message, with the changes that the rules have made so far."""
 
     sender: int

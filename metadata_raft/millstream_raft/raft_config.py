@@ -1,12 +1,11 @@
 """Timeouts and limits of the metadata quorum."""
 
-from dataclasses import dataclass
+from msgspec import Struct
 
 from millstream_raft.consensus import ENTRY_BYTES_MAX
 
 
-@dataclass(frozen=True, slots=True)
-class RaftConfig:
+class RaftConfig(Struct, frozen=True):
     """Timeouts and limits of a voter. Times are in milliseconds, sizes in bytes. They must be the
     same on every voter."""
 
@@ -50,7 +49,7 @@ class RaftConfig:
 
     def validate(self) -> None:
         """Raise ValueError if the values do not fit together."""
-        for name in self.__slots__:
+        for name in self.__struct_fields__:
             if getattr(self, name) <= 0:
                 raise ValueError(f"{name} must be positive")
         if self.heartbeat_interval_ms * 3 >= self.election_timeout_min_ms:

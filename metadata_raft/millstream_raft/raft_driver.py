@@ -5,7 +5,8 @@ themselves. The outcomes of a step must take effect in the order of the list.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from millstream_raft.consensus import (
     ConsensusError,
@@ -25,46 +26,40 @@ from millstream_raft.snapshot_file import SnapshotFile
 _WAIT_MS_MAX = 1_000
 
 
-@dataclass(frozen=True, slots=True)
-class MessageArrived:
+class MessageArrived(Struct, frozen=True):
     """A message from another voter."""
 
     sender: int
     envelope: Envelope
 
 
-@dataclass(frozen=True, slots=True)
-class PeerConnected:
+class PeerConnected(Struct, frozen=True):
     """Messages can be sent to a voter."""
 
     peer: int
 
 
-@dataclass(frozen=True, slots=True)
-class PeerDisconnected:
+class PeerDisconnected(Struct, frozen=True):
     """Messages can no longer be sent to a voter."""
 
     peer: int
 
 
-@dataclass(frozen=True, slots=True)
-class Leaving:
+class Leaving(Struct, frozen=True):
     """This node is stopping, so another voter should become the leader."""
 
 
 Event = MessageArrived | PeerConnected | PeerDisconnected | Leaving
 
 
-@dataclass(frozen=True, slots=True)
-class Sent:
+class Sent(Struct, frozen=True):
     """A message to send to a voter. All state that the message relies on is already on disk."""
 
     peer: int
     envelope: Envelope
 
 
-@dataclass(frozen=True, slots=True)
-class Committed:
+class Committed(Struct, frozen=True):
     """An entry was applied."""
 
     index: int
@@ -72,16 +67,14 @@ class Committed:
     result: bytes
 
 
-@dataclass(frozen=True, slots=True)
-class Restored:
+class Restored(Struct, frozen=True):
     """A snapshot replaced the state."""
 
     index: int
     snapshot: bytes
 
 
-@dataclass(frozen=True, slots=True)
-class Answered:
+class Answered(Struct, frozen=True):
     """The result of a proposal, or the error if there is none."""
 
     proposal: Proposal
@@ -90,8 +83,7 @@ class Answered:
     error: ConsensusError | None
 
 
-@dataclass(frozen=True, slots=True)
-class LeadershipSeen:
+class LeadershipSeen(Struct, frozen=True):
     """The leader, and whether this node leads and has applied all entries of earlier terms."""
 
     is_leader: bool

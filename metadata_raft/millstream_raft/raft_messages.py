@@ -1,7 +1,8 @@
 """The messages between voters, and the entries of the log."""
 
-from dataclasses import dataclass
 from typing import NamedTuple
+
+from msgspec import Struct
 
 #: First byte of a command: its kind.
 KIND_BATCH = 0
@@ -27,8 +28,7 @@ class Position(NamedTuple):
     term: int
 
 
-@dataclass(frozen=True, slots=True)
-class RequestVote:
+class RequestVote(Struct, frozen=True):
     """A candidate asks for a vote."""
 
     term: int
@@ -36,15 +36,13 @@ class RequestVote:
     last_log_term: int
 
 
-@dataclass(frozen=True, slots=True)
-class VoteGranted:
+class VoteGranted(Struct, frozen=True):
     """The vote is given."""
 
     term: int
 
 
-@dataclass(frozen=True, slots=True)
-class AppendEntries:
+class AppendEntries(Struct, frozen=True):
     """The leader sends entries, or a heartbeat without entries."""
 
     term: int
@@ -54,8 +52,7 @@ class AppendEntries:
     entries: tuple[LogEntry, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class SnapshotPart:
+class SnapshotPart(Struct, frozen=True):
     """A part of a snapshot file."""
 
     last: Position
@@ -65,8 +62,7 @@ class SnapshotPart:
     complete: bool
 
 
-@dataclass(frozen=True, slots=True)
-class InstallSnapshot:
+class InstallSnapshot(Struct, frozen=True):
     """The leader sends a part of its snapshot, or a heartbeat without one."""
 
     term: int
@@ -74,8 +70,7 @@ class InstallSnapshot:
     part: SnapshotPart | None
 
 
-@dataclass(frozen=True, slots=True)
-class AppendReply:
+class AppendReply(Struct, frozen=True):
     """A follower's response: the index that the leader should send next, and whether all earlier
     entries are on the follower's disk."""
 
@@ -84,21 +79,18 @@ class AppendReply:
     reset: bool
 
 
-@dataclass(frozen=True, slots=True)
-class TermNotice:
+class TermNotice(Struct, frozen=True):
     """Notifies the receiver that its term is outdated. The envelope has the current term."""
 
 
-@dataclass(frozen=True, slots=True)
-class EntriesLost:
+class EntriesLost(Struct, frozen=True):
     """Notifies the receiver that it rejected entries as if its log lacked entries that it had
     acknowledged in this term."""
 
     leader_last_index: int
 
 
-@dataclass(frozen=True, slots=True)
-class LeaderLeaves:
+class LeaderLeaves(Struct, frozen=True):
     """The leader of this term is stopping. If ``stand`` is true, the receiver should start an
     election."""
 
@@ -117,8 +109,7 @@ Message = (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class Envelope:
+class Envelope(Struct, frozen=True):
     """A message with the current term of its sender, which PySyncObj leaves out of replies."""
 
     sender_term: int

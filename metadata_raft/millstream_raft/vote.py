@@ -10,9 +10,10 @@
 """
 
 import os.path
-from dataclasses import dataclass, replace
 
 from google.protobuf.message import DecodeError
+from msgspec import Struct
+from msgspec.structs import replace
 
 from millstream_protocol.v1 import raft_storage_pb2 as storage
 from millstream_raft.checked_file import (
@@ -29,8 +30,7 @@ FILE_NAME = "vote"
 MAGIC = b"MSRVOTE\0"
 
 
-@dataclass(frozen=True, slots=True)
-class Promises:
+class Promises(Struct, frozen=True):
     """The content of the file."""
 
     term: int = 0

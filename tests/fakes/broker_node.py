@@ -1,11 +1,11 @@
 """A broker for tests, with real storage, real gRPC on loopback and a fake cluster."""
 
 import asyncio
-from dataclasses import replace
 from pathlib import Path
 from random import Random
 
 import grpc
+from msgspec.structs import replace
 from prometheus_client import CollectorRegistry
 
 from millstream.record import build_batch, encode_records

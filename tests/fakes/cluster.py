@@ -2,7 +2,8 @@
 
 import asyncio
 from collections.abc import Callable, Mapping
-from dataclasses import replace
+
+from msgspec.structs import replace
 
 from millstream_metadata.delta import Delta, delta_between
 from millstream_metadata.image import (

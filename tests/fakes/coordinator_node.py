@@ -2,11 +2,11 @@
 
 import asyncio
 import contextlib
-from dataclasses import replace
 from random import Random
 from typing import Any
 
 import grpc
+from msgspec.structs import replace
 from prometheus_client import CollectorRegistry
 
 from millstream.v1 import group_coordinator_service_pb2 as pb

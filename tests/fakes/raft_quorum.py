@@ -2,11 +2,11 @@
 
 import asyncio
 from collections.abc import Callable
-from dataclasses import replace
 from pathlib import Path
 from random import Random
 
 import grpc
+from msgspec.structs import replace
 
 from millstream.transport import Channel
 from millstream_raft.directory import format_node

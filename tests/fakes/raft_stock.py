@@ -4,9 +4,10 @@ import os
 import shutil
 import tempfile
 from collections.abc import Callable
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
+
+from msgspec.structs import replace
 
 from millstream_raft.pysyncobj_messages import from_pysyncobj
 from millstream_raft.pysyncobj_patches import VoterNode, enter_environment, syncobj

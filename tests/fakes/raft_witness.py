@@ -13,7 +13,8 @@ counted.
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
+
+from msgspec.structs import replace
 
 from millstream_raft.raft_messages import (
     AppendEntries,

@@ -3,11 +3,11 @@
 import importlib
 import pkgutil
 from collections.abc import Callable
-from dataclasses import replace
 from types import ModuleType
 from typing import Any
 
 from google.protobuf.descriptor import MethodDescriptor, ServiceDescriptor
+from msgspec.structs import replace
 
 from millstream_server.broker.replication.servicer import REPLICATION_SERVICE
 from millstream_server.broker.servicer import BROKER_SERVICE

@@ -5,6 +5,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from msgspec import structs
 
 from millstream.record.batch import frame
 from millstream_metadata.image import Image, NodeState, PartitionState, TopicState
@@ -78,7 +79,7 @@ def changed(*members: int, expected: int = 9, joiner: int = 0) -> pb.MetadataCom
 
 
 def test_a_step_by_the_rules_is_fine() -> None:
-    after = replace(PARTITION, partition_epoch=10, isr=(1, 2))
+    after = structs.replace(PARTITION, partition_epoch=10, isr=(1, 2))
     assert found(image(2, after, (3,)), FENCE_3) == set()
     assert found(image(2, after), changed(1, 2)) == set()
 
@@ -86,11 +87,14 @@ def test_a_step_by_the_rules_is_fine() -> None:
 @pytest.mark.parametrize(
     ("name", "after"),
     [
-        ("fenced-in-sync", replace(PARTITION, partition_epoch=10)),
-        ("partition-epoch-not-stepped", replace(PARTITION, isr=(1, 2))),
-        ("leader-epoch-not-stepped", replace(PARTITION, partition_epoch=10, leader_id=2)),
-        ("eligible-leaders-kept", replace(PARTITION, partition_epoch=10, isr=(1, 2), elr=(3,))),
-        ("eligible-leader-lost", replace(PARTITION, partition_epoch=10, isr=(1,))),
+        ("fenced-in-sync", structs.replace(PARTITION, partition_epoch=10)),
+        ("partition-epoch-not-stepped", structs.replace(PARTITION, isr=(1, 2))),
+        ("leader-epoch-not-stepped", structs.replace(PARTITION, partition_epoch=10, leader_id=2)),
+        (
+            "eligible-leaders-kept",
+            structs.replace(PARTITION, partition_epoch=10, isr=(1, 2), elr=(3,)),
+        ),
+        ("eligible-leader-lost", structs.replace(PARTITION, partition_epoch=10, isr=(1,))),
     ],
 )
 def test_a_step_against_the_rules_is_named(name: str, after: PartitionState) -> None:
@@ -98,19 +102,19 @@ def test_a_step_against_the_rules_is_named(name: str, after: PartitionState) -> 
 
 
 def test_a_leader_from_outside_is_named() -> None:
-    before = replace(PARTITION, isr=(1, 2))
-    after = replace(PARTITION, partition_epoch=10, leader_epoch=6, leader_id=3, isr=(2, 3))
+    before = structs.replace(PARTITION, isr=(1, 2))
+    after = structs.replace(PARTITION, partition_epoch=10, leader_epoch=6, leader_id=3, isr=(2, 3))
     fence = pb.MetadataCommand(fence_node=pb.FenceNode(node_id=1, node_epoch=1))
     assert "leader-from-outside" in found(image(2, after, (1,)), fence, before=before)
 
 
 def test_a_late_decision_and_a_joiner_of_before_are_named() -> None:
-    before = replace(PARTITION, isr=(1, 2))
-    after = replace(PARTITION, partition_epoch=10)
+    before = structs.replace(PARTITION, isr=(1, 2))
+    after = structs.replace(PARTITION, partition_epoch=10)
     assert found(image(2, after), changed(1, 2, 3, joiner=3), before=before) == {
         "ineligible-joiner"
     }
-    after = replace(PARTITION, partition_epoch=10, isr=(1, 2))
+    after = structs.replace(PARTITION, partition_epoch=10, isr=(1, 2))
     assert found(image(2, after), changed(1, 2, expected=8)) == {"stale-decision"}
 
 

@@ -8,7 +8,7 @@ from types import FrameType
 
 from millstream_server.runtime.system.memory import collect_garbage_rarely
 
-_LIBRARIES = ("typer", "rich", "yaml", "cramjam", "structlog")
+_LIBRARIES = ("typer", "rich", "yaml", "cramjam", "msgspec", "structlog")
 
 
 def main() -> int:

@@ -1,13 +1,12 @@
 """Configuration of a node's connection to its cluster."""
 
-from dataclasses import dataclass, field
+from msgspec import Struct, field
 
 from millstream_metadata import topic_config
 from millstream_protocol.errors import ServiceError
 
 
-@dataclass(frozen=True, slots=True)
-class NodeSetting:
+class NodeSetting(Struct, frozen=True):
     """The value of one setting of a node."""
 
     value: bool | int | str
@@ -15,8 +14,7 @@ class NodeSetting:
     documentation: str
 
 
-@dataclass(frozen=True, slots=True)
-class ClusterConfig:
+class ClusterConfig(Struct, frozen=True):
     """How a node follows the image, keeps its session and serves the public metadata service."""
 
     # Time without a heartbeat after which the controller may fence this node

@@ -14,7 +14,8 @@ This module does no I/O.
 
 import heapq
 import struct
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from millstream_metadata.image import Image
 
@@ -25,8 +26,7 @@ _REGISTRATION = struct.Struct(f"<IQ{_INCARNATION_BYTES}s")
 _REGISTRATIONS_MAX = 8
 
 
-@dataclass(frozen=True, slots=True)
-class History:
+class History(Struct, frozen=True):
     """The point in the cluster's history that a client has seen."""
 
     version: int

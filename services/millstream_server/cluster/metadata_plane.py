@@ -1,8 +1,9 @@
 """Protocols for access to the cluster's metadata, implemented by ``ClusterView``."""
 
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass
 from typing import Protocol
+
+from msgspec import Struct
 
 from millstream_metadata.delta import Delta
 from millstream_metadata.image import Image
@@ -105,8 +106,7 @@ class NodePlane(MetadataPlane, Protocol):
         partition again until it is restarted."""
 
 
-@dataclass(frozen=True, slots=True)
-class NodeRegistration:
+class NodeRegistration(Struct, frozen=True):
     """The data that a node registers with, besides its identity. It is passed to
     ``ClusterView``."""
 

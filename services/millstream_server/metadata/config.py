@@ -1,14 +1,13 @@
 """Configuration of the metadata service."""
 
-from dataclasses import dataclass, field
+from msgspec import Struct, field
 
 from millstream_metadata import topic_config
 from millstream_metadata.decision import ClusterDefaults
 from millstream_protocol.errors import ServiceError
 
 
-@dataclass(frozen=True, slots=True)
-class MetadataConfig:
+class MetadataConfig(Struct, frozen=True):
     """Settings of a metadata node. They should be the same on all metadata nodes of a cluster."""
 
     # The quorum: (node id, "host:port"), the same list on every node.

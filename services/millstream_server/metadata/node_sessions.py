@@ -12,11 +12,11 @@ States of a session::
 """
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 
-@dataclass(slots=True)
-class NodeSession:
+class NodeSession(Struct):
     """The session of one registration."""
 
     node_id: int

@@ -4,9 +4,9 @@ overrides the defaults."""
 import difflib
 import tomllib
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any
 
+from msgspec import Struct
 from pydantic import ValidationError
 
 from millstream_server.node.config import NodeConfig
@@ -23,8 +23,7 @@ class ConfigError(ValueError):
     """The configuration is invalid. The message is one plain sentence for the operator."""
 
 
-@dataclass(frozen=True)
-class LoadedConfig:
+class LoadedConfig(Struct, frozen=True):
     """A configuration, and the origin of every value that is not a default."""
 
     config: NodeConfig

@@ -7,7 +7,8 @@ writes, so a folder without it is not formatted. The Raft log (``metadata/``) an
 
 import json
 import os.path
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from millstream_server.runtime.system.folders import make_durable_folder
 from millstream_server.runtime.system.interfaces import DirectoryLock, Files
@@ -23,8 +24,7 @@ class DataFolderError(Exception):
     """This node cannot use the folder. The message says why and what to do."""
 
 
-@dataclass(frozen=True, slots=True)
-class FolderIdentity:
+class FolderIdentity(Struct, frozen=True):
     """The owner of a data folder."""
 
     cluster_id: str

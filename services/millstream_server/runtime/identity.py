@@ -1,12 +1,11 @@
 """The identity of this process in its cluster."""
 
-from dataclasses import dataclass
+from msgspec import Struct
 
 ROLES = frozenset({"broker", "metadata", "coordinator"})
 
 
-@dataclass(frozen=True, slots=True)
-class NodeIdentity:
+class NodeIdentity(Struct, frozen=True):
     """Identifies one process of a node. A restart changes only ``incarnation_id``, unless the
     configuration or the software changed."""
 

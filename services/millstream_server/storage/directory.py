@@ -14,10 +14,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, replace
 from functools import partial
 from random import Random
 from threading import Lock
+
+from msgspec import Struct
+from msgspec.structs import replace
 
 from millstream_server.runtime.system.checkpoint import TEMPORARY_SUFFIX
 from millstream_server.runtime.system.folders import make_durable_folder
@@ -62,8 +64,7 @@ from millstream_server.storage.segment.segment import Segment
 DAMAGED_SUFFIX = ".damaged"
 
 
-@dataclass(frozen=True, slots=True)
-class RecoveryProgress:
+class RecoveryProgress(Struct, frozen=True):
     """The progress of ``LogDirectory.open``, and afterwards its result."""
 
     logs_done: int = 0

@@ -15,8 +15,9 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
 from functools import partial
+
+from msgspec import Struct, field
 
 from millstream_server.runtime.system.interfaces import Executor, T
 from millstream_server.storage.directory import LogDirectory
@@ -33,15 +34,13 @@ from millstream_server.storage.model.errors import (
 WorkDone = Callable[[object, StorageError | None], None]
 
 
-@dataclass(slots=True)
-class _Append:
+class _Append(Struct):
     log: Log
     staged: StagedAppend
     done: AppendDone
 
 
-@dataclass(slots=True)
-class _Work:
+class _Work(Struct):
     log: Log
     action: Callable[[], object]
     done: WorkDone
@@ -49,8 +48,7 @@ class _Work:
     error: StorageError | None = None
 
 
-@dataclass(slots=True)
-class _Begin:
+class _Begin(Struct):
     """A request to begin a leader epoch at the log end offset, which must equal ``at_offset`` if
     that is set."""
 
@@ -62,8 +60,7 @@ class _Begin:
     error: StorageError | None = None
 
 
-@dataclass(slots=True)
-class _LogRound:
+class _LogRound(Struct):
     """The appends of one log in one round, and their results."""
 
     log: Log

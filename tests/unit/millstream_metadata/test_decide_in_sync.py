@@ -1,9 +1,8 @@
 """Decisions on leaders' ISR proposals and on brokers' partition reports (invariants 4, 6 and 7: ISR
 changes, eligible replicas and unclean restarts)."""
 
-from dataclasses import replace
-
 import pytest
+from msgspec.structs import replace
 
 from millstream_metadata.commands import apply_entry, encode_entry
 from millstream_metadata.decide import decide

@@ -1,8 +1,7 @@
 """Partitions with the same shape (all fields but the number) are changed and encoded together."""
 
-from dataclasses import replace
-
 import pytest
+from msgspec.structs import replace
 
 from millstream_metadata.elections import without_replica
 from millstream_metadata.image import PartitionState, shape_of

@@ -1,11 +1,10 @@
 """The feature gate: when the metadata version rises, and what waits for it."""
 
-from dataclasses import replace
-
 import pytest
 from google.protobuf.message import DecodeError
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from millstream_metadata.decide_nodes import Commands, decide_registration
 from millstream_metadata.decide_version import (

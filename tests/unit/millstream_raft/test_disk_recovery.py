@@ -1,8 +1,7 @@
 """When a lost disk may be replaced."""
 
-from dataclasses import replace
-
 import pytest
+from msgspec.structs import replace
 
 from millstream_raft.disk_recovery import LostDisk, NotRecoverable, RecoveryPoint, VoterReport
 

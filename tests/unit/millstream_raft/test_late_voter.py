@@ -1,8 +1,7 @@
 """Which voters may join late with an empty folder."""
 
-from dataclasses import replace
-
 import pytest
+from msgspec.structs import replace
 
 from millstream_raft.disk_recovery import NotRecoverable, RecoveryPoint, VoterReport
 from millstream_raft.late_voter import KnownVoter, admission

@@ -1,8 +1,7 @@
 """What each rule does to a message, and what happens to the message without the rule."""
 
-from dataclasses import replace
-
 import pytest
+from msgspec.structs import replace
 
 from millstream_raft.message_filter import Arrival, MessageFilter, NodeView
 from millstream_raft.raft_messages import (

@@ -1,9 +1,9 @@
 """Real voters: files, threads and gRPC on loopback."""
 
 import asyncio
-from dataclasses import replace
 
 import pytest
+from msgspec.structs import replace
 
 from millstream_raft.consensus import ENTRY_BYTES_MAX, NotProposed, OutcomeUnknown
 from millstream_raft.directory import format_node

@@ -9,8 +9,9 @@ detect these bugs.
 import sys
 import time
 from collections.abc import Callable
-from dataclasses import replace
 from weakref import WeakKeyDictionary
+
+from msgspec.structs import replace
 
 from millstream_raft.journal import Journal
 from millstream_raft.pysyncobj_consensus import PySyncObjConsensus

@@ -1,6 +1,6 @@
 """Derives the settings of a log from its topic's configuration."""
 
-from dataclasses import replace
+from msgspec.structs import replace
 
 from millstream_metadata.image import FLUSH_FSYNC, OFFSETS_TOPIC, PartitionState, TopicState
 from millstream_metadata.topic_config import TopicSettings

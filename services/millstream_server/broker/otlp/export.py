@@ -9,11 +9,11 @@ which duplicates the records that were already stored.
 import asyncio
 from array import array
 from collections.abc import AsyncIterator, Callable, Iterator
-from dataclasses import dataclass
 from functools import partial
 from typing import TypeVar
 
 from google.protobuf.message import Message
+from msgspec import Struct
 from opentelemetry.proto.collector.logs.v1 import logs_service_pb2 as otlp
 from opentelemetry.proto.common.v1.common_pb2 import InstrumentationScope
 from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord
@@ -78,8 +78,7 @@ class LogExports:
             self._budget.give_back(len(request))
 
 
-@dataclass(frozen=True, slots=True)
-class _Group:
+class _Group(Struct, frozen=True):
     """An encoded `ResourceLogs` or `ScopeLogs`."""
 
     data: memoryview
@@ -93,8 +92,7 @@ class _Group:
         return (self.data[begin:end] for begin, end in zip(self.begins, self.ends, strict=True))
 
 
-@dataclass(frozen=True, slots=True)
-class _Target:
+class _Target(Struct, frozen=True):
     """Where the records of a resource go, and what they have in common."""
 
     topic: str

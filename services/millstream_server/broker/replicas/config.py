@@ -1,15 +1,15 @@
 """The broker's settings, with their defaults and the reasons for them."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+
+from msgspec import Struct, field
 
 from millstream_server.storage.model.config import LogConfig
 
 _MIB = 1024 * 1024
 
 
-@dataclass(frozen=True, slots=True)
-class BrokerConfig:
+class BrokerConfig(Struct, frozen=True):
     """The settings of one broker. Call ``validate`` before use."""
 
     # The base configuration of every log. A topic's configuration overrides most of it.
@@ -116,7 +116,7 @@ class BrokerConfig:
 
     def validate(self) -> None:
         """Check the settings against one another. Raises ValueError."""
-        for name in self.__slots__:
+        for name in self.__struct_fields__:
             value = getattr(self, name)
             if isinstance(value, int) and not isinstance(value, bool) and value <= 0:
                 raise ValueError(f"{name} must be positive, not {value}")

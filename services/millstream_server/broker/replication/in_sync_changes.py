@@ -10,15 +10,15 @@ must wait for it until then (invariant 3, node sessions).
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
 from typing import Self
+
+from msgspec import Struct, field
 
 from millstream_metadata.image import Image
 from millstream_server.broker.replicas.partition import Partition
 
 
-@dataclass(frozen=True, slots=True)
-class Brokers:
+class Brokers(Struct, frozen=True):
     """The brokers as the leader's image shows them."""
 
     # The node epochs of the brokers that may join an ISR, because they are neither fenced nor

@@ -1,8 +1,7 @@
 """The leader's side of replication on one broker: the sessions of its followers."""
 
-from dataclasses import dataclass
-
 import structlog
+from msgspec import Struct
 
 from millstream_metadata.delta import Delta
 from millstream_protocol.errors import Reason, ServiceError
@@ -14,8 +13,7 @@ from millstream_server.broker.replication.transfers import Lane
 _log = structlog.get_logger()
 
 
-@dataclass(frozen=True, slots=True)
-class Hello:
+class Hello(Struct, frozen=True):
     """Identifies the follower and the session that open a lane (``ReplicationHello``)."""
 
     cluster_id: str

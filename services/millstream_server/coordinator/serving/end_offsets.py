@@ -7,9 +7,9 @@ if the end offset is known.
 
 import asyncio
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
 
 import grpc
+from msgspec import Struct, field
 
 from millstream.v1 import broker_service_pb2 as pb
 from millstream.v1 import broker_service_pb2_grpc as pb_grpc
@@ -28,8 +28,7 @@ _QUERIES_PER_CALL = 1_000
 _PARTITIONS_MAX = 200_000
 
 
-@dataclass(slots=True)
-class _Known:
+class _Known(Struct):
     """The known bounds of one log."""
 
     bounds: LogBounds

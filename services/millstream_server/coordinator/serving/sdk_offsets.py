@@ -6,7 +6,8 @@ another cluster, would therefore block all commits until the log has grown past 
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
+
+from msgspec.structs import replace
 
 from millstream.v1 import broker_service_pb2 as broker_pb
 from millstream_server.coordinator.groups.handlers.offset_requests import Bounds, CommittedOffsets

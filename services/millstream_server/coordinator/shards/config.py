@@ -1,15 +1,16 @@
 """The settings of the shard runtime, and the description of one kind of shard."""
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, fields
 from typing import Any
+
+from msgspec import Struct
+from msgspec.structs import fields
 
 from millstream_metadata.image import Image, ShardLease
 from millstream_server.coordinator.shards.state_machine import RecordCodec
 
 
-@dataclass(frozen=True, slots=True)
-class ShardConfig:
+class ShardConfig(Struct, frozen=True):
     """Limits and timeouts for writing and replaying the log of a shard."""
 
     # New requests are rejected while this many bytes of a shard's records are not yet stored.
@@ -44,8 +45,7 @@ class ShardConfig:
             raise ValueError("log_retry_ms exceeds log_retry_ms_max")
 
 
-@dataclass(frozen=True, slots=True)
-class ShardEvents:
+class ShardEvents(Struct, frozen=True):
     """The ``event`` names of the runtime's log lines, which tell the kinds of shards apart."""
 
     loaded: str
@@ -59,8 +59,7 @@ class ShardEvents:
     stopped_early: str
 
 
-@dataclass(frozen=True, slots=True)
-class ShardKind:
+class ShardKind(Struct, frozen=True):
     """Describes the shards of one state machine. Each shard is stored in a partition of
     ``topic``."""
 

@@ -1,16 +1,16 @@
 """Protocols for a shard's log, which is a partition of an internal topic. Tests pass in a fake."""
 
 from collections.abc import AsyncIterator, Sequence
-from dataclasses import dataclass
 from typing import Protocol
+
+from msgspec import Struct
 
 
 class LogUnavailable(Exception):
     """The partition's leader is unreachable or closed the call. The operation can be retried."""
 
 
-@dataclass(frozen=True, slots=True)
-class WriteAnswer:
+class WriteAnswer(Struct, frozen=True):
     """The leader's response to one batch."""
 
     # The number given to ``send``.
@@ -34,8 +34,7 @@ class WriteLink(Protocol):
         """Close the link. ``receive`` and ``send`` then raise LogUnavailable."""
 
 
-@dataclass(frozen=True, slots=True)
-class LogChunk:
+class LogChunk(Struct, frozen=True):
     """Batches read from the log, in order."""
 
     batches: Sequence[bytes]

@@ -5,8 +5,9 @@ result before it sends the reply.
 """
 
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
 from typing import Any, Generic, Protocol, TypeVar
+
+from msgspec import Struct
 
 T = TypeVar("T")
 Record = TypeVar("Record")
@@ -16,8 +17,7 @@ _AppliedRecord = TypeVar("_AppliedRecord", contravariant=True)
 EncodedRecord = tuple[bytes, bytes | None]
 
 
-@dataclass(frozen=True, slots=True)
-class Moment:
+class Moment(Struct, frozen=True):
     """The current time on both clocks: the monotonic clock for timers, and the wall clock for
     timestamps that are stored (invariant 36, clocks)."""
 
@@ -25,8 +25,7 @@ class Moment:
     wall_ms: int
 
 
-@dataclass(frozen=True, slots=True)
-class ShardResult(Generic[T, Record]):
+class ShardResult(Struct, Generic[T, Record], frozen=True):
     """The result of a handler or a timer, which has already applied ``records`` to its state."""
 
     reply: T
@@ -67,8 +66,7 @@ class UnknownRecordError(ValueError):
     """The bytes are not a record that this version knows."""
 
 
-@dataclass(frozen=True, slots=True)
-class RecordCodec(Generic[Record]):
+class RecordCodec(Struct, Generic[Record], frozen=True):
     """Converts the records of a state machine to and from the records of a log."""
 
     encode: Callable[[Record], EncodedRecord]

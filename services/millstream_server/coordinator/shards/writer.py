@@ -10,9 +10,9 @@ Otherwise one of them could be stored after the next writer of the same epoch ha
 import asyncio
 from collections import deque
 from collections.abc import Callable
-from dataclasses import dataclass, field
 
 import structlog
+from msgspec import Struct, field
 
 from millstream_protocol.errors import Reason
 from millstream_server.coordinator.shards.config import ShardConfig, ShardKind
@@ -63,8 +63,7 @@ class WriteRejected(Exception):
         self.reason = reason
 
 
-@dataclass(slots=True)
-class _Write:
+class _Write(Struct):
     number: int
     batch: bytes
     stored: Callable[[], None]
@@ -72,8 +71,7 @@ class _Write:
     answered: bool = False
 
 
-@dataclass(slots=True)
-class _Progress:
+class _Progress(Struct):
     """The state of one link."""
 
     # Number of writes, from the start of the queue, that were sent on this link.

@@ -1,8 +1,9 @@
 """The configuration of topics and nodes in Kafka's terms. This module does no I/O."""
 
 from collections.abc import Mapping
-from dataclasses import replace
 from enum import IntEnum
+
+from msgspec.structs import replace
 
 from millstream_metadata import topic_config
 from millstream_metadata.config_key import ConfigKey

@@ -4,10 +4,10 @@ import asyncio
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from typing import Any, NamedTuple
 
 import structlog
+from msgspec.structs import replace
 
 from millstream_metadata.delta import Delta
 from millstream_metadata.image import OFFSETS_TOPIC, Image

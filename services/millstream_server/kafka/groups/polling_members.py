@@ -1,7 +1,8 @@
 """Translates ConsumerGroupHeartbeat, with which members join, stay and leave under KIP-848."""
 
 import asyncio
-from dataclasses import replace
+
+from msgspec.structs import replace
 
 from millstream_protocol.errors import ServiceError
 from millstream_server.coordinator.groups.handlers.polling_membership import (

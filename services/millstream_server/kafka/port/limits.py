@@ -1,10 +1,9 @@
 """The limits on the resources that clients of the Kafka port may use."""
 
-from dataclasses import dataclass
+from msgspec import Struct
 
 
-@dataclass(frozen=True, slots=True)
-class Limits:
+class Limits(Struct, frozen=True):
     """The limits of the Kafka port. The first three come from the node's configuration."""
 
     request_bytes_max: int

@@ -1,8 +1,9 @@
 """A row of the Kafka port's table of requests, and the context that its handler receives."""
 
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
 from typing import Any, TypeVar
+
+from msgspec import Struct
 
 from millstream_server.kafka.protocol.encoding.api import Api, Request, Response
 from millstream_server.runtime.rpc.access import Operation, Resources
@@ -13,8 +14,7 @@ from millstream_server.runtime.rpc.rows import Row
 _Result = TypeVar("_Result")
 
 
-@dataclass(slots=True)
-class Call:
+class Call(Struct):
     """The header of a request, and its caller."""
 
     version: int

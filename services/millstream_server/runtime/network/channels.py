@@ -6,9 +6,9 @@ that node before anything is sent to it.
 
 import asyncio
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 
 import grpc
+from msgspec import Struct
 
 from millstream.transport import Channel
 
@@ -57,8 +57,7 @@ def dialling_itself_at(listener: str, own_id: int, dial: Dial) -> Dial:
     return chosen
 
 
-@dataclass(frozen=True, slots=True)
-class _Opened:
+class _Opened(Struct, frozen=True):
     address: str
     channel: grpc.aio.Channel
     opened_s: float

@@ -12,7 +12,8 @@ This module does no I/O.
 
 import re
 from collections.abc import Iterable
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 _LABEL = "[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?"
 _CLUSTER_ID = re.compile(_LABEL, re.ASCII)
@@ -22,8 +23,7 @@ _NAME = re.compile(
 )
 
 
-@dataclass(frozen=True, slots=True)
-class NodeName:
+class NodeName(Struct, frozen=True):
     """A node of a cluster."""
 
     cluster_id: str

@@ -5,10 +5,10 @@ authority (CA). A node's certificate also identifies the node; see ``node_name``
 """
 
 import ssl
-from dataclasses import dataclass
 from typing import Any
 
 import grpc
+from msgspec import Struct
 
 from millstream.transport import Channel
 from millstream_server.runtime.network.addresses import is_host
@@ -24,8 +24,7 @@ class TlsError(Exception):
     """The TLS files cannot be used for this node. The message says why and what to do."""
 
 
-@dataclass(frozen=True, slots=True)
-class TlsFiles:
+class TlsFiles(Struct, frozen=True):
     """Paths of PEM files."""
 
     # The node's certificate, followed by intermediate certificates, if any.

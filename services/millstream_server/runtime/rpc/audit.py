@@ -6,11 +6,11 @@ client called has logged them. The row of a call says whether it is audited: see
 
 import asyncio
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
 from types import TracebackType
 from typing import Any, Self
 
 import structlog
+from msgspec import Struct
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.rpc.access import Resources, ResourceType
@@ -38,8 +38,7 @@ def listed(entries: Iterable[str]) -> list[str]:
     return [*map(_clipped, named[:_ENTRIES_MAX]), *more]
 
 
-@dataclass(frozen=True, slots=True)
-class Audit:
+class Audit(Struct, frozen=True):
     """The fields that the audit line of a method takes from its request."""
 
     #: The line names the call's first resource of this type, under the key ``topic`` or ``group``.

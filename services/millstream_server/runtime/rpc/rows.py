@@ -1,10 +1,10 @@
 """The rows that a gRPC service contributes to a node's table of calls."""
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from typing import Any, Protocol
 
 from google.protobuf.descriptor import ServiceDescriptor
+from msgspec import Struct
 
 from millstream_server.runtime.rpc.access import Operation, Resources
 from millstream_server.runtime.rpc.audit import Audit, AuditLine, Names
@@ -37,8 +37,7 @@ class Stream(Protocol):
         """Send the response headers before the first response."""
 
 
-@dataclass(frozen=True, slots=True)
-class Row:
+class Row(Struct, frozen=True):
     """One method of a service.
 
     ``handler`` is a method of the service's servicer. Its form depends on the kind of call:

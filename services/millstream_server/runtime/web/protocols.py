@@ -8,8 +8,9 @@ import binascii
 import re
 import struct
 from collections.abc import Mapping
-from dataclasses import dataclass
 from enum import Enum, auto
+
+from msgspec import Struct
 
 from millstream.transport.header_fields import read_timeout
 from millstream.transport.messages import gunzip
@@ -54,8 +55,7 @@ _ENCODING_FIELDS = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class WebProtocol:
+class WebProtocol(Struct, frozen=True):
     """The protocol of one call."""
 
     content_type: bytes

@@ -2,12 +2,12 @@
 
 import base64
 import json
-from dataclasses import dataclass
 from typing import Any
 
 import grpc
 from google.protobuf import json_format
 from google.rpc import error_details_pb2, status_pb2
+from msgspec import Struct
 
 from millstream.transport.header_fields import Fields, metadata_fields, status_fields
 from millstream_protocol.errors import ServiceError
@@ -37,8 +37,7 @@ _HTTP_STATUS = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class Status:
+class Status(Struct, frozen=True):
     """The status of a completed call."""
 
     code: grpc.StatusCode

@@ -7,9 +7,10 @@ even if the old ones were in Kafka's format.
 """
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
 from itertools import repeat
 from typing import NamedTuple
+
+from msgspec import Struct, field
 
 from millstream.record import (
     BatchHeader,
@@ -50,8 +51,7 @@ class _Row(NamedTuple):
     headers: Sequence[tuple[str, bytes | None]]
 
 
-@dataclass(slots=True)
-class _Merged:
+class _Merged(Struct):
     """A new batch that is being filled."""
 
     # The header from which the new batch takes all fields that are not listed below.

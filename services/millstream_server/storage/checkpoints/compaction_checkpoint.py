@@ -9,7 +9,8 @@ time but is safe.
 
 import json
 from collections.abc import Sequence
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from millstream_server.runtime.system.checkpoint import (
     CorruptCheckpointError,
@@ -23,8 +24,7 @@ COMPACTED_FILE = "compacted"
 _ROUNDS_MAX = 32
 
 
-@dataclass(frozen=True, slots=True)
-class CompactionCheckpoint:
+class CompactionCheckpoint(Struct, frozen=True):
     """The content of the checkpoint."""
 
     # The log is compacted below this offset.

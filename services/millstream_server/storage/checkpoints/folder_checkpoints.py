@@ -9,7 +9,9 @@ All three are checkpoint files (with a CRC, replaced atomically) that have a JSO
 """
 
 import json
-from dataclasses import asdict, dataclass
+
+from msgspec import Struct
+from msgspec.structs import asdict
 
 from millstream_server.runtime.system.checkpoint import (
     CorruptCheckpointError,
@@ -38,8 +40,7 @@ _EPOCH_FILE = "node-epoch"
 _CLEAN_FILE = "clean-shutdown"
 
 
-@dataclass(frozen=True, slots=True)
-class DirectoryIdentity:
+class DirectoryIdentity(Struct, frozen=True):
     """The owner of a log directory, and its id."""
 
     cluster_id: str

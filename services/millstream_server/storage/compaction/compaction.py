@@ -11,7 +11,8 @@ itself removed later (see ``compaction_checkpoint.py``).
 from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence, Set
 from contextlib import suppress
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from millstream.record import BatchHeader
 from millstream.record.batch import HEADER_BYTES
@@ -33,8 +34,7 @@ from millstream_server.storage.segment.writer import SegmentWriter
 _STEP_BYTES = 32 * 1024
 
 
-@dataclass(frozen=True, slots=True)
-class Replacement:
+class Replacement(Struct, frozen=True):
     """A new segment, complete and synced under a temporary name, and the segments that it
     replaces."""
 
@@ -45,8 +45,7 @@ class Replacement:
     generation: int
 
 
-@dataclass(frozen=True, slots=True)
-class CompactionPlan:
+class CompactionPlan(Struct, frozen=True):
     """The segments of a log that are due for compaction."""
 
     segments: Sequence[Segment]

@@ -5,8 +5,9 @@ Crash safety depends on the order of the file system steps in this package.
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from threading import Lock
+
+from msgspec import Struct
 
 from millstream_server.storage.checkpoints.compaction_checkpoint import (
     NOT_COMPACTED,
@@ -37,8 +38,7 @@ from millstream_server.storage.segment.open_files import OpenFiles
 from millstream_server.storage.segment.segment import Segment
 
 
-@dataclass(frozen=True, slots=True)
-class DirectoryParts:
+class DirectoryParts(Struct, frozen=True):
     """The objects that all logs of one directory share."""
 
     files: OpenFiles
@@ -54,8 +54,7 @@ class DirectoryParts:
     require_format: Callable[[int], None]
 
 
-@dataclass(frozen=True, slots=True)
-class LogState:
+class LogState(Struct, frozen=True):
     """The state of a log as recovery found it on disk."""
 
     segments: SegmentList

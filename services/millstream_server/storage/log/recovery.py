@@ -20,7 +20,8 @@ verifies the whole log.
 
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from millstream_server.runtime.system.checkpoint import CorruptCheckpointError, read_checkpoint
 from millstream_server.runtime.system.interfaces import File
@@ -60,8 +61,7 @@ _REPORT_BYTES = 8 * 1024 * 1024
 _OLD_EPOCHS_FILE = "leader-epochs"
 
 
-@dataclass(frozen=True, slots=True)
-class RecoveredLog:
+class RecoveredLog(Struct, frozen=True):
     """The result of a recovery."""
 
     state: LogState

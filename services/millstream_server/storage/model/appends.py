@@ -1,8 +1,9 @@
 """The data types of an append, from the incoming batches to the callback when it is written."""
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import NamedTuple
+
+from msgspec import Struct
 
 from millstream.record import BatchHeader
 from millstream_server.storage.model.errors import StorageError
@@ -36,8 +37,7 @@ class StagedBatch(NamedTuple):
     is_kafka: bool
 
 
-@dataclass(frozen=True, slots=True)
-class StagedAppend:
+class StagedAppend(Struct, frozen=True):
     """Batches of one partition that are appended together or not at all."""
 
     key: LogKey

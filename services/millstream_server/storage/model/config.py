@@ -1,7 +1,8 @@
 """Settings of a log and of a log directory. Sizes are in bytes, times in milliseconds."""
 
-from dataclasses import dataclass, field
 from enum import Enum
+
+from msgspec import Struct, field
 
 _MIB = 1024 * 1024
 # A batch must fit into one gRPC message of 16 MiB, or followers and consumers could not receive it.
@@ -16,8 +17,7 @@ class FlushMode(Enum):
     PAGE_CACHE = "page_cache"
 
 
-@dataclass(frozen=True, slots=True)
-class LogConfig:
+class LogConfig(Struct, frozen=True):
     """The settings of one log, taken from its topic. ``Log.configure`` replaces them at run
     time."""
 
@@ -88,8 +88,7 @@ class LogConfig:
                 raise ValueError(f"{name} {value} is negative; use None for no limit")
 
 
-@dataclass(frozen=True, slots=True)
-class DirectoryConfig:
+class DirectoryConfig(Struct, frozen=True):
     """Settings of a log directory."""
 
     # The owner of the directory. It must match the identity file (invariant 37).

@@ -5,12 +5,12 @@ import errno
 import threading
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import grpc
 import pytest
+from msgspec.structs import replace
 from structlog.testing import capture_logs
 
 from millstream.v1 import broker_service_pb2 as pb

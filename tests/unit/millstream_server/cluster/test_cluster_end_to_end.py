@@ -2,10 +2,10 @@
 
 import asyncio
 from collections.abc import Callable
-from dataclasses import replace
 
 import grpc
 import pytest
+from msgspec.structs import replace
 
 from millstream.v1 import metadata_service_pb2 as public
 from millstream.v1 import metadata_service_pb2_grpc as public_grpc

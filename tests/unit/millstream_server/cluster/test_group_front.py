@@ -2,11 +2,11 @@
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable
-from dataclasses import replace
 from typing import Any
 
 import grpc
 import pytest
+from msgspec.structs import replace
 
 from millstream.transport.forwarding import CLIENT
 from millstream.v1 import broker_service_pb2 as broker_pb

@@ -4,8 +4,9 @@ import asyncio
 import contextlib
 import random
 from collections.abc import AsyncIterator, Sequence
-from dataclasses import replace
 from typing import NoReturn
+
+from msgspec.structs import replace
 
 from millstream.v1 import metadata_service_pb2 as public
 from millstream_metadata.image import Image

@@ -1,8 +1,7 @@
 """Groups read partitions that were added to their topics from the start."""
 
-from dataclasses import replace
-
 import pytest
+from msgspec.structs import replace
 
 from millstream_server.coordinator.groups.state.committed_offsets import OffsetCommit
 from millstream_server.coordinator.groups.state.record_codec import decode_record, encode_record

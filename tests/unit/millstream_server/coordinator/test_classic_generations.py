@@ -1,8 +1,7 @@
 """A classic group rejects requests of any generation but the current one, in every phase."""
 
-from dataclasses import replace
-
 import pytest
+from msgspec.structs import replace
 
 from tests.fakes.classic_shard import ClassicShard, sender
 from tests.fakes.group_shard import SESSION_MS, refused

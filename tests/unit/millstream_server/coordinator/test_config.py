@@ -1,8 +1,7 @@
 """Invalid configurations are rejected with the name of the field."""
 
-from dataclasses import replace
-
 import pytest
+from msgspec.structs import replace
 
 from millstream_server.coordinator.groups.state.config import CoordinatorConfig
 from millstream_server.coordinator.shards.config import ShardConfig

@@ -1,10 +1,10 @@
 """The shard runtime runs a state machine that has nothing to do with groups."""
 
 import asyncio
-from dataclasses import fields
 from pathlib import Path
 
 import pytest
+from msgspec.structs import fields
 
 from millstream_metadata.image import ShardLease
 from millstream_protocol.errors import Reason, ServiceError

@@ -1,10 +1,10 @@
 """A coordinator whose image lags does not report a new topic or partition as unknown."""
 
 import asyncio
-from dataclasses import replace
 
 import grpc
 import pytest
+from msgspec.structs import replace
 
 from millstream.v1 import group_coordinator_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError

@@ -1,9 +1,8 @@
 """The rules of group membership, one test each (invariants 25 to 27, 36 and 40: partition
 ownership, member epochs, commit fencing, clocks and bounded resources)."""
 
-from dataclasses import replace
-
 import pytest
+from msgspec.structs import replace
 
 from millstream_protocol.errors import ServiceError
 from millstream_server.coordinator.groups.group_shard import GroupShard

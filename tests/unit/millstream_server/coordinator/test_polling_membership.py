@@ -1,9 +1,9 @@
 """Members that poll for their assignment, in example scenarios and in random runs."""
 
-from dataclasses import replace
 from random import Random
 
 import pytest
+from msgspec.structs import replace
 
 from millstream_server.coordinator.groups.handlers.membership import JoinRequest
 from millstream_server.coordinator.groups.handlers.polling_membership import Poll

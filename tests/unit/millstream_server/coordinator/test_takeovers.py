@@ -1,7 +1,8 @@
 """How a coordinator that takes over a shard treats the existing leases and members."""
 
 import asyncio
-from dataclasses import replace
+
+from msgspec.structs import replace
 
 from millstream_server.coordinator.groups.group_shard import GroupShard
 from millstream_server.coordinator.groups.handlers.membership import JoinRequest

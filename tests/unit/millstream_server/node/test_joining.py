@@ -1,9 +1,9 @@
 """A metadata node that starts late retries until it may join or is rejected."""
 
 from collections.abc import Mapping
-from dataclasses import replace
 
 import pytest
+from msgspec.structs import replace
 
 from millstream_raft.disk_recovery import RecoveryPoint, VoterReport
 from millstream_server.node.config_sources import load_config

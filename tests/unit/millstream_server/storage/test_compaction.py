@@ -1,9 +1,9 @@
 """Which records compaction keeps, and that it changes nothing else in the log."""
 
-from dataclasses import replace
 from random import Random
 
 import pytest
+from msgspec.structs import replace
 
 from millstream_server.storage.model.config import LogConfig
 from tests.fakes.compacting import Keyed, Row, compact, keyed_batch, rows_of

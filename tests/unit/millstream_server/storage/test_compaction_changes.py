@@ -1,10 +1,10 @@
 """Compaction while the log is truncated, has records deleted, or runs out of disk space."""
 
 from contextlib import suppress
-from dataclasses import replace
 from errno import ENOSPC
 
 import pytest
+from msgspec.structs import replace
 
 from millstream_server.storage.model.errors import StorageError
 from tests.fakes.compacting import compact, keyed_batch, rows_of

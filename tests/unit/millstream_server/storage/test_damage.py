@@ -3,9 +3,9 @@ at an operator's request (invariants 31 and 34: checksums and recovery)."""
 
 import contextlib
 from collections.abc import Callable
-from dataclasses import replace
 
 import pytest
+from msgspec.structs import replace
 
 from millstream.record import iterate_frames, parse_header
 from millstream_server.storage.model.config import FlushMode, LogConfig

@@ -1,9 +1,9 @@
 """Deletion of records by time, by size and on request."""
 
 import errno
-from dataclasses import replace
 
 import pytest
+from msgspec.structs import replace
 
 from millstream_server.storage.model.config import FlushMode, LogConfig
 from millstream_server.storage.model.errors import DiskFullError, OffsetOutOfRangeError

@@ -1,9 +1,9 @@
 """Retention after retention.bytes was lowered to less than the size of one segment."""
 
-from dataclasses import replace
 from random import Random
 
 import pytest
+from msgspec.structs import replace
 from structlog.testing import capture_logs
 
 from tests.fakes.compacting import rows_of

@@ -14,7 +14,8 @@ dropped after that period, or when the last member leaves on purpose.
 """
 
 from collections.abc import Iterable, Mapping
-from dataclasses import replace
+
+from msgspec.structs import replace
 
 from millstream_server.coordinator.groups.state.changes import Changes
 from millstream_server.coordinator.groups.state.group import Group

@@ -1,6 +1,6 @@
 """Checks requests against limits before the handlers run (invariant 40, bounded resources)."""
 
-from dataclasses import replace
+from msgspec.structs import replace
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.groups.handlers.assignors import ASSIGNORS, DEFAULT_ASSIGNOR

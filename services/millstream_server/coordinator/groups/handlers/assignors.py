@@ -8,8 +8,9 @@ and gives a member the same partition numbers of every topic, for joining topics
 
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping
-from dataclasses import dataclass
 from heapq import heapify, heappop, heappush
+
+from msgspec import Struct
 
 from millstream_server.coordinator.groups.state.records import NO_PARTITIONS, Partition, Partitions
 from millstream_server.coordinator.groups.state.topics import TopicInfo
@@ -17,8 +18,7 @@ from millstream_server.coordinator.groups.state.topics import TopicInfo
 DEFAULT_ASSIGNOR = "uniform"
 
 
-@dataclass(frozen=True, slots=True)
-class Subscriber:
+class Subscriber(Struct, frozen=True):
     """The properties of a member that an assignor needs."""
 
     member_id: str

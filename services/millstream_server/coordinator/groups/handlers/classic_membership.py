@@ -6,7 +6,9 @@ that has no reply yet is held. The same result or a later one carries the respon
 
 from collections import OrderedDict
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, replace
+
+from msgspec import Struct
+from msgspec.structs import replace
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.groups.handlers.classic_rebalancing import (
@@ -38,8 +40,7 @@ from millstream_server.coordinator.shards.state_machine import Moment
 _NAME_IN_ID_MAX = 255
 
 
-@dataclass(frozen=True, slots=True)
-class ClassicJoin:
+class ClassicJoin(Struct, frozen=True):
     """A JoinGroup request, already checked by ``Admission.check_classic_member``."""
 
     group_id: str
@@ -52,16 +53,14 @@ class ClassicJoin:
     can_skip_assignment: bool = True
 
 
-@dataclass(frozen=True, slots=True)
-class IdGiven:
+class IdGiven(Struct, frozen=True):
     """A response that requires the client to join again with this member id, so that a retried join
     does not add a second member (KIP-394)."""
 
     member_id: str
 
 
-@dataclass(frozen=True, slots=True)
-class Sender:
+class Sender(Struct, frozen=True):
     """The member identity that a request claims."""
 
     group_id: str

@@ -11,7 +11,9 @@ requests and their timeouts restart.
 
 from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
-from dataclasses import dataclass, field, replace
+
+from msgspec import Struct, field
+from msgspec.structs import replace
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.groups.handlers.rebalancing import RebalanceObserver, Rebalancer
@@ -37,8 +39,7 @@ from millstream_server.coordinator.groups.state.timers import Timers
 from millstream_server.coordinator.shards.state_machine import Moment
 
 
-@dataclass(frozen=True, slots=True)
-class Joined:
+class Joined(Struct, frozen=True):
     """The response to a join."""
 
     member_id: str
@@ -52,8 +53,7 @@ class Joined:
     skip_assignment: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class Synced:
+class Synced(Struct, frozen=True):
     """The response to a sync."""
 
     protocol_type: str
@@ -61,8 +61,7 @@ class Synced:
     assignment: bytes
 
 
-@dataclass(slots=True)
-class _Round:
+class _Round(Struct):
     """The in-memory state of a group's latest rebalance."""
 
     started_ms: int

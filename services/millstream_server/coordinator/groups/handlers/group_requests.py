@@ -1,7 +1,9 @@
 """Handlers that list, describe and delete groups."""
 
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass, replace
+
+from msgspec import Struct
+from msgspec.structs import replace
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.groups.handlers.rebalancing import Rebalancer
@@ -17,8 +19,7 @@ from millstream_server.coordinator.groups.state.records import (
 from millstream_server.coordinator.groups.state.shard_state import ShardState
 
 
-@dataclass(frozen=True, slots=True)
-class GroupSummary:
+class GroupSummary(Struct, frozen=True):
     """A group in a list."""
 
     group_id: str
@@ -28,8 +29,7 @@ class GroupSummary:
     classic_type: str | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class MemberDescription:
+class MemberDescription(Struct, frozen=True):
     """A member of a described group."""
 
     member_id: str
@@ -39,8 +39,7 @@ class MemberDescription:
     target: Partitions
 
 
-@dataclass(frozen=True, slots=True)
-class GroupDescription:
+class GroupDescription(Struct, frozen=True):
     """A described group."""
 
     group_id: str

@@ -1,7 +1,8 @@
 """Handlers that describe a group to Kafka's clients, as a classic group or as a consumer group."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.groups.handlers.group_requests import GroupRequests, classic_type
@@ -21,8 +22,7 @@ from millstream_server.coordinator.groups.state.topics import TopicInfo
 TopicAssignment = Sequence[tuple[TopicInfo, list[int]]]
 
 
-@dataclass(frozen=True, slots=True)
-class ClassicMemberDescription:
+class ClassicMemberDescription(Struct, frozen=True):
     """A member whose subscription and assignment are encoded in the group's protocol."""
 
     member_id: str
@@ -31,8 +31,7 @@ class ClassicMemberDescription:
     assignment: bytes
 
 
-@dataclass(frozen=True, slots=True)
-class ClassicGroupDescription:
+class ClassicGroupDescription(Struct, frozen=True):
     """A group in the terms of the classic protocol."""
 
     state: GroupState
@@ -42,8 +41,7 @@ class ClassicGroupDescription:
     members: Sequence[ClassicMemberDescription]
 
 
-@dataclass(frozen=True, slots=True)
-class ConsumerMemberDescription:
+class ConsumerMemberDescription(Struct, frozen=True):
     """A member of a consumer group."""
 
     member_id: str
@@ -53,8 +51,7 @@ class ConsumerMemberDescription:
     target: TopicAssignment
 
 
-@dataclass(frozen=True, slots=True)
-class ConsumerGroupDescription:
+class ConsumerGroupDescription(Struct, frozen=True):
     """A group in the terms of KIP-848."""
 
     state: GroupState

@@ -5,7 +5,9 @@ Handlers do all their checks before they emit records, so a ServiceError changes
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+
+from msgspec import Struct
+from msgspec.structs import replace
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.groups.handlers.rebalancing import Rebalancer
@@ -36,8 +38,7 @@ CLASSIC_IN_USE = (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class JoinRequest:
+class JoinRequest(Struct, frozen=True):
     """A request to join or rejoin a group, already checked by ``Admission.check_join``."""
 
     group_id: str
@@ -48,8 +49,7 @@ class JoinRequest:
     owned: Partitions = NO_PARTITIONS
 
 
-@dataclass(frozen=True, slots=True)
-class HeartbeatRequest:
+class HeartbeatRequest(Struct, frozen=True):
     """A member's heartbeat."""
 
     group_id: str
@@ -64,8 +64,7 @@ class HeartbeatRequest:
     instance_id: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class JoinReply:
+class JoinReply(Struct, frozen=True):
     """The member's id, epoch and timeouts."""
 
     member_id: str

@@ -1,9 +1,9 @@
 """Handlers that commit, fetch, reset, delete and expire committed offsets."""
 
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import replace
 
 import structlog
+from msgspec.structs import replace
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.shortening import shortened

@@ -6,8 +6,10 @@ change only while one of their requests is handled, and a lost response is simpl
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
 from typing import Any
+
+from msgspec import Struct
+from msgspec.structs import replace
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.groups.handlers.membership import (
@@ -42,8 +44,7 @@ _HURRY = 5
 _SMALL_GROUP = 32
 
 
-@dataclass(frozen=True, slots=True)
-class Poll:
+class Poll(Struct, frozen=True):
     """A heartbeat. A field that is None has not changed since the previous heartbeat."""
 
     group_id: str
@@ -75,8 +76,7 @@ class Poll:
                 )
 
 
-@dataclass(frozen=True, slots=True)
-class PollReply:
+class PollReply(Struct, frozen=True):
     """The response to a heartbeat."""
 
     member_id: str

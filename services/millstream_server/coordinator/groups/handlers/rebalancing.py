@@ -8,10 +8,11 @@ partition (see ``reconciliation``).
 
 from collections import deque
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
 from typing import Protocol
 
 import structlog
+from msgspec import Struct
+from msgspec.structs import replace
 
 from millstream_protocol.shortening import shortened
 from millstream_server.coordinator.groups.handlers.added_partitions import (
@@ -68,8 +69,7 @@ class RebalanceObserver(Protocol):
         """The group is stable or empty."""
 
 
-@dataclass(slots=True)
-class _Cause:
+class _Cause(Struct):
     """Why and since when a group is not stable."""
 
     reason: AssignmentReason

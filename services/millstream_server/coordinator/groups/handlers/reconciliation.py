@@ -7,7 +7,8 @@ other members still hold are added in the same epoch, once they are released.
 """
 
 from collections.abc import Callable
-from dataclasses import replace
+
+from msgspec.structs import replace
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.groups.state.records import (

@@ -6,9 +6,10 @@ reply and the pushes may only be sent after these records and all earlier ones a
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from enum import Enum
 from typing import TypeVar
+
+from msgspec import Struct
 
 from millstream_protocol.errors import ServiceError
 from millstream_server.coordinator.groups.state.records import Partitions, Record
@@ -32,8 +33,7 @@ class AssignmentReason(Enum):
     POLL_INTERVAL_EXCEEDED = 8
 
 
-@dataclass(frozen=True, slots=True)
-class GroupChange:
+class GroupChange(Struct, frozen=True):
     """A change that caused a group to rebalance."""
 
     wall_ms: int
@@ -46,8 +46,7 @@ class GroupChange:
     topics: tuple[str, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
-class AssignmentPush:
+class AssignmentPush(Struct, frozen=True):
     """A message with a member's new assignment."""
 
     member_epoch: int
@@ -58,8 +57,7 @@ class AssignmentPush:
     group_epoch: int
 
 
-@dataclass(frozen=True, slots=True)
-class Push:
+class Push(Struct, frozen=True):
     """A message for a member's stream, or the error that ends it."""
 
     # Number of the member's stream.
@@ -67,8 +65,7 @@ class Push:
     message: AssignmentPush | ServiceError
 
 
-@dataclass(frozen=True, slots=True)
-class Result(ShardResult[T, Record]):
+class Result(ShardResult[T, Record], frozen=True):
     """The result of a group handler. Once its records are stored, the reply is sent, followed by
     the pushes. ``scope`` is a group id if both depend only on the members of that group."""
 

@@ -12,6 +12,8 @@ Kafka's protocol has one request for commits and resets, which overwrites the of
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
+from msgspec import Struct
+
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.coordinator.groups.state.records import CommittedOffset
 
@@ -19,8 +21,7 @@ Ranges = tuple[tuple[int, int], ...]
 _OFFSET_MAX = (1 << 63) - 1
 
 
-@dataclass(frozen=True, slots=True)
-class OffsetCommit:
+class OffsetCommit(Struct, frozen=True):
     """A request to commit an offset."""
 
     topic_id: bytes
@@ -44,8 +45,7 @@ class LogBounds:
     leader_epoch: int = field(default=0, compare=False)
 
 
-@dataclass(frozen=True, slots=True)
-class OffsetLimits:
+class OffsetLimits(Struct, frozen=True):
     """The limits for one committed offset, taken from ``CoordinatorConfig``."""
 
     metadata_characters_max: int

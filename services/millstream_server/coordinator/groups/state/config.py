@@ -1,12 +1,11 @@
 """Configuration of the group coordinator."""
 
-from dataclasses import dataclass, field
+from msgspec import Struct, field
 
 from millstream_server.coordinator.shards.config import ShardConfig
 
 
-@dataclass(frozen=True, slots=True)
-class CoordinatorConfig:
+class CoordinatorConfig(Struct, frozen=True):
     """Limits and intervals of the group coordinator. Times are in milliseconds."""
 
     # The time without a heartbeat after which a member is fenced, unless the member requests
@@ -89,7 +88,7 @@ class CoordinatorConfig:
     def validate(self) -> None:
         """Raise a ValueError that names the invalid field."""
         may_be_zero = ("lag_interval_ms", "rebalance_delay_ms", "empty_group_retention_ms")
-        for name in self.__slots__:
+        for name in self.__struct_fields__:
             lowest = 0 if name in may_be_zero else 1
             if name != "shards" and getattr(self, name) < lowest:
                 raise ValueError(f"{name} is {getattr(self, name)}, but must be at least {lowest}")

@@ -10,8 +10,9 @@ Their syntax is nearly a subset of RE2's. These are the exceptions, which keep t
 
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass
 from functools import lru_cache
+
+from msgspec import Struct
 
 # The limits of those versions.
 _CHARACTERS_MAX = 256
@@ -31,8 +32,7 @@ _TOKEN = re.compile(
 _SIGNS = {"*": (0, None), "+": (1, None), "?": (0, 1)}
 
 
-@dataclass(slots=True)
-class _Part:
+class _Part(Struct):
     """A part of a pattern, in RE2's syntax."""
 
     text: str = ""

@@ -5,8 +5,9 @@ deletes it and becomes a tombstone in the log.
 """
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from enum import Enum
+
+from msgspec import Struct
 
 # (topic id, partition number)
 Partition = tuple[bytes, int]
@@ -33,8 +34,7 @@ class ClassicPhase(Enum):
     SYNCING = 2
 
 
-@dataclass(frozen=True, slots=True)
-class ClassicGroup:
+class ClassicGroup(Struct, frozen=True):
     """The state that only classic groups have."""
 
     # What the group is for, such as "consumer" or "connect".
@@ -43,8 +43,7 @@ class ClassicGroup:
     leader_id: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class GroupMetadata:
+class GroupMetadata(Struct, frozen=True):
     """The state of a group, without its members."""
 
     group_epoch: int = 0
@@ -63,8 +62,7 @@ class GroupMetadata:
     classic: ClassicGroup | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class MemberMetadata:
+class MemberMetadata(Struct, frozen=True):
     """The settings that a member joined with."""
 
     instance_id: str = ""
@@ -79,8 +77,7 @@ class MemberMetadata:
     rebalance_timeout_ms: int = 0
 
 
-@dataclass(frozen=True, slots=True)
-class ClassicMember:
+class ClassicMember(Struct, frozen=True):
     """A member of a classic group, as of its last join."""
 
     # Has no subscription or assignor, because the protocols contain them.
@@ -99,8 +96,7 @@ class ClassicMember:
         return dict(self.protocols).get(protocol, b"")
 
 
-@dataclass(frozen=True, slots=True)
-class CurrentAssignment:
+class CurrentAssignment(Struct, frozen=True):
     """The partitions that a member owns, and its epochs."""
 
     member_epoch: int = 0
@@ -119,8 +115,7 @@ class CurrentAssignment:
         return self.assigned | self.revoking if self.revoking else self.assigned
 
 
-@dataclass(frozen=True, slots=True)
-class CommittedOffset:
+class CommittedOffset(Struct, frozen=True):
     """A committed offset: everything in [0, offset) and in ``ranges`` is processed."""
 
     # Negative only if a Kafka client committed a negative offset (see ``EARLIEST_OFFSET``).
@@ -134,16 +129,14 @@ class CommittedOffset:
     ranges: tuple[tuple[int, int], ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
-class GroupMetadataRecord:
+class GroupMetadataRecord(Struct, frozen=True):
     """A group changed or was deleted."""
 
     group_id: str
     value: GroupMetadata | None
 
 
-@dataclass(frozen=True, slots=True)
-class MemberMetadataRecord:
+class MemberMetadataRecord(Struct, frozen=True):
     """A member joined, changed or left."""
 
     group_id: str
@@ -151,8 +144,7 @@ class MemberMetadataRecord:
     value: MemberMetadata | None
 
 
-@dataclass(frozen=True, slots=True)
-class TargetAssignmentRecord:
+class TargetAssignmentRecord(Struct, frozen=True):
     """The target assignment of a member."""
 
     group_id: str
@@ -160,8 +152,7 @@ class TargetAssignmentRecord:
     value: Partitions | None
 
 
-@dataclass(frozen=True, slots=True)
-class CurrentAssignmentRecord:
+class CurrentAssignmentRecord(Struct, frozen=True):
     """The current assignment of a member."""
 
     group_id: str
@@ -169,8 +160,7 @@ class CurrentAssignmentRecord:
     value: CurrentAssignment | None
 
 
-@dataclass(frozen=True, slots=True)
-class CommittedOffsetRecord:
+class CommittedOffsetRecord(Struct, frozen=True):
     """A committed offset changed or was deleted."""
 
     group_id: str
@@ -179,8 +169,7 @@ class CommittedOffsetRecord:
     value: CommittedOffset | None
 
 
-@dataclass(frozen=True, slots=True)
-class ClassicMemberRecord:
+class ClassicMemberRecord(Struct, frozen=True):
     """A member of a classic group joined, changed or left."""
 
     group_id: str
@@ -188,8 +177,7 @@ class ClassicMemberRecord:
     value: ClassicMember | None
 
 
-@dataclass(frozen=True, slots=True)
-class ClassicAssignmentRecord:
+class ClassicAssignmentRecord(Struct, frozen=True):
     """The assignment that the leader of a classic group computed for a member."""
 
     group_id: str

@@ -5,7 +5,8 @@ partition), and reports the rest of its state again.
 """
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from millstream_server.coordinator.groups.state.records import (
     NO_PARTITIONS,
@@ -23,8 +24,7 @@ CLASSIC_SESSION, CLASSIC_PHASE = "classic session", "classic phase"
 GRACE = "grace"
 
 
-@dataclass(slots=True)
-class MemberSession:
+class MemberSession(Struct):
     """The session of one member."""
 
     # Number of the member's stream; None if it is broken.

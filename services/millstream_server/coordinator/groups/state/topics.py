@@ -4,16 +4,16 @@ A new index is created from each image in which topics were added, deleted or go
 """
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 from hashlib import blake2b
+
+from msgspec import Struct
 
 from millstream_metadata.image import Image
 from millstream_server.coordinator.groups.state.records import MemberMetadata
 from millstream_server.coordinator.groups.state.topic_pattern import TopicPattern
 
 
-@dataclass(frozen=True, slots=True)
-class TopicInfo:
+class TopicInfo(Struct, frozen=True):
     """What the assignors need to know about a topic."""
 
     topic_id: bytes

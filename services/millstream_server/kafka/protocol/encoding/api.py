@@ -2,8 +2,9 @@
 
 import struct
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from typing import Generic, TypeVar
+
+from msgspec import Struct
 
 from millstream_server.kafka.protocol.encoding.wire import (
     ELEMENTS_MAX,
@@ -45,8 +46,7 @@ class Structure:
         return f"{type(self).__name__}({fields})"
 
 
-@dataclass(frozen=True, slots=True)
-class Api(Generic[Request, Response]):
+class Api(Struct, Generic[Request, Response], frozen=True):
     """The request readers and response writers of one API, by version."""
 
     key: int

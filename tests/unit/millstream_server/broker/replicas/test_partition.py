@@ -1,8 +1,7 @@
 """The replica's state machine: acknowledgements, epochs, high watermark."""
 
-from dataclasses import replace
-
 import pytest
+from msgspec.structs import replace
 
 from millstream_metadata.image import PartitionState
 from millstream_protocol.errors import Reason, ServiceError

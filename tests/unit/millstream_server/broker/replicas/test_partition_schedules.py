@@ -1,10 +1,9 @@
 """Random schedules of one leader with two followers: what must hold after every step."""
 
-from dataclasses import replace
-
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
+from msgspec.structs import replace
 
 from millstream_metadata.image import PartitionState
 from millstream_server.broker.replicas.appends import Append, Outcome

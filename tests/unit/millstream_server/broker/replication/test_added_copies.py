@@ -2,10 +2,10 @@
 
 import asyncio
 from collections.abc import AsyncIterator
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from millstream_metadata.image import Reassignment
 from millstream_server.broker.replicas.config import BrokerConfig

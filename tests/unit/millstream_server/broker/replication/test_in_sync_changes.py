@@ -1,8 +1,7 @@
 """Which in-sync set a leader asks for."""
 
-from dataclasses import replace
-
 import pytest
+from msgspec.structs import replace
 
 from millstream_metadata.image import PartitionState, Reassignment
 from millstream_server.broker.replicas.partition import Partition

@@ -4,11 +4,12 @@ Requests, answers and images are lost, late or out of step; the controller chang
 Whatever happens, nothing counts as committed that a member of the controller's set lacks (8, 10).
 """
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
+from msgspec.structs import replace
 
 from millstream_metadata.image import PartitionState
 from millstream_server.broker.replicas.partition import Partition

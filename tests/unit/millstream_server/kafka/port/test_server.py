@@ -17,6 +17,7 @@ from kio.schema.produce.v7 import ProduceRequest
 from kio.schema.sasl_handshake.v1 import SaslHandshakeRequest
 from kio.schema.sync_group.v0 import SyncGroupRequest
 from kio.schema.sync_group.v0.request import SyncGroupRequestAssignment
+from msgspec import structs
 from structlog.testing import capture_logs
 
 from millstream.transport.time_budget import TimeBudget
@@ -62,7 +63,7 @@ class Port:
         self.reasons, self.exchanges, self.writers = [], [], []
         self.server = KafkaServer(
             "127.0.0.1:0",
-            dataclasses.replace(Limits(_MIB, 100, 600_000), **limits),
+            structs.replace(Limits(_MIB, 100, 600_000), **limits),
             budget or TimeBudget(),
             tls=tls,
             on_refused=lambda _, reason: self.reasons.append(reason),
