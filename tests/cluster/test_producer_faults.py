@@ -43,6 +43,7 @@ def test_kills_lose_nothing_acknowledged_and_write_nothing_twice(
     for _ in range(2):
         time.sleep(0.7)
         own_node.kill()
+        time.sleep(0.8)  # The outage must outlast the short delivery timeout.
         own_node.start()
     time.sleep(0.5)
     acknowledged = writer.stop()

@@ -13,8 +13,7 @@ counted.
 """
 
 from collections.abc import Mapping, Sequence
-
-from msgspec.structs import replace
+from dataclasses import replace
 
 from millstream_raft.raft_messages import (
     AppendEntries,
