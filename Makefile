@@ -204,7 +204,7 @@ faults: setup ## Inject faults of every class into a real cluster, and check the
 	@$(BIN)/python -m tools.campaigns.faults
 
 .PHONY: fuzz
-fuzz: setup ## Fuzz the gRPC transport, the Kafka request parsers and the batch codecs: MINUTES INPUT
+fuzz: setup ## Fuzz the gRPC transport, the Kafka request parsers, the batch codecs and the query parser: MINUTES INPUT
 	@$(BIN)/python -c 'import atheris' 2>/dev/null \
 	  || $(BIN)/python -m pip install --quiet --only-binary atheris --editable '.[fuzz]' 2>/dev/null \
 	  || { echo "make fuzz needs the fuzzer atheris, which pip cannot install here" >&2; exit 1; }

@@ -10,14 +10,23 @@ from google.protobuf.descriptor import MethodDescriptor, ServiceDescriptor
 from msgspec.structs import replace
 
 from millstream_server.broker.replication.servicer import REPLICATION_SERVICE
-from millstream_server.broker.servicer import BROKER_SERVICE
+from millstream_server.broker.servicer import (
+    BROKER_SERVICE,
+    PARTITION_SEARCH_SERVICE,
+    SEARCH_SERVICE,
+)
 from millstream_server.cluster.group_front import GROUP_SERVICE
 from millstream_server.cluster.metadata_servicer import METADATA_SERVICE
 from millstream_server.metadata.servicer import CONTROLLER_SERVICE, RAFT_SERVICE
 from millstream_server.runtime.rpc.rows import Service
 
-PUBLIC_SERVICES = (BROKER_SERVICE, GROUP_SERVICE, METADATA_SERVICE)
-INTERNAL_SERVICES = (CONTROLLER_SERVICE, RAFT_SERVICE, REPLICATION_SERVICE)
+PUBLIC_SERVICES = (BROKER_SERVICE, GROUP_SERVICE, METADATA_SERVICE, SEARCH_SERVICE)
+INTERNAL_SERVICES = (
+    CONTROLLER_SERVICE,
+    PARTITION_SEARCH_SERVICE,
+    RAFT_SERVICE,
+    REPLICATION_SERVICE,
+)
 
 
 def services_of(package: ModuleType) -> list[ServiceDescriptor]:

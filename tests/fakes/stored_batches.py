@@ -5,20 +5,22 @@ A record is (offset, timestamp, key, value, headers).
 
 from itertools import pairwise, repeat
 
-from millstream.record import build_batch, encode_records, parse_header, verify_batch
+from millstream.record import build_batch, compress, encode_records, parse_header, verify_batch
 from millstream.record.batch import frame
 from millstream_server.storage.batches.compacted_batches import placed_like
 from millstream_server.storage.batches.payloads import columns_of, uncompressed
 from tests.fakes.kafka_batches import Sent, kafka_batch, taken_in
 
 
-def stored_batch(records, *, span=None, epoch=1, producer_id=0, sequence=0):
+def stored_batch(records, *, span=None, epoch=1, producer_id=0, sequence=0, codec=0):
     """Build a columnar batch. ``span`` is its range of offsets, if some of them have no record."""
     offsets, times_ms, keys, values, headers = zip(*records, strict=True)
     deltas = span and [offset - span.start for offset in offsets]
     span = span or range(offsets[0], offsets[-1] + 1)
+    payload = encode_records(values, keys, [one - times_ms[0] for one in times_ms], headers, deltas)
     data = build_batch(
-        encode_records(values, keys, [one - times_ms[0] for one in times_ms], headers, deltas),
+        compress(codec, payload),
+        attributes=codec,
         record_count=len(records),
         last_offset_delta=len(span) - 1,
         base_timestamp_ms=times_ms[0],
@@ -29,9 +31,9 @@ def stored_batch(records, *, span=None, epoch=1, producer_id=0, sequence=0):
     return _placed(data, span.start, epoch)
 
 
-def stored_kafka_batch(records, *, epoch=1, producer_id=-1, sequence=-1):
+def stored_kafka_batch(records, *, epoch=1, producer_id=-1, sequence=-1, codec=0):
     sent = [Sent(value, key, time_ms, headers) for _, time_ms, key, value, headers in records]
-    [taken] = taken_in(kafka_batch(sent, producer_id=producer_id, sequence=sequence))
+    [taken] = taken_in(kafka_batch(sent, codec, producer_id=producer_id, sequence=sequence))
     return _placed(taken.data, records[0][0], epoch)
 
 

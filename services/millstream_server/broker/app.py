@@ -36,6 +36,7 @@ from millstream_server.broker.replication.followed_partitions import FollowedPar
 from millstream_server.broker.replication.in_sync_keeper import InSyncKeeper
 from millstream_server.broker.replication.leader import Leader
 from millstream_server.broker.replication.servicer import ReplicationServicer
+from millstream_server.broker.search.searching import Searching
 from millstream_server.broker.servicer import BrokerServicer
 from millstream_server.cluster.metadata_plane import NodePlane, NodeRegistration, Unsubscribe
 from millstream_server.runtime.identity import NodeIdentity
@@ -208,11 +209,13 @@ class BrokerApp:
         self._upkeep = Upkeep(self.replicas, self._reconciler, self._metrics, self._upkeep_thread)
         routing = Routing(config, self._identity.node_id, cluster)
         self.offsets = Offsets(self.replicas, routing, self._peers)
+        self._searching = Searching(self.replicas, routing, self._peers)
         self._servicer = BrokerServicer(
             self.replicas,
             self.appender,
             Publishing(config, self.appender, routing, self._peers, self._clock, self._random),
             Subscribing(self.replicas, routing, self._peers),
+            self._searching,
             self.offsets,
             self.path,
         )
@@ -306,7 +309,9 @@ class BrokerApp:
         await self.end_threads()
 
     async def end_threads(self) -> None:
-        """Stop the threads that perform disk I/O."""
+        """Stop the threads and the search workers, which perform disk I/O."""
+        if hasattr(self, "replicas"):
+            await self._searching.close()
         for executor in self._executors:
             await asyncio.to_thread(executor.close)
         self._executors = []

@@ -1,4 +1,4 @@
-"""The handlers and rows of `BrokerService` and of OTLP's `LogsService`.
+"""The handlers and rows of `BrokerService`, `SearchService` and OTLP's `LogsService`.
 
 The two hot streams avoid the generated messages: `Produce` requests keep their batches as bytes
 (``RawProduceRequest``), and `Fetch` responses are already encoded.
@@ -6,14 +6,16 @@ The two hot streams avoid the generated messages: `Produce` requests keep their 
 
 import asyncio
 from collections.abc import AsyncIterator, Iterator
-from contextlib import contextmanager
+from contextlib import aclosing, contextmanager
 from typing import Any
 
 from google.protobuf.message import DecodeError, Message
 
 from millstream.record.wire import RawProduceRequest
 from millstream.v1 import broker_service_pb2 as pb
+from millstream.v1 import search_service_pb2 as search_pb
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1 import partition_search_service_pb2 as partition_search_pb
 from millstream_server.broker.admin.log_dirs import describe_log_dirs
 from millstream_server.broker.admin.offsets import Offsets
 from millstream_server.broker.fetch.fetch_stream import FetchStream
@@ -23,6 +25,9 @@ from millstream_server.broker.produce.appender import Appender
 from millstream_server.broker.produce.produce_stream import ProduceStream
 from millstream_server.broker.produce.publishing import Publishing
 from millstream_server.broker.replicas.registry import Replicas
+from millstream_server.broker.search.partition_search import PartitionSearch
+from millstream_server.broker.search.scope import is_pattern
+from millstream_server.broker.search.searching import Searching
 from millstream_server.runtime.rpc.access import (
     ANY_TOPIC,
     CLUSTER,
@@ -54,6 +59,7 @@ class BrokerServicer:
         appender: Appender,
         publishing: Publishing,
         subscribing: Subscribing,
+        searching: Searching,
         offsets: Offsets,
         path: str,
     ) -> None:
@@ -61,6 +67,7 @@ class BrokerServicer:
         self._appender = appender
         self._publishing = publishing
         self._subscribing = subscribing
+        self._searching = searching
         self._offsets = offsets
         self._path = path
         self._exports = LogExports(replicas.context.config, publishing, replicas.context.clock)
@@ -72,6 +79,8 @@ class BrokerServicer:
     def register(self, table: CallTable) -> None:
         """Add the services to a table of calls."""
         table.add(BROKER_SERVICE, self, self._counters)
+        table.add(SEARCH_SERVICE, self, self._counters)
+        table.add(PARTITION_SEARCH_SERVICE, self._searching.partitions)
         table.add(OTLP_LOGS_SERVICE, self, self._counters)
 
     def end_streams(self) -> None:
@@ -98,6 +107,15 @@ class BrokerServicer:
         with self._open_stream("subscribe"):
             async for response in self._subscribing.subscribe(request, caller):
                 yield response
+
+    async def search(
+        self, request: search_pb.SearchRequest, caller: Caller
+    ) -> AsyncIterator[search_pb.SearchResponse]:
+        """Yield the records that match a query."""
+        with self._open_stream("search"):
+            async with aclosing(self._searching.search(request, caller)) as responses:
+                async for response in responses:
+                    yield response
 
     async def publish(self, request: pb.PublishRequest, caller: Caller) -> pb.PublishResponse:
         """Append plain records."""
@@ -154,6 +172,10 @@ def _one_topic(request: pb.PublishRequest | pb.SubscribeRequest) -> list[Resourc
     return topics([request.topic])
 
 
+def _searched_topics(request: search_pb.SearchRequest) -> list[Resource]:
+    return [ANY_TOPIC] if any(map(is_pattern, request.topics)) else topics(request.topics)
+
+
 def _deleted_records(request: pb.DeleteRecordsRequest, names: Names) -> dict[str, Any]:
     deletions = (
         f"{one.topic}-{one.partition} "
@@ -203,6 +225,15 @@ BROKER_SERVICE = Service(
         always(CLUSTER),
         api="describe_log_dirs",
     ),
+)
+SEARCH_SERVICE = Service(
+    search_pb.DESCRIPTOR.services_by_name["SearchService"],
+    Row("Search", BrokerServicer.search, Operation.READ, _searched_topics, api="search"),
+)
+PARTITION_SEARCH_SERVICE = Service(
+    partition_search_pb.DESCRIPTOR.services_by_name["PartitionSearchService"],
+    Row("GetLogRanges", PartitionSearch.get_log_ranges, Operation.CLUSTER_ACTION, always(CLUSTER)),
+    Row("SearchSpan", PartitionSearch.search_span, Operation.CLUSTER_ACTION, always(CLUSTER)),
 )
 # The handler parses an export in small steps, and derives its topics from ``otlp.logs.topic``.
 OTLP_LOGS_SERVICE = Service(

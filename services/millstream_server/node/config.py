@@ -268,6 +268,22 @@ class NodeConfig(BaseModel):
         le=15 * 1024 * 1024,
     )
 
+    search_workers: int = _key(
+        "search.workers",
+        0,
+        "Number of low-priority processes that scan a broker's logs for searches. 0: one for each "
+        "processor, but at most 4.",
+        ge=0,
+        le=64,
+    )
+    search_max_concurrent: int = _key(
+        "search.max.concurrent",
+        _BROKER_DEFAULTS.searches_max,
+        "Maximum number of searches, including tails, that clients can have open on a broker.",
+        ge=1,
+        le=10_000,
+    )
+
     broker_session_timeout_ms: int = _key(
         "broker.session.timeout.ms",
         3000,

@@ -7,6 +7,7 @@ imported only if the node has it.
 from __future__ import annotations
 
 import asyncio
+import os
 import random
 from collections.abc import Awaitable
 from functools import partial
@@ -339,7 +340,7 @@ class Node:
             from millstream_server.node.recovery_report import RecoveryReport
 
             self._broker = BrokerApp(
-                settings.broker_config(config, self._descriptor_limit),
+                settings.broker_config(config, self._descriptor_limit, os.cpu_count() or 1),
                 identity,
                 self._folder.log_path,
                 files=self._files,

@@ -1,5 +1,5 @@
-"""``make fuzz``: checks that the gRPC transport, the Kafka request parsers and the batch codecs
-either parse or reject any input.
+"""``make fuzz``: checks that the gRPC transport, the Kafka request parsers, the batch codecs and
+the query parser either parse or reject any input.
 
 A coverage-guided fuzzer mutates valid inputs for each check in ``fuzzed``. MINUTES is the total
 time for all checks. INPUT names the file of a failing input, to run it again without the fuzzer.

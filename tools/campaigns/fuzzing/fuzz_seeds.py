@@ -111,6 +111,10 @@ SEEDS = {
     "client": _from_server(),
     "fields": Encoder().encode(_REQUEST + _ANSWER + _STATUS),
     "batches": _batches(),
+    "query": (
+        'level>=warn (a.b=x* OR NOT n<5.0 OR "é/b") message~^ti.e tags!=c e=*\n'
+        '{"level": "ERROR", "a": {"b": "xy"}, "n": 1, "message": "t\\u0069me", "e": ["\\u00e9"]}'
+    ).encode(),
     "kafka_requests": fuzzed_kafka.good_requests(),
     "kafka_records": fuzzed_kafka.good_records(),
 }

@@ -38,6 +38,9 @@ from millstream.transport.server_call import Priority
 from millstream.transport.server_connection import ServerConnection
 from millstream.transport.time_budget import TimeBudget
 from millstream.transport.windows import HeldBytes
+from millstream_server.broker.search.query.line import Line
+from millstream_server.broker.search.query.parser import QueryError, parse_query
+from millstream_server.broker.search.scanning.needles import Prefilter, lower_case
 from tests.simulation.world.loop import SimLoop
 from tools.campaigns.fuzzing import fuzzed_kafka
 
@@ -240,11 +243,24 @@ def check_batches(data: bytes) -> None:
             decode_records(decompress(header.codec, payload), header.record_count)
 
 
+def check_query(data: bytes) -> None:
+    """Parse the first line as a search query, and apply it to the rest as a record. The prefilter
+    must not exclude a record that matches."""
+    text, _, value = data.partition(b"\n")
+    with suppress(QueryError):
+        query, line = parse_query(text.decode(errors="replace")), Line("topic", None, value, ())
+        if query is not None and query.matches(line):
+            list(query.matched_texts(line))
+            needles = Prefilter(query.required()).rarest_in(lower_case(value))
+            assert needles is None or needles
+
+
 CHECKS: dict[str, Callable[[bytes], None]] = {
     "server": check_server,
     "client": check_client,
     "fields": check_fields,
     "batches": check_batches,
+    "query": check_query,
     "kafka_requests": fuzzed_kafka.check_requests,
     "kafka_records": fuzzed_kafka.check_records,
 }

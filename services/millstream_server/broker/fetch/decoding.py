@@ -9,9 +9,8 @@ from millstream.record import (
     verify_batch,
 )
 from millstream.record.batch import ATTRIBUTE_CONTROL, BatchHeader
-from millstream.record.columns import Columns
+from millstream.record.columns import Columns, RecordHeaders
 from millstream.v1 import broker_service_pb2 as pb
-from millstream.v1 import record_pb2
 from millstream_server.storage.batches.payloads import columns_of, uncompressed
 
 # Limits on one run, since a few compressed bytes may hold very many records. Uncompressed runs stay
@@ -101,25 +100,34 @@ def _record(
     index: int,
     text: bool,
 ) -> pb.SubscribedRecord:
-    record = pb.SubscribedRecord(
-        partition=partition, offset=offset, timestamp_ms=time, leader_epoch=header.leader_epoch
+    record = plain_record(
+        columns.keys[index] if columns.keys is not None else None,
+        columns.values[index] if columns.values is not None else None,
+        columns.headers[index] if columns.headers is not None else (),
+        text=text,
     )
-    key = columns.keys[index] if columns.keys is not None else None
+    record.partition, record.offset = partition, offset
+    record.timestamp_ms, record.leader_epoch = time, header.leader_epoch
+    return record
+
+
+def plain_record(
+    key: bytes | None, value: bytes | None, headers: RecordHeaders, *, text: bool
+) -> pb.SubscribedRecord:
+    """Return a record with this content. With ``text``, valid UTF-8 is stored as text."""
+    record = pb.SubscribedRecord()
     if key is not None:
         if text and (decoded := _as_text(key)) is not None:
             record.key_text = decoded
         else:
             record.key = key
-    value = columns.values[index] if columns.values is not None else None
     if value is not None:
         if text and (decoded := _as_text(value)) is not None:
             record.value_text = decoded
         else:
             record.value = value
-    if columns.headers is not None:
-        record.headers.extend(
-            record_pb2.Header(name=name, value=content) for name, content in columns.headers[index]
-        )
+    for name, content in headers:
+        record.headers.add(name=name, value=content)
     return record
 
 

@@ -7,6 +7,7 @@ from typing import TypeVar
 from millstream.v1 import broker_service_pb2_grpc as pb_grpc
 from millstream_metadata.image import Image
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1 import partition_search_service_pb2_grpc as search_pb_grpc
 from millstream_protocol.v1 import replication_service_pb2_grpc as replication_pb_grpc
 from millstream_server.runtime.network.channels import NodeChannels
 
@@ -31,6 +32,13 @@ class Peers:
         """Stub of a leader to replicate from. Raises as ``stub`` does."""
         channel = self._channels.to(node_id, _address(image, node_id))
         return replication_pb_grpc.ReplicationServiceStub(channel)
+
+    def search_stub(
+        self, image: Image, node_id: int
+    ) -> "search_pb_grpc.PartitionSearchServiceAsyncStub":
+        """Stub of a leader to search on. Raises as ``stub`` does."""
+        channel = self._channels.to(node_id, _address(image, node_id))
+        return search_pb_grpc.PartitionSearchServiceStub(channel)
 
     async def close(self) -> None:
         """Close the connections; calls in flight fail."""

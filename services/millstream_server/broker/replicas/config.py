@@ -89,6 +89,16 @@ class BrokerConfig(Struct, frozen=True):
     # Deadline of a call forwarded to another broker.
     forward_timeout_ms: int = 35_000
 
+    # The number of processes that scan for searches, and of searches that run at once.
+    search_workers: int = 2
+    searches_max: int = 32
+    # The most stored bytes that a worker scans in one task. This amortises the cost of a task.
+    search_span_bytes: int = 4 * _MIB
+    # Memory for the hits of one search that wait for their turn, or for its counts.
+    search_memory_bytes: int = 16 * _MIB
+    # How long a search waits for a new leader before it reports the partition as failed.
+    search_failover_ms: int = 10_000
+
     # How often retention is applied to the logs.
     retention_interval_ms: int = 30_000
     # How often the writer advances recovery points and syncs logs in page-cache mode.

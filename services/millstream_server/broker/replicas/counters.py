@@ -73,6 +73,8 @@ class BrokerCounters:
         self.scrubbed_bytes = 0
         # Bytes of old records that compaction has read.
         self.compacted_bytes = 0
+        # Stored bytes that this broker's search workers have scanned.
+        self.searched_bytes = 0
         # Pushes that were rejected because they did not continue the log or were corrupt
         # (invariants 13 and 31, epoch checks and checksums).
         self.refused_pushes = 0

@@ -155,6 +155,11 @@ class BrokerMetrics(Collector):
                 counters.compacted_bytes,
             ),
             (
+                "search_scanned_bytes",
+                "Stored bytes that this broker has scanned for searches.",
+                counters.searched_bytes,
+            ),
+            (
                 "replication_bytes_out",
                 "Bytes replicated from this broker to followers.",
                 counters.replication_bytes_out,

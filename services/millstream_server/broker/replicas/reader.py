@@ -1,7 +1,7 @@
 """The one way out of the logs, and the counterpart of ``Appender``.
 
-`Fetch`, `Subscribe`, Kafka's Fetch and all offset lookups read through ``Reader``, which does three
-things for them:
+`Fetch`, `Subscribe`, `Search`, Kafka's Fetch and all offset lookups read through ``Reader``, which
+does three things for them:
 
 - It decides how far a client may read. ``Reader.end_offset`` is the only place that does so.
 - It reads batches below that offset, and converts them to the client's format.
@@ -21,6 +21,7 @@ from millstream_server.broker.replicas.jobs import run_job
 from millstream_server.broker.replicas.replica import Replica
 from millstream_server.broker.replicas.runs import Run, has_records, measure, of_one_timestamp_type
 from millstream_server.storage.batches.kafka_batches import unwrap
+from millstream_server.storage.log.spans import FileRange, Span
 from millstream_server.storage.log.timestamp_search import FoundOffset
 from millstream_server.storage.model.errors import StorageError
 
@@ -122,6 +123,20 @@ class Reader:
         """Find the record with the largest timestamp below ``latest_offset``. Raises
         ServiceError."""
         return await self._look_up(replica, partial(replica.log.find_newest, latest_offset))
+
+    # Searches, whose workers read the files themselves
+
+    async def locate(
+        self, replica: Replica, start_offset: int, end_offset: int, bytes_max: int
+    ) -> FileRange | list[Span]:
+        """Call ``Log.locate`` for offsets that a client may read. Raises ServiceError."""
+        assert end_offset <= self.end_offset(replica)
+        locate = partial(replica.log.locate, start_offset, end_offset, bytes_max)
+        return await self._look_up(replica, locate)
+
+    async def verify(self, replica: Replica, offset: int, size_bytes: int) -> None:
+        """Read batches only to verify their checksums. Raises ServiceError."""
+        await self._look_up(replica, partial(self.read, replica, offset, size_bytes, verified=True))
 
     async def _look_up(self, replica: Replica, find: Callable[[], T]) -> T:
         try:

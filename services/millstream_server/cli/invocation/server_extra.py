@@ -20,6 +20,7 @@ _LIBRARIES = (
     "grpc_health",
     "h11",
     "re2",
+    "stringzilla",
     "opentelemetry",
 )
 

@@ -77,6 +77,17 @@ def walk(data: bytes, position: int, count: int) -> tuple[int, int]:
     return last, longest
 
 
+def record_ends(data: bytes, count: int) -> list[int]:
+    """Return the position after each record. Raises CorruptRecordsError if ``walk`` does."""
+    walk(data, 0, count)
+    ends, position = [], 0
+    for _ in range(count):
+        length, start = _number(data, position)
+        position = start + length
+        ends.append(position)
+    return ends
+
+
 def read_record(
     data: bytes, position: int, headers_max: int, name_errors: str = NAMES_KEPT
 ) -> Record:

@@ -17,6 +17,7 @@ from millstream_server.storage.log.log_reader import LogReader
 from millstream_server.storage.log.log_retention import LogRetention
 from millstream_server.storage.log.log_truncation import LogTruncation
 from millstream_server.storage.log.log_writer import LogWriter
+from millstream_server.storage.log.spans import FileRange, Span, SpanFinder
 from millstream_server.storage.log.timestamp_search import FoundOffset, TimestampSearch
 from millstream_server.storage.model.appends import IncomingBatch, StagedAppend, StagedBatch
 from millstream_server.storage.model.config import FlushMode, LogConfig
@@ -325,6 +326,12 @@ class Log:
         """Return the first record below ``end_offset`` that has the largest timestamp, or None if
         no record has a non-negative timestamp. The thread and errors are as for ``find_offset``."""
         return self._search.find_newest(end_offset)
+
+    def locate(self, start_offset: int, end_offset: int, bytes_max: int) -> FileRange | list[Span]:
+        """Return where a non-empty range of offsets is stored. If it takes more than ``bytes_max``
+        in several batches, or lies in several segments, return smaller spans that cover it instead.
+        The thread and errors are as for ``find_offset``."""
+        return SpanFinder(self.files).locate(start_offset, end_offset, bytes_max)
 
     # -- flushing and retention: writer thread ----------------------------------------------------
     def flush(self) -> None:

@@ -44,6 +44,8 @@ SAMPLES: list[tuple[str, dict[str, Any], str, list[Resource]]] = [
     ),
     ("DeleteRecords", {"deletions": [{"topic": "a"}, {"topic": "b"}]}, "DELETE", [A, B]),
     ("DescribeLogDirs", {}, "DESCRIBE", [CLUSTER]),
+    ("Search", {"topics": ["a", "b"]}, "READ", [A, B]),
+    ("Search", {"topics": ["a", "b*"]}, "READ", [ANY_TOPIC]),
     ("Export", {}, "WRITE", [ANY_TOPIC]),
     ("Session", {"join": {**GROUP, "topics": ["a"]}}, "READ", [G, A]),
     ("Session", {"join": {**GROUP, "topic_pattern": "a.*"}}, "READ", [G, ANY_TOPIC]),

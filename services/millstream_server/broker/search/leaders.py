@@ -1,0 +1,131 @@
+"""Calls the leader of a partition for a search, on this broker or on another."""
+
+import asyncio
+from collections.abc import Sequence
+
+from millstream.transport.client_tasks import start_subtask
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.broker.forwarding.peers import Peers, unless_fenced
+from millstream_server.broker.forwarding.routing import Routing
+from millstream_server.broker.replicas.context import BrokerContext
+from millstream_server.broker.search.partition_search import PartitionSearch
+from millstream_server.broker.search.position import PartitionRange
+from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.rpc.forwarding import forward
+
+# After any other error, a new leader or a second attempt may succeed.
+_FINAL = frozenset({Reason.LOG_TRUNCATED, Reason.UNSUPPORTED, Reason.PERMISSION_DENIED})
+_RETRY_S = 0.05
+_RANGES_TIMEOUT_S = 2.0
+
+
+class Leaders:
+    """Makes the calls of one search."""
+
+    def __init__(
+        self,
+        context: BrokerContext,
+        routing: Routing,
+        peers: Peers,
+        local: PartitionSearch,
+        caller: Caller,
+    ) -> None:
+        self._context = context
+        self._routing = routing
+        self._peers = peers
+        self._local = local
+        self._caller = caller
+
+    def count(self, ranges: Sequence[PartitionRange]) -> int:
+        """Return the number of brokers that lead these partitions."""
+        states = (self._routing.image.partition(one.topic_id, one.number) for one in ranges)
+        return len({state.leader_id for state in states if state is not None})
+
+    async def log_ranges(
+        self, ranges: Sequence[PartitionRange], *, wait: bool
+    ) -> dict[PartitionRange, pb.LogRange]:
+        """Return the readable offsets or the error of each partition. With ``wait``, retry the
+        errors for as long as a failover may take."""
+        found: dict[PartitionRange, pb.LogRange] = {}
+        give_up_ms = self._give_up_ms()
+        while True:
+            by_leader: dict[int, list[PartitionRange]] = {}
+            for one in ranges:
+                try:
+                    by_leader.setdefault(self._leader(one), []).append(one)
+                except ServiceError as error:
+                    found[one] = _failed(error)
+            calls = [start_subtask(self._ranges_at(*led)) for led in by_leader.items()]
+            for results in await asyncio.gather(*calls):
+                found.update(results)
+            ranges = [
+                one
+                for one in ranges
+                if found[one].error and self._may_pass(one, Reason.of_number(found[one].error))
+            ]
+            if not (ranges and wait) or self._context.clock.monotonic_ms() > give_up_ms:
+                return found
+            await asyncio.sleep(_RETRY_S)
+
+    async def search_span(
+        self, partition: PartitionRange, request: pb.SearchSpanRequest
+    ) -> pb.SearchSpanResponse:
+        """Search a span. Retries for as long as a failover may take, and then raises
+        ServiceError."""
+        give_up_ms = None
+        while True:
+            try:
+                return await self._search_once(partition, request)
+            except ServiceError as error:
+                give_up_ms = give_up_ms or self._give_up_ms()
+                is_late = self._context.clock.monotonic_ms() > give_up_ms
+                if is_late or not self._may_pass(partition, error.reason):
+                    raise
+            await asyncio.sleep(_RETRY_S)
+
+    async def _search_once(
+        self, partition: PartitionRange, request: pb.SearchSpanRequest
+    ) -> pb.SearchSpanResponse:
+        leader = self._leader(partition)
+        if leader == self._routing.node_id:
+            return await self._local.search_span(request, self._caller)
+        method = self._peers.search_stub(self._routing.image, leader).SearchSpan
+        timeout_s = self._context.config.forward_timeout_ms / 1000
+        call = forward(method, request, self._caller, timeout_s)
+        return await unless_fenced(call, leader, lambda: self._routing.image)
+
+    async def _ranges_at(
+        self, leader: int, ranges: list[PartitionRange]
+    ) -> dict[PartitionRange, pb.LogRange]:
+        request = pb.GetLogRangesRequest()
+        for one in ranges:
+            request.partitions.add(topic_id=one.topic_id, partition=one.number)
+        try:
+            if leader == self._routing.node_id:
+                response = await self._local.get_log_ranges(request, self._caller)
+            else:
+                method = self._peers.search_stub(self._routing.image, leader).GetLogRanges
+                response = await forward(method, request, self._caller, _RANGES_TIMEOUT_S)
+        except ServiceError as error:
+            if error.reason is Reason.UNSUPPORTED:
+                error = ServiceError(error.reason, f"node {leader} must be upgraded for searches")
+            return dict.fromkeys(ranges, _failed(error))
+        return dict(zip(ranges, response.ranges, strict=True))
+
+    def _leader(self, partition: PartitionRange) -> int:
+        topic = self._routing.image.topics.get(partition.topic_id)
+        if topic is None:
+            raise ServiceError(Reason.UNKNOWN_TOPIC, "the topic was deleted")
+        return self._routing.leader(topic, partition.number)
+
+    def _may_pass(self, partition: PartitionRange, reason: Reason) -> bool:
+        exists = self._routing.image.partition(partition.topic_id, partition.number) is not None
+        return exists and reason not in _FINAL
+
+    def _give_up_ms(self) -> int:
+        return self._context.clock.monotonic_ms() + self._context.config.search_failover_ms
+
+
+def _failed(error: ServiceError) -> pb.LogRange:
+    return pb.LogRange(error=error.reason.number, message=error.message)

@@ -1,0 +1,162 @@
+"""How far a search has come in each partition, and the cursor that stores this. No I/O."""
+
+import zlib
+from collections.abc import Iterable
+from itertools import groupby
+
+from google.protobuf.message import DecodeError
+
+from millstream.v1 import search_service_pb2 as search_pb
+from millstream_metadata.image import TopicState
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1 import partition_search_service_pb2 as pb
+
+_PARTITIONS_MAX = 100_000
+_AFTER_ALL_OFFSETS = (1 << 63) - 1
+
+
+class PartitionRange:
+    """The offsets of one partition that are being searched."""
+
+    def __init__(self, topic: str, topic_id: bytes, number: int) -> None:
+        self.topic = topic
+        self.topic_id = topic_id
+        self.number = number
+        self.start_offset = 0
+        #: None until the leader has been reached.
+        self.end_offset: int | None = None
+        self.size_bytes = 0
+        #: The timestamp and offset of the last hit that was returned from this range.
+        self.after: tuple[int, int] | None = None
+        #: Why the range cannot be searched at present, and since when on the monotonic clock.
+        self.failure: ServiceError | None = None
+        self.failing_since_ms = 0
+        #: Why some of its records will never be searched.
+        self.loss: ServiceError | None = None
+
+    @property
+    def is_done(self) -> bool:
+        """True if all hits of the range have been returned."""
+        return self.end_offset is not None and self.start_offset >= self.end_offset
+
+    def extend(self, found: pb.LogRange) -> None:
+        """Take the offsets that the leader reported. A range with hits left keeps its end."""
+        if self.end_offset is None:
+            self.start_offset = found.start_offset
+        elif found.end_offset < self.end_offset:
+            self.loss = ServiceError(
+                Reason.LOG_TRUNCATED,
+                f"the log was truncated from offset {self.end_offset} to {found.end_offset}",
+            )
+            self.start_offset = min(self.start_offset, found.end_offset)
+            self.end_offset = found.end_offset
+        if self.end_offset is None or self.is_done:
+            self.end_offset = found.end_offset
+        records = max(0, self.end_offset - max(self.start_offset, found.start_offset))
+        self.size_bytes = (
+            found.size_bytes * records // max(1, found.end_offset - found.start_offset)
+        )
+
+    def finish(self) -> None:
+        """Move to the end of the range, if that is known."""
+        if self.end_offset is not None:
+            self.start_offset, self.after = self.end_offset, None
+
+    def skip_to(self, time_ms: int, *, newest_first: bool) -> None:
+        """Note that all hits that sort before this timestamp have been returned."""
+        if self.after is None or self.after[0] != time_ms:
+            mark = time_ms, _AFTER_ALL_OFFSETS if newest_first else -1
+            self.after = (min if newest_first else max)(self.after or mark, mark)
+
+    def fail(self, error: ServiceError, now_ms: int) -> None:
+        """Note that the range cannot be searched at present."""
+        if self.failure is None:
+            self.failing_since_ms = now_ms
+        self.failure = error
+
+
+class Position:
+    """The state of a search that its cursor preserves."""
+
+    def __init__(self, since_ms: int | None, until_ms: int | None, began_ms: int) -> None:
+        self.since_ms = since_ms
+        self.until_ms = until_ms
+        self.began_ms = began_ms
+        self.following = False
+        #: Sorted by topic and partition.
+        self.ranges: list[PartitionRange] = []
+
+    def add(self, topics: Iterable[TopicState]) -> None:
+        """Add a range for each partition that has none yet."""
+        known = {(one.topic_id, one.number) for one in self.ranges}
+        self.ranges += [
+            PartitionRange(topic.name, topic.topic_id, number)
+            for topic in topics
+            for number in range(len(topic.partitions))
+            if (topic.topic_id, number) not in known
+        ]
+        self.ranges.sort(key=lambda one: (one.topic, one.topic_id, one.number))
+
+    def begin_following(self) -> None:
+        """Skip the rest of the stored records. If the end of a partition is not known, its records
+        count as new if their timestamp is not before the start of the search."""
+        self.following = True
+        for one in self.ranges:
+            one.finish()
+            if one.end_offset is None:
+                one.after = self.began_ms, -1
+
+    def to_cursor(self, request: search_pb.SearchRequest) -> bytes:
+        """Encode the position."""
+        cursor = pb.SearchCursor(
+            request_checksum=_checksum(request),
+            since_ms=self.since_ms,
+            until_ms=self.until_ms,
+            following=self.following,
+            began_ms=self.began_ms,
+        )
+        for (name, topic_id), ranges in groupby(self.ranges, lambda one: (one.topic, one.topic_id)):
+            partitions = cursor.topics.add(name=name, topic_id=topic_id).partitions
+            for one in ranges:
+                entry = partitions.add(start_offset=one.start_offset, end_offset=one.end_offset)
+                if one.after is not None:
+                    entry.after.timestamp_ms, entry.after.offset = one.after
+        return cursor.SerializeToString()
+
+    @staticmethod
+    def from_cursor(request: search_pb.SearchRequest) -> "Position":
+        """Decode the request's cursor. Raises ServiceError INVALID_REQUEST."""
+        try:
+            cursor = pb.SearchCursor.FromString(request.cursor)
+        except DecodeError:
+            raise _invalid("this is not the cursor of a search") from None
+        if sum(len(topic.partitions) + 1 for topic in cursor.topics) > _PARTITIONS_MAX:
+            raise _invalid(f"it has more than {_PARTITIONS_MAX} partitions")
+        if cursor.request_checksum != _checksum(request):
+            raise _invalid("it belongs to a search with other topics, another query or order")
+        if cursor.following and not request.follow:
+            raise _invalid("it belongs to a search that follows new records, so set follow")
+        position = Position(
+            cursor.since_ms if cursor.HasField("since_ms") else None,
+            cursor.until_ms if cursor.HasField("until_ms") else None,
+            cursor.began_ms,
+        )
+        position.following = cursor.following
+        for topic in cursor.topics:
+            for number, entry in enumerate(topic.partitions):
+                one = PartitionRange(topic.name, topic.topic_id, number)
+                one.start_offset = entry.start_offset
+                one.end_offset = entry.end_offset if entry.HasField("end_offset") else None
+                if entry.HasField("after"):
+                    one.after = entry.after.timestamp_ms, entry.after.offset
+                position.ranges.append(one)
+        return position
+
+
+def _checksum(request: search_pb.SearchRequest) -> int:
+    parts = [*sorted(set(request.topics)), request.query, str(int(request.newest_first))]
+    return zlib.crc32("\n".join(parts).encode())
+
+
+def _invalid(problem: str) -> ServiceError:
+    return ServiceError(Reason.INVALID_REQUEST, f"cursor: {problem}")

@@ -1,0 +1,214 @@
+"""Parses a query.
+
+::
+
+    query   = all { "OR" all }
+    all     = unary { [ "AND" ] unary }
+    unary   = "NOT" unary | "(" query ")" | field operator value | value
+    field   = name | quoted
+    value   = quoted | text up to a space, or up to a closing parenthesis that it did not open
+
+In a value without quotes, ``*`` is a wildcard, except in a regular expression or a comparison.
+"""
+
+import operator
+import re
+
+from millstream_server.broker.search.query.levels import LEVELS, rank_of
+from millstream_server.broker.search.query.line import Field
+from millstream_server.broker.search.query.terms import (
+    AllOf,
+    AnyOf,
+    Compares,
+    ComparesLevel,
+    Comparison,
+    Equals,
+    Exists,
+    MatchesPattern,
+    Not,
+    Term,
+    Words,
+    number_in,
+)
+
+_QUERY_LENGTH_MAX = 8192
+_TERMS_MAX = 200
+_DEPTH_MAX = 32
+_PATTERNS_MAX = 8
+_PATTERN_LENGTH_MAX = 1000
+
+_SPACE = re.compile(r"\s*")
+_KEYWORD = re.compile(r"(AND|OR|NOT)(?=[\s()\"']|$)")
+_NAME = re.compile(r"[\w@][\w.@/-]*+")
+_OPERATOR = re.compile(r"\s*+(==|=|!=|<=|>=|<|>|~|!~)\s*")
+_QUOTES = "\"'"
+_COMPARISONS: dict[str, Comparison] = {
+    "<": operator.lt,
+    "<=": operator.le,
+    ">": operator.gt,
+    ">=": operator.ge,
+}
+
+
+class QueryError(ValueError):
+    """The query is invalid. ``position`` is the number of characters before the error."""
+
+    def __init__(self, problem: str, position: int) -> None:
+        super().__init__(f"column {position + 1}: {problem}")
+        self.position = position
+
+
+def parse_query(text: str) -> Term | None:
+    """Return the query, or None if it is empty. Raises QueryError."""
+    if len(text) > _QUERY_LENGTH_MAX:
+        raise QueryError(f"a query has at most {_QUERY_LENGTH_MAX} characters", _QUERY_LENGTH_MAX)
+    return _Parser(text).parse() if text.strip() else None
+
+
+class _Parser:
+    def __init__(self, text: str) -> None:
+        self._text = text
+        self._at = 0
+        self._terms = 0
+        self._patterns = 0
+
+    def parse(self) -> Term:
+        query = self._any_of(0)
+        if self._next():
+            raise QueryError("this parenthesis was not opened", self._at)
+        return query
+
+    def _next(self) -> str:
+        """Skip spaces. Return the next keyword or character, or an empty string at the end."""
+        self._take(_SPACE)
+        keyword = _KEYWORD.match(self._text, self._at)
+        return keyword[1] if keyword else self._text[self._at : self._at + 1]
+
+    def _take(self, pattern: re.Pattern[str]) -> re.Match[str] | None:
+        if found := pattern.match(self._text, self._at):
+            self._at = found.end()
+        return found
+
+    def _skip(self, token: str) -> bool:
+        if found := self._next() == token:
+            self._at += len(token)
+        return found
+
+    def _any_of(self, depth: int) -> Term:
+        terms = [self._all_of(depth)]
+        while self._skip("OR"):
+            terms.append(self._all_of(depth))
+        return terms[0] if len(terms) == 1 else AnyOf(terms)
+
+    def _all_of(self, depth: int) -> Term:
+        terms = [self._unary(depth)]
+        while self._next() not in ("", ")", "OR"):
+            self._skip("AND")
+            terms.append(self._unary(depth))
+        return terms[0] if len(terms) == 1 else AllOf(terms)
+
+    def _unary(self, depth: int) -> Term:
+        token, start = self._next(), self._at
+        if depth > _DEPTH_MAX:
+            raise QueryError(f"a query is nested at most {_DEPTH_MAX} levels deep", start)
+        if token in ("", ")", "AND", "OR"):
+            where = f"before {token}" if token else "at the end"
+            raise QueryError(f"a word or a condition is missing {where}", start)
+        if self._skip("NOT"):
+            return Not(self._unary(depth + 1))
+        if self._skip("("):
+            term = self._any_of(depth + 1)
+            if not self._skip(")"):
+                raise QueryError("this parenthesis is not closed", start)
+            return term
+        self._terms += 1
+        if self._terms > _TERMS_MAX:
+            raise QueryError(f"a query has at most {_TERMS_MAX} terms", start)
+        return self._term()
+
+    def _term(self) -> Term:
+        start = self._at
+        if found := _OPERATOR.match(self._text, start):
+            raise QueryError(
+                f"a field name is missing before {found[1]}; to search for this text, quote it",
+                start,
+            )
+        name = self._quoted() if self._at_quote() else (word := self._take(_NAME)) and word[0]
+        if name and (found := self._take(_OPERATOR)):
+            return self._condition(Field(name), found[1])
+        self._at = start
+        return Words(self._pieces())
+
+    def _condition(self, field: Field, sign: str) -> Term:
+        if self._next() in ("", ")", "AND", "OR", "NOT"):
+            raise QueryError(f"a value is missing after {sign}", self._at)
+        if sign in _COMPARISONS:
+            return self._comparison(field, _COMPARISONS[sign])
+        term = self._pattern(field) if sign.endswith("~") else self._equality(field)
+        return Not(term) if sign.startswith("!") else term
+
+    def _equality(self, field: Field) -> Term:
+        pieces = self._pieces()
+        if pieces == ["", ""]:
+            return Exists(field)
+        if field.is_level and len(pieces) == 1 and (rank := rank_of(pieces[0])) is not None:
+            return ComparesLevel(field, operator.eq, rank)
+        return Equals(field, pieces)
+
+    def _comparison(self, field: Field, compare: Comparison) -> Term:
+        start = self._at
+        value = self._quoted() if self._at_quote() else self._unquoted()
+        if not field.is_level or number_in(value) is not None:
+            return Compares(field, compare, value)
+        if (rank := rank_of(value)) is None:
+            levels = ", ".join(names[0] for names in LEVELS)
+            raise QueryError(f"{value!r} is not a level; the levels are {levels}", start)
+        return ComparesLevel(field, compare, rank)
+
+    def _pattern(self, field: Field) -> Term:
+        start = self._at
+        pattern = self._quoted(is_pattern=True) if self._at_quote() else self._unquoted()
+        self._patterns += 1
+        if self._patterns > _PATTERNS_MAX or len(pattern) > _PATTERN_LENGTH_MAX:
+            raise QueryError(
+                f"a query has at most {_PATTERNS_MAX} regular expressions, each of at most "
+                f"{_PATTERN_LENGTH_MAX} characters",
+                start,
+            )
+        try:
+            return MatchesPattern(field, pattern)
+        except ValueError as error:
+            raise QueryError(f"not a valid RE2 expression: {error}", start) from None
+
+    def _pieces(self) -> list[str]:
+        """Read a value, and split it at its wildcards."""
+        return [self._quoted()] if self._at_quote() else self._unquoted().split("*")
+
+    def _at_quote(self) -> bool:
+        return self._text[self._at] in _QUOTES
+
+    def _quoted(self, *, is_pattern: bool = False) -> str:
+        """Read a quoted text. A backslash escapes only the quote and another backslash. A regular
+        expression keeps its backslashes, because RE2 interprets them."""
+        text, start = self._text, self._at
+        quote, characters, at = text[start], [], start + 1
+        while at < len(text) and text[at] != quote:
+            if text[at] == "\\" and text[at + 1 : at + 2] in (quote, "\\"):
+                characters.append("\\" if is_pattern else "")
+                at += 1
+            characters.append(text[at])
+            at += 1
+        if at == len(text):
+            raise QueryError("this quote is not closed", start)
+        self._at = at + 1
+        return "".join(characters)
+
+    def _unquoted(self) -> str:
+        text, start, depth = self._text, self._at, 0
+        while self._at < len(text) and not (character := text[self._at]).isspace():
+            if text[self._at - 1 : self._at] != "\\" or self._at == start:
+                depth += (character == "(") - (character == ")")
+            if depth < 0:
+                break
+            self._at += 1
+        return text[start : self._at]

@@ -1,0 +1,254 @@
+"""The terms of a query, and the operators that combine them."""
+
+import re
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any, Protocol
+
+import re2  # type: ignore[import-untyped]
+
+from millstream_server.broker.search.query.folding import fold
+from millstream_server.broker.search.query.levels import LEVELS, rank_of
+from millstream_server.broker.search.query.line import Field, Line
+
+#: A condition that is cheap to check in raw bytes. For each inner sequence, a matching record
+#: contains at least one of its texts, regardless of letter case and JSON escapes.
+Required = Sequence[Sequence[str]]
+Comparison = Callable[[Any, Any], bool]
+
+_NUMBER = re.compile(r"-?[0-9]+(\.[0-9]+)?([eE][-+]?[0-9]+)?")
+_DECIMAL = re.compile(r"-?[0-9]+\.[0-9]+")
+_INTEGER_DIGITS_MAX = 40
+# The plain characters at the start of a regular expression, unless the last one is optional.
+_PLAIN_START = re.compile(r"\^?((?:[\w :=,@/-](?![*?{]))*)", re.ASCII)
+_PATTERN_MEMORY_BYTES = 1 << 20
+
+
+class Term(Protocol):
+    """A query, or a part of one."""
+
+    def matches(self, line: Line) -> bool:
+        """True if the line matches."""
+
+    def matched_texts(self, line: Line) -> Iterator[str]:
+        """Yield the pieces of a line that make it match."""
+
+    def required(self) -> Required:
+        """Return the texts that a matching record must contain."""
+
+
+class Words:
+    """Text anywhere in a line. Its pieces must occur in this order, within one value."""
+
+    def __init__(self, pieces: Sequence[str]) -> None:
+        self._pieces = [fold(piece) for piece in pieces]
+
+    def matches(self, line: Line) -> bool:
+        return any(_contains(fold(text), self._pieces) for text in line.texts())
+
+    def matched_texts(self, line: Line) -> Iterator[str]:
+        for text in line.texts():
+            folded = fold(text)
+            if _contains(folded, self._pieces):
+                for piece in self._pieces:
+                    start = folded.find(piece)
+                    yield text[start : start + len(piece)]
+
+    def required(self) -> Required:
+        return [[piece] for piece in self._pieces]
+
+
+class _FieldTerm:
+    """Matches if it accepts any value of a field."""
+
+    def __init__(self, field: Field) -> None:
+        self._field = field
+
+    def _accepts(self, text: str) -> bool:
+        raise NotImplementedError
+
+    def _in_value(self) -> Required:
+        return ()
+
+    def matches(self, line: Line) -> bool:
+        return any(map(self._accepts, self._field.texts(line)))
+
+    def matched_texts(self, line: Line) -> Iterator[str]:
+        return filter(self._accepts, self._field.texts(line))
+
+    def required(self) -> Required:
+        if not self._field.is_in_record:
+            return ()
+        names = self._field.stored_names
+        return [*self._in_value(), *([names] if names else [])]
+
+
+class Exists(_FieldTerm):
+    """``field=*``"""
+
+    def matches(self, line: Line) -> bool:
+        return self._field.exists(line)
+
+    def matched_texts(self, line: Line) -> Iterator[str]:
+        return iter(())
+
+
+class Equals(_FieldTerm):
+    """``field=value``, with a wildcard between the pieces of the value."""
+
+    def __init__(self, field: Field, pieces: Sequence[str]) -> None:
+        super().__init__(field)
+        self._pieces = [fold(piece) for piece in pieces]
+        if len(pieces) == 1:
+            self._pieces = [_without_trailing_zeros(self._pieces[0])]
+
+    def _accepts(self, text: str) -> bool:
+        text = fold(text)
+        if len(self._pieces) == 1:
+            return _without_trailing_zeros(text) == self._pieces[0]
+        first, *middle, last = self._pieces
+        if len(text) < len(first) + len(last) or not text.startswith(first):
+            return False
+        return text.endswith(last) and _contains(text[len(first) : len(text) - len(last)], middle)
+
+    def _in_value(self) -> Required:
+        return [[piece] for piece in self._pieces]
+
+
+class Compares(_FieldTerm):
+    """``field<value`` and its relatives. They compare numbers if the value is one, or else text."""
+
+    def __init__(self, field: Field, compare: Comparison, value: str) -> None:
+        super().__init__(field)
+        self._compare = compare
+        self._text = fold(value)
+        self._number = number_in(value)
+
+    def _accepts(self, text: str) -> bool:
+        if self._number is None:
+            return self._compare(fold(text), self._text)
+        number = number_in(text)
+        return number is not None and self._compare(number, self._number)
+
+
+class ComparesLevel(_FieldTerm):
+    """``level>=warning`` and its relatives, including ``level=warning``."""
+
+    def __init__(self, field: Field, compare: Comparison, rank: int) -> None:
+        super().__init__(field)
+        self._ranks = {one for one in range(len(LEVELS)) if compare(one, rank)}
+
+    def _accepts(self, text: str) -> bool:
+        return rank_of(text) in self._ranks
+
+    def _in_value(self) -> Required:
+        return [[name for rank in self._ranks for name in LEVELS[rank]]]
+
+
+class MatchesPattern(_FieldTerm):
+    """``field~regex``"""
+
+    def __init__(self, field: Field, pattern: str) -> None:
+        """Raises ValueError if RE2 rejects the pattern."""
+        super().__init__(field)
+        options = re2.Options()
+        options.log_errors = False
+        options.never_capture = True
+        options.max_mem = _PATTERN_MEMORY_BYTES
+        try:
+            self._compiled = re2.compile(pattern.encode(), options)
+        except re2.error as error:
+            raise ValueError(error.args[0].decode(errors="replace")) from None
+        self._pattern = pattern
+
+    def _search(self, text: str) -> Any:
+        return self._compiled.search(text.encode("utf-8", "replace"))
+
+    def _accepts(self, text: str) -> bool:
+        return self._search(text) is not None
+
+    def matched_texts(self, line: Line) -> Iterator[str]:
+        for found in filter(None, map(self._search, self._field.texts(line))):
+            yield found.group().decode("utf-8", "replace")
+
+    def _in_value(self) -> Required:
+        start = _PLAIN_START.match(self._pattern)
+        # A repetition after a group of flags or an empty quotation applies to the character before.
+        is_simple = not any(part in self._pattern for part in ("|", "(?", "\\Q"))
+        return [[start[1]]] if start and is_simple else ()
+
+
+class Not:
+    """``NOT term``"""
+
+    def __init__(self, term: Term) -> None:
+        self._term = term
+
+    def matches(self, line: Line) -> bool:
+        return not self._term.matches(line)
+
+    def matched_texts(self, line: Line) -> Iterator[str]:
+        return iter(())
+
+    def required(self) -> Required:
+        return ()
+
+
+class AllOf:
+    """``term AND term``"""
+
+    def __init__(self, terms: Sequence[Term]) -> None:
+        self._terms = terms
+
+    def matches(self, line: Line) -> bool:
+        return all(term.matches(line) for term in self._terms)
+
+    def matched_texts(self, line: Line) -> Iterator[str]:
+        for term in self._terms:
+            yield from term.matched_texts(line)
+
+    def required(self) -> Required:
+        return [texts for term in self._terms for texts in term.required()]
+
+
+class AnyOf:
+    """``term OR term``"""
+
+    def __init__(self, terms: Sequence[Term]) -> None:
+        self._terms = terms
+
+    def matches(self, line: Line) -> bool:
+        return any(term.matches(line) for term in self._terms)
+
+    def matched_texts(self, line: Line) -> Iterator[str]:
+        for term in self._terms:
+            if term.matches(line):
+                yield from term.matched_texts(line)
+
+    def required(self) -> Required:
+        """Combine the first requirement of each term, which concerns a value if any does."""
+        each = [term.required() for term in self._terms]
+        return [[text for one in each for text in one[0]]] if all(each) else ()
+
+
+def number_in(text: str) -> int | float | None:
+    """Return the number that a text is, in JSON's notation, or None."""
+    found = _NUMBER.fullmatch(text)
+    if found is None:
+        return None
+    return float(text) if found.lastindex or len(text) > _INTEGER_DIGITS_MAX else int(text)
+
+
+def _without_trailing_zeros(text: str) -> str:
+    if text.endswith("0") and _DECIMAL.fullmatch(text):
+        return text.rstrip("0").removesuffix(".")
+    return text
+
+
+def _contains(text: str, pieces: Sequence[str]) -> bool:
+    position = 0
+    for piece in pieces:
+        position = text.find(piece, position)
+        if position < 0:
+            return False
+        position += len(piece)
+    return True

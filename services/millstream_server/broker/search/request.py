@@ -1,0 +1,64 @@
+"""Checks a `SearchRequest`, and resolves its time range. No I/O."""
+
+from contextlib import suppress
+
+from millstream.v1 import search_service_pb2 as pb
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.broker.search.position import Position
+from millstream_server.broker.search.query.parser import QueryError, parse_query
+from millstream_server.runtime.text.time_formats import parse_duration_ms, parse_timestamp_ms
+
+_COUNT_FIELDS_MAX = 4
+_FIELD_LENGTH_MAX = 500
+_TIME_LENGTH_MAX = 100
+_TIME_MS_MAX = 1 << 62
+
+
+def starting_position(request: pb.SearchRequest, now_ms: int) -> Position:
+    """Return the position of the request's cursor, or a new one without ranges. Raises ServiceError
+    INVALID_REQUEST if anything in the request except its topics is invalid."""
+    try:
+        parse_query(request.query)
+    except QueryError as error:
+        details = {"position": str(error.position)}
+        raise ServiceError(Reason.INVALID_REQUEST, f"query: {error}", details) from None
+    if request.HasField("count"):
+        _check_counting(request)
+    if request.cursor:
+        position = Position.from_cursor(request)
+    else:
+        since_ms = _time_ms("since", request.since, now_ms)
+        until_ms = _time_ms("until", request.until, now_ms)
+        if since_ms is not None and until_ms is not None and since_ms >= until_ms:
+            raise _invalid("until: must be later than since")
+        position = Position(since_ms, until_ms, now_ms)
+    if request.follow and position.until_ms is not None:
+        raise _invalid("follow: cannot be combined with until")
+    return position
+
+
+def _check_counting(request: pb.SearchRequest) -> None:
+    if request.follow or request.cursor or request.HasField("limit"):
+        raise _invalid("count: cannot be combined with limit, follow or cursor")
+    fields = request.count.fields
+    if len(fields) > _COUNT_FIELDS_MAX:
+        raise _invalid(f"count: at most {_COUNT_FIELDS_MAX} fields can be combined")
+    if not all(0 < len(name) <= _FIELD_LENGTH_MAX for name in fields):
+        raise _invalid(f"count: a field name has 1 to {_FIELD_LENGTH_MAX} characters")
+
+
+def _time_ms(field: str, text: str, now_ms: int) -> int | None:
+    if not text:
+        return None
+    if len(text) > _TIME_LENGTH_MAX:
+        raise _invalid(f"{field}: a time has at most {_TIME_LENGTH_MAX} characters")
+    with suppress(ValueError):
+        text = f"-{parse_duration_ms(text)}ms"
+    try:
+        return max(-_TIME_MS_MAX, min(_TIME_MS_MAX, parse_timestamp_ms(text, now_ms)))
+    except ValueError as error:
+        raise _invalid(f"{field}: {error}") from None
+
+
+def _invalid(message: str) -> ServiceError:
+    return ServiceError(Reason.INVALID_REQUEST, message)

@@ -1,0 +1,241 @@
+"""Runs one search on the broker that received the call.
+
+A search works in *rounds*. A round fixes the end offset of each partition, and returns the hits
+below those offsets in order. The first round covers the stored records. A search that follows new
+records then starts another round several times a second.
+"""
+
+import asyncio
+from collections.abc import AsyncGenerator, Sequence
+from contextlib import aclosing
+
+from millstream.transport.client_tasks import start_subtask
+from millstream.v1 import search_service_pb2 as search_pb
+from millstream_metadata.image import Image
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.broker.replicas.context import BrokerContext
+from millstream_server.broker.search.leaders import Leaders
+from millstream_server.broker.search.merge import Merge, Span
+from millstream_server.broker.search.position import PartitionRange, Position
+from millstream_server.broker.search.scope import Scope
+from millstream_server.broker.search.totals import Totals
+
+_Responses = AsyncGenerator[search_pb.SearchResponse, None]
+
+# The limits for the hits of one scan and of one response. They keep each step of the event loop
+# short.
+_HITS_MAX = 1000
+_HIT_BYTES_MAX = 256 * 1024
+_SCANS_PER_LEADER = 4
+_SCANS_MAX = 32
+_PROGRESS_MS = 200
+# The pause between rounds. It grows with the partitions, since each round asks about all of them.
+_PAUSE_S = 0.1
+_PAUSE_PER_PARTITION_S = 0.0005
+# While following, a quiet search responds this often, and a short failure is not reported.
+_HEARTBEAT_MS = 5000
+_SHORT_FAILURE_MS = 2000
+_NO_LIMIT = 1 << 64
+
+
+class Search:
+    """One call of `Search`."""
+
+    def __init__(
+        self,
+        context: BrokerContext,
+        leaders: Leaders,
+        request: search_pb.SearchRequest,
+        scope: Scope,
+        position: Position,
+    ) -> None:
+        self._context = context
+        self._now_ms = context.clock.monotonic_ms
+        self._leaders = leaders
+        self._request = request
+        self._scope = scope
+        self._position = position
+        self._hits_left = request.limit if request.HasField("limit") else _NO_LIMIT
+        self._totals = Totals(context.config.search_memory_bytes)
+        self._merge = self._merge_of([])
+        self._earlier_bytes = 0
+        self._responded_ms = self._now_ms()
+
+    async def responses(self) -> _Responses:
+        """Yield the responses. Raises ServiceError."""
+        if not self._position.following:
+            async with aclosing(self._search_stored()) as responses:
+                async for response in responses:
+                    yield response
+        if self._request.follow:
+            async with aclosing(self._follow()) as responses:
+                async for response in responses:
+                    yield response
+
+    async def _search_stored(self) -> _Responses:
+        unfinished = [one for one in self._position.ranges if not one.is_done]
+        for one, found in (await self._leaders.log_ranges(unfinished, wait=True)).items():
+            if found.error:
+                one.fail(_error_in(found), self._now_ms())
+            if found.error and (one.end_offset is not None or not found.end_offset):
+                continue
+            if one.failure is not None:  # Search the visible records, though there may be more.
+                one.loss, one.failure = one.failure, None
+            one.extend(found)
+        async with aclosing(self._round(unfinished, announce=True)) as responses:
+            async for response in responses:
+                yield response
+        for counts in self._totals.pieces():
+            yield self._response(counts=counts)
+        yield self._response()
+
+    async def _follow(self) -> _Responses:
+        position, self._hits_left = self._position, _NO_LIMIT
+        if not position.following:
+            position.begin_following()
+        image: Image | None = None
+        reported = None
+        while True:
+            if image is not self._context.cluster.image:
+                image = self._context.cluster.image
+                position.add(self._scope.topics(image))
+            for one, found in (await self._leaders.log_ranges(position.ranges, wait=False)).items():
+                if found.error:
+                    one.fail(_error_in(found), self._now_ms())
+                else:
+                    one.failure = None
+                    one.extend(found)
+            async with aclosing(self._round(position.ranges, announce=False)) as responses:
+                async for response in responses:
+                    yield response
+            failures = [(one.topic, one.partition, one.error) for one in self._failures()]
+            if failures != reported or self._now_ms() - self._responded_ms >= _HEARTBEAT_MS:
+                reported = failures
+                yield self._response()
+            # Each loss and each deleted topic has now been reported.
+            position.ranges = [one for one in position.ranges if one.topic_id in image.topics]
+            for one in position.ranges:
+                one.loss = None
+            await asyncio.sleep(_PAUSE_S + _PAUSE_PER_PARTITION_S * len(position.ranges))
+
+    async def _round(self, ranges: Sequence[PartitionRange], *, announce: bool) -> _Responses:
+        """Search the ranges that can be searched. With ``announce``, respond before scanning."""
+        ranges = [one for one in ranges if one.failure is None and not one.is_done]
+        self._earlier_bytes += self._merge.searched_bytes
+        merge = self._merge = self._merge_of(ranges)
+        scans_max = min(_SCANS_MAX, _SCANS_PER_LEADER * max(1, self._leaders.count(ranges)))
+        scans: dict[asyncio.Task[pb.SearchSpanResponse], Span] = {}
+        if announce:
+            yield self._response()
+        try:
+            while self._hits_left and not merge.is_done:
+                for scan in [one for one in scans if one.done()]:
+                    self._take_result(scans.pop(scan), scan)
+                hits = merge.take(min(self._hits_left, _HITS_MAX), _HIT_BYTES_MAX)
+                self._hits_left -= len(hits)
+                while self._hits_left and len(scans) < scans_max and (span := merge.next_span()):
+                    scans[start_subtask(self._scan(span))] = span
+                if hits:
+                    yield self._response(hits=hits)
+                    await asyncio.sleep(0)
+                elif scans:
+                    await asyncio.wait(
+                        scans, timeout=_PROGRESS_MS / 1000, return_when=asyncio.FIRST_COMPLETED
+                    )
+                    interval_ms = _HEARTBEAT_MS if self._position.following else _PROGRESS_MS
+                    if self._now_ms() - self._responded_ms >= interval_ms:
+                        yield self._response()
+        finally:
+            for scan in scans:
+                scan.cancel()
+            await asyncio.gather(*scans, return_exceptions=True)
+
+    def _merge_of(self, ranges: Sequence[PartitionRange]) -> Merge:
+        memory_bytes = self._context.config.search_memory_bytes
+        return Merge(ranges, newest_first=self._is_backwards, memory_bytes=memory_bytes)
+
+    @property
+    def _is_backwards(self) -> bool:
+        return self._request.newest_first and not self._position.following
+
+    async def _scan(self, span: Span) -> pb.SearchSpanResponse:
+        asked, position, partition = self._request, self._position, self._merge.range_of(span)
+        request = pb.SearchSpanRequest(
+            topic_id=partition.topic_id,
+            topic=partition.topic,
+            partition=partition.number,
+            start_offset=span.start_offset,
+            end_offset=span.end_offset,
+            query=asked.query,
+            since_ms=None if position.following else position.since_ms,
+            until_ms=position.until_ms,
+            newest_first=self._is_backwards,
+            hits_max=min(self._hits_left, _HITS_MAX),
+            bytes_max=_HIT_BYTES_MAX,
+            text=asked.text,
+            highlight=asked.highlight,
+            count=asked.count if asked.HasField("count") else None,
+        )
+        if partition.after is not None:
+            request.after.timestamp_ms, request.after.offset = partition.after
+        return await self._leaders.search_span(partition, request)
+
+    def _take_result(self, span: Span, scan: asyncio.Task[pb.SearchSpanResponse]) -> None:
+        partition = self._merge.range_of(span)
+        try:
+            response = scan.result()
+        except ServiceError as error:
+            partition.fail(error, self._now_ms() - _SHORT_FAILURE_MS)
+            self._merge.failed(span)
+            return
+        if response.error:
+            partition.loss = _error_in(response)
+        self._totals.add(response.counts)
+        self._merge.scanned(span, response)
+
+    def _failures(self) -> list[search_pb.SearchFailure]:
+        position, failures = self._position, []
+        topics = self._context.cluster.image.topics
+        for one in position.ranges:
+            is_recent = self._now_ms() - one.failing_since_ms < _SHORT_FAILURE_MS
+            may_pass = position.following and is_recent and one.topic_id in topics
+            if error := (None if may_pass else one.failure) or one.loss:
+                failures.append(
+                    search_pb.SearchFailure(
+                        topic=one.topic,
+                        partition=one.number,
+                        error=error.reason.number,
+                        message=error.message,
+                    )
+                )
+        return failures
+
+    def _response(
+        self,
+        hits: Sequence[search_pb.SearchHit] = (),
+        counts: Sequence[search_pb.SearchCount] = (),
+    ) -> search_pb.SearchResponse:
+        merge, position = self._merge, self._position
+        self._responded_ms = self._now_ms()
+        is_counting = self._request.HasField("count")
+        if not (is_counting or position.following):
+            merge.note_progress()
+        progress = search_pb.SearchProgress(
+            partitions_total=len(position.ranges),
+            partitions_done=sum(one.is_done and not one.loss for one in position.ranges),
+            bytes_searched=self._earlier_bytes + merge.searched_bytes,
+            bytes_remaining=merge.remaining_bytes,
+            reached_ms=None if is_counting or position.following else merge.reached_ms,
+            failures=self._failures(),
+            following=position.following,
+            limit_reached=not self._hits_left and not merge.is_done,
+            since_ms=position.since_ms,
+            until_ms=position.until_ms,
+        )
+        cursor = b"" if is_counting else position.to_cursor(self._request)
+        return search_pb.SearchResponse(hits=hits, counts=counts, progress=progress, cursor=cursor)
+
+
+def _error_in(result: pb.LogRange | pb.SearchSpanResponse) -> ServiceError:
+    return ServiceError(Reason.of_number(result.error), result.message)

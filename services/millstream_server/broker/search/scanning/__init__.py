@@ -1,0 +1,1 @@
+"""Scans stored batches for hits, in worker processes."""

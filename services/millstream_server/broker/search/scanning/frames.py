@@ -1,0 +1,65 @@
+"""Locates the batches in a part of a segment file, and verifies their checksums.
+
+Programs that log a line at a time write very small batches, so this reads only the fields that it
+needs, at fixed positions (see ``millstream.record.batch``).
+"""
+
+import struct
+
+import google_crc32c
+
+from millstream.record import BatchHeader, CorruptBatchError, parse_header
+from millstream.record.batch import BROKER_BYTES, CODEC_MASK, verify_header_crc
+from millstream.record.wire import decode_varint
+
+_CRC_AND_ATTRIBUTES = struct.Struct("<38xIxI")
+
+
+class Frames:
+    """Framed batches. Their indexes count from the start of the data."""
+
+    def __init__(self, data: bytes) -> None:
+        """Raises CorruptBatchError unless the data consists of complete batches."""
+        self.data = data
+        self._starts: list[int] = []
+        #: The position after each batch.
+        self.ends: list[int] = []
+        #: The indexes of the compressed batches.
+        self.compressed: list[int] = []
+        try:
+            self._walk()
+        except (IndexError, ValueError, struct.error) as error:
+            raise CorruptBatchError(f"batch {len(self.ends)} of the span: {error}") from None
+
+    def _walk(self) -> None:
+        data, starts, ends, checksum = self.data, self._starts, self.ends, google_crc32c.value
+        size, end = len(data), 0
+        while end < size:
+            low, high = data[end + 1], data[end + 2]
+            if low >= 0x80 > high:
+                length, start = low - 0x80 + high * 0x80, end + 3
+            else:
+                length, start = decode_varint(data, end + 1, size)
+            end = start + length
+            crc, attributes = _CRC_AND_ATTRIBUTES.unpack_from(data, start)
+            if end > size or checksum(data[start + BROKER_BYTES : end]) != crc:
+                raise ValueError("crc does not match")
+            if attributes & CODEC_MASK:
+                self.compressed.append(len(ends))
+            starts.append(start)
+            ends.append(end)
+
+    def header(self, index: int) -> BatchHeader:
+        """Return the header of a batch. Raises CorruptBatchError."""
+        start = self._starts[index]
+        header = parse_header(self.data, start, self.ends[index])
+        verify_header_crc(self.data[start : start + BROKER_BYTES], header)
+        return header
+
+    def batch(self, index: int) -> bytes:
+        """Return a batch without its frame."""
+        return self.data[self._starts[index] : self.ends[index]]
+
+    def size_bytes(self, first: int, last: int) -> int:
+        """Return the size of the frames from ``first`` to ``last``, inclusive."""
+        return self.ends[last] - (self.ends[first - 1] if first else 0)

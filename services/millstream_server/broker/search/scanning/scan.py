@@ -1,0 +1,204 @@
+"""Scans the batches of one span. No I/O.
+
+The scan runs in the direction of the search. It stops early when it has enough hits or has used up
+its time, and then returns the rest of the span.
+"""
+
+from collections.abc import Callable, Iterator, Sequence
+from functools import lru_cache
+from itertools import pairwise
+
+from millstream.record import BatchHeader, CorruptBatchError
+from millstream.v1 import errors_pb2
+from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.broker.search.query.line import Line
+from millstream_server.broker.search.query.parser import parse_query
+from millstream_server.broker.search.query.terms import Term
+from millstream_server.broker.search.scanning.candidates import candidates
+from millstream_server.broker.search.scanning.frames import Frames
+from millstream_server.broker.search.scanning.needles import (
+    Needles,
+    Prefilter,
+    items_with,
+    lower_case,
+)
+from millstream_server.broker.search.scanning.results import Counts, Hits
+from millstream_server.storage.batches.payloads import times_of, uncompressed
+from millstream_server.storage.batches.timestamp_types import has_append_time
+
+# The rest of a span with many hits is divided, so that later scans read little more than they need.
+_REST_PIECES = 4
+_FAR_MS = 1 << 64
+
+
+def scan(
+    data: bytes,
+    request: pb.SearchSpanRequest,
+    *,
+    log_append_time: bool,
+    is_late: Callable[[], bool],
+) -> pb.SearchSpanResponse:
+    """Scan framed batches. ``log_append_time`` is the topic's original timestamp type. Raises
+    CorruptBatchError if the data is corrupt or does not cover the span, and QueryError."""
+    frames = Frames(data)
+    if not frames.ends or not (
+        frames.header(0).base_offset <= request.start_offset < frames.header(0).next_offset
+        and request.end_offset <= frames.header(len(frames.ends) - 1).next_offset
+    ):
+        raise CorruptBatchError("the batches do not have the expected offsets")
+    return _Scan(frames, request, log_append_time, is_late).run()
+
+
+@lru_cache(maxsize=16)
+def _compiled(text: str) -> tuple[Term | None, Prefilter]:
+    query = parse_query(text)
+    return query, Prefilter(query.required() if query else ())
+
+
+class _Scan:
+    def __init__(
+        self,
+        frames: Frames,
+        request: pb.SearchSpanRequest,
+        log_append_time: bool,
+        is_late: Callable[[], bool],
+    ) -> None:
+        self._frames = frames
+        self._request = request
+        self._log_append_time = log_append_time
+        self._is_late = is_late
+        self._query, self._prefilter = _compiled(request.query)
+        self._backwards = request.newest_first
+        self._results = Counts(request) if request.HasField("count") else Hits(request, self._query)
+        self._response = pb.SearchSpanResponse()
+        # The range of timestamps, and the position of the last hit that was returned before.
+        self._since_ms = request.since_ms if request.HasField("since_ms") else -_FAR_MS
+        self._until_ms = request.until_ms if request.HasField("until_ms") else _FAR_MS
+        self._after: tuple[int, int] | None = None
+        if request.HasField("after"):
+            self._after = request.after.timestamp_ms, request.after.offset
+            if self._backwards:
+                self._until_ms = min(self._until_ms, request.after.timestamp_ms + 1)
+            else:
+                self._since_ms = max(self._since_ms, request.after.timestamp_ms)
+
+    def run(self) -> pb.SearchSpanResponse:
+        response = self._response
+        response.searched_bytes = len(self._frames.data)
+        for index, needles in self._batches():
+            header = self._frames.header(index)
+            stop = self._scan_batch(index, header, needles)
+            if stop is None and self._is_late():
+                stop = header.base_offset if self._backwards else header.next_offset
+            if stop is not None:
+                response.remaining.extend(self._rest(index, stop))
+                break
+        rest_bytes = sum(span.size_bytes for span in response.remaining)
+        response.searched_bytes -= min(rest_bytes, response.searched_bytes)
+        self._results.write(response)
+        return response
+
+    def _batches(self) -> Iterator[tuple[int, Needles | None]]:
+        """Yield the batches that may have hits, with the needles for the uncompressed ones."""
+        frames, needles = self._frames, None
+        indexes: Sequence[int] = range(len(frames.ends))
+        if self._query is not None and len(frames.compressed) < len(frames.ends):
+            lowered = lower_case(frames.data)
+            if (needles := self._prefilter.rarest_in(lowered)) is not None:
+                indexes = sorted(items_with(needles, lowered, frames.ends).union(frames.compressed))
+        for index in reversed(indexes) if self._backwards else indexes:
+            yield index, needles
+
+    def _scan_batch(self, index: int, header: BatchHeader, needles: Needles | None) -> int | None:
+        """Scan a batch. If the scan must stop within it, return the offset at which the scanned
+        part borders on the rest."""
+        if header.is_control or not header.record_count or self._newest_ms(header) < self._since_ms:
+            return None
+        try:
+            payload = uncompressed(self._frames.batch(index), header)
+            if header.codec and self._query is not None:
+                needles = self._prefilter.rarest_in(lower_case(payload))
+                if needles is not None and not needles:
+                    return None
+            return self._scan_records(payload, header, needles)
+        except ValueError as error:
+            self._response.error = errors_pb2.ERROR_REASON_CORRUPT_BATCH
+            self._response.message = (
+                f"the batch at offset {header.base_offset} cannot be decoded: {error}"
+            )
+            return None
+
+    def _scan_records(
+        self, payload: bytes, header: BatchHeader, needles: Needles | None
+    ) -> int | None:
+        request, query, results, after = self._request, self._query, self._results, self._after
+        start_offset, end_offset, topic = request.start_offset, request.end_offset, request.topic
+        backwards, newest_ms = self._backwards, self._newest_ms(header)
+        by_append = has_append_time(header, self._log_append_time)
+        needs_lines = query is not None or results.needs_lines
+        for fields in candidates(payload, header, needles, backwards=backwards):
+            offset = header.base_offset + fields[1]
+            time_ms = newest_ms if by_append else header.base_timestamp_ms + fields[0]
+            sort_ms = time_ms if time_ms < newest_ms else newest_ms
+            if not (
+                start_offset <= offset < end_offset and self._since_ms <= sort_ms < self._until_ms
+            ):
+                continue
+            if (
+                after
+                and sort_ms == after[0]
+                and (offset >= after[1] if backwards else offset <= after[1])
+            ):
+                continue
+            line = Line(topic, *fields[2:]) if needs_lines else None
+            if query is None or (line is not None and query.matches(line)):
+                results.add(sort_ms, time_ms, offset, header.leader_epoch, fields, line)
+            if results.is_full or self._is_late():
+                return offset if backwards else offset + 1
+        return None
+
+    def _newest_ms(self, header: BatchHeader) -> int:
+        by_append = has_append_time(header, self._log_append_time)
+        return header.append_timestamp_ms if by_append else header.max_timestamp_ms
+
+    def _rest(self, index: int, stop: int) -> Iterator[pb.RemainingSpan]:
+        """Yield the part of the span that is beyond the offset ``stop``, which lies in or next to
+        the batch ``index``."""
+        request, frames = self._request, self._frames
+        if self._backwards:
+            start, end, batches = request.start_offset, stop, range(index + 1)
+        else:
+            start, end, batches = stop, request.end_offset, range(index, len(frames.ends))
+        has_bounds = self._results.is_full and not request.HasField("count")
+        count = min(len(batches), _REST_PIECES if has_bounds else 1)
+        for low, high in pairwise(len(batches) * one // count for one in range(count + 1)):
+            piece = batches[low:high]
+            span = pb.RemainingSpan(
+                start_offset=max(start, frames.header(piece[0]).base_offset),
+                end_offset=min(end, frames.header(piece[-1]).next_offset),
+                size_bytes=frames.size_bytes(piece[0], piece[-1]),
+            )
+            if span.start_offset >= span.end_offset:
+                continue
+            if has_bounds and (bound_ms := self._bound_ms(piece)) is not None:
+                span.bound_ms = bound_ms
+            yield span
+
+    def _bound_ms(self, indexes: range) -> int | None:
+        """Return the first timestamp of some batches in the direction of the search, or None if it
+        is not known."""
+        times_ms = []
+        for index in indexes:
+            header = self._frames.header(index)
+            if self._is_late():
+                return None
+            if header.is_control or not header.record_count:
+                continue
+            times_ms.append(self._newest_ms(header))
+            if not self._backwards and not has_append_time(header, self._log_append_time):
+                try:
+                    deltas, _ = times_of(uncompressed(self._frames.batch(index), header), header)
+                except ValueError:  # The scan of this batch will report the error.
+                    return None
+                times_ms.append(header.base_timestamp_ms + min(deltas, default=0))
+        return max(times_ms, default=None) if self._backwards else min(times_ms, default=None)

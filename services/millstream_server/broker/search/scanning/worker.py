@@ -1,0 +1,58 @@
+"""A search worker: the process that reads and scans spans for its broker.
+
+Its stdin is a socket to the broker. The worker exits when the broker closes that socket or dies.
+"""
+
+import contextlib
+import socket
+import time
+from pathlib import Path
+
+from millstream.record import CorruptBatchError
+from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.broker.search.scanning.scan import scan
+from millstream_server.broker.search.scanning.worker_wire import LENGTH
+from millstream_server.runtime.system.memory import (
+    collect_garbage_rarely,
+    keep_big_blocks_on_the_heap,
+)
+
+# A scan stops after this time, so that searches take turns and a cancelled search ends quickly.
+_SCAN_S = 0.1
+
+
+def run_task(task: pb.ScanTask) -> pb.ScanResult:
+    """Read and scan a span."""
+    try:
+        with open(task.path, "rb") as file:
+            file.seek(task.position)
+            data = file.read(task.size_bytes)
+        deadline_s = time.monotonic() + _SCAN_S
+        response = scan(
+            data,
+            task.request,
+            log_append_time=task.log_append_time,
+            is_late=lambda: time.monotonic() > deadline_s,
+        )
+    except (OSError, CorruptBatchError) as error:
+        return pb.ScanResult(unreadable=str(error).encode("utf-8", "replace").decode())
+    return pb.ScanResult(response=response)
+
+
+def main() -> None:
+    """Serve the broker until it closes the socket."""
+    with contextlib.suppress(OSError):  # If memory runs out, the kernel spares the broker.
+        Path("/proc/self/oom_score_adj").write_text("1000")
+    keep_big_blocks_on_the_heap()
+    collect_garbage_rarely()
+    broker = socket.socket(fileno=0)
+    tasks = broker.makefile("rb")
+    with contextlib.suppress(ConnectionError):
+        while prefix := tasks.read(LENGTH.size):
+            task = pb.ScanTask.FromString(tasks.read(*LENGTH.unpack(prefix)))
+            result = run_task(task).SerializeToString()
+            broker.sendall(LENGTH.pack(len(result)) + result)
+
+
+if __name__ == "__main__":
+    main()

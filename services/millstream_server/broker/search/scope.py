@@ -1,0 +1,85 @@
+"""Selects the topics of a search by name or glob pattern. No I/O."""
+
+import re
+from collections.abc import Sequence
+from typing import Any
+
+import re2  # type: ignore[import-untyped]
+
+from millstream_metadata.image import Image, TopicState
+from millstream_protocol.errors import Reason, ServiceError
+
+_ENTRIES_MAX = 1000
+_PATTERNS_MAX = 64
+_LENGTH_MAX = 300
+_PART = re.compile(r"\[[!^]?[\w.-]+\]|[\w.*?-]", re.ASCII)
+_IN_RE2 = {"*": ".*", "?": ".", ".": r"\."}
+
+
+def is_pattern(entry: str) -> bool:
+    """True if the entry is a glob pattern instead of a topic name."""
+    return any(sign in entry for sign in "*?[")
+
+
+class Scope:
+    """Topic names and patterns."""
+
+    def __init__(self, entries: Sequence[str]) -> None:
+        """Raises ServiceError INVALID_REQUEST."""
+        patterns = list(filter(is_pattern, entries))
+        if not entries:
+            raise _invalid("name at least one topic or pattern")
+        if len(entries) > _ENTRIES_MAX or len(patterns) > _PATTERNS_MAX:
+            raise _invalid(f"at most {_ENTRIES_MAX} entries, of which {_PATTERNS_MAX} are patterns")
+        self._patterns = {one: _compile(one) for one in patterns}
+        self._names = set(entries).difference(patterns)
+
+    def includes(self, topic: TopicState) -> bool:
+        """True if the topic is named, or matches a pattern."""
+        return topic.name in self._names or any(
+            _matches(pattern, topic) for pattern in self._patterns.values()
+        )
+
+    def topics(self, image: Image) -> list[TopicState]:
+        """Return the topics in the scope."""
+        return list(filter(self.includes, image.topics.values()))
+
+    def check(self, image: Image, *, with_patterns: bool) -> None:
+        """Raise ServiceError UNKNOWN_TOPIC if a name, or optionally a pattern, selects no topic."""
+        for name in sorted(self._names):
+            if image.topic(name) is None:
+                raise ServiceError(
+                    Reason.UNKNOWN_TOPIC, f"there is no topic {name!r}", {"topic": name}
+                )
+        for text, pattern in self._patterns.items() if with_patterns else ():
+            if not any(_matches(pattern, topic) for topic in image.topics.values()):
+                raise ServiceError(
+                    Reason.UNKNOWN_TOPIC, f"no topic matches {text!r}", {"topic": text}
+                )
+
+
+def _matches(pattern: Any, topic: TopicState) -> bool:
+    return not topic.internal and pattern.fullmatch(topic.name.encode()) is not None
+
+
+def _compile(pattern: str) -> Any:
+    if len(pattern) > _LENGTH_MAX:
+        raise _invalid(f"a pattern has at most {_LENGTH_MAX} characters")
+    parts = _PART.findall(pattern)
+    problem = _invalid(
+        f"{pattern!r} is not a glob pattern: it may contain the characters of topic names, "
+        "*, ? and sets such as [a-z]"
+    )
+    if "".join(parts) != pattern:
+        raise problem
+    options = re2.Options()
+    options.log_errors = False
+    expression = "".join(_IN_RE2.get(part) or part.replace("[!", "[^") for part in parts)
+    try:
+        return re2.compile(expression.encode(), options)
+    except re2.error:
+        raise problem from None
+
+
+def _invalid(problem: str) -> ServiceError:
+    return ServiceError(Reason.INVALID_REQUEST, f"topics: {problem}")

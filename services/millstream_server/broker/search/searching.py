@@ -1,0 +1,79 @@
+"""Admits searches, and determines where each begins."""
+
+import asyncio
+import contextlib
+from collections.abc import AsyncGenerator
+
+from millstream.v1 import search_service_pb2 as pb
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.broker.forwarding.peers import Peers
+from millstream_server.broker.forwarding.routing import Routing
+from millstream_server.broker.replicas.registry import Replicas
+from millstream_server.broker.search.leaders import Leaders
+from millstream_server.broker.search.partition_search import PartitionSearch
+from millstream_server.broker.search.position import Position
+from millstream_server.broker.search.request import starting_position
+from millstream_server.broker.search.running import Search
+from millstream_server.broker.search.scanning.workers import Workers
+from millstream_server.broker.search.scope import Scope
+from millstream_server.runtime.rpc.callers import Caller
+
+_RETRY_AFTER_MS = 1000
+# Without a quorum, a search begins after this time with the topics that the broker knows.
+_REFRESH_S = 1.0
+
+
+class Searching:
+    """The searches of one broker."""
+
+    def __init__(self, replicas: Replicas, routing: Routing, peers: Peers) -> None:
+        self._context = replicas.context
+        self._routing = routing
+        self._peers = peers
+        self._workers = Workers(self._context.config.search_workers)
+        self.partitions = PartitionSearch(replicas, self._workers)
+        self._running = 0
+
+    async def search(
+        self, request: pb.SearchRequest, caller: Caller
+    ) -> AsyncGenerator[pb.SearchResponse, None]:
+        """Yield the responses of a search. Raises ServiceError."""
+        context = self._context
+        if self._running >= context.config.searches_max:
+            raise ServiceError(
+                Reason.THROTTLED,
+                f"this broker already runs {self._running} searches (search.max.concurrent)",
+                retry_after_ms=_RETRY_AFTER_MS,
+            )
+        self._running += 1
+        try:
+            scope = Scope(request.topics)
+            position = starting_position(request, context.clock.wall_ms())
+            await self._select_topics(request, scope, position)
+            leaders = Leaders(context, self._routing, self._peers, self.partitions, caller)
+            search = Search(context, leaders, request, scope, position)
+            async with contextlib.aclosing(search.responses()) as responses:
+                async for response in responses:
+                    yield response
+        finally:
+            self._running -= 1
+
+    async def close(self) -> None:
+        """Stop the workers."""
+        await self._workers.close()
+
+    async def _select_topics(
+        self, request: pb.SearchRequest, scope: Scope, position: Position
+    ) -> None:
+        # A pattern must also find a topic that was just created through another node.
+        with contextlib.suppress(ServiceError, TimeoutError):
+            async with asyncio.timeout(_REFRESH_S):
+                await self._routing.refresh()
+        image = self._routing.image
+        if not request.cursor:
+            scope.check(image, with_patterns=not request.follow)
+            position.add(scope.topics(image))
+        for one in position.ranges:
+            topic = image.topics.get(one.topic_id)
+            if topic is not None and not (topic.name == one.topic and scope.includes(topic)):
+                raise ServiceError(Reason.INVALID_REQUEST, "cursor: it names other topics")

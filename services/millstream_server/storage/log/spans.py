@@ -1,0 +1,114 @@
+"""Divides a range of offsets into *spans* that a search can skip by time or read in one piece."""
+
+from contextlib import suppress
+from itertools import pairwise
+from typing import NamedTuple
+
+from millstream_server.storage.log.log_files import LogFiles
+from millstream_server.storage.log.log_reader import SegmentReplacedError, raise_read_failure
+from millstream_server.storage.model.errors import OffsetOutOfRangeError
+from millstream_server.storage.segment.index_file import CorruptIndexError
+from millstream_server.storage.segment.scan import CorruptSegmentError, walk_headers
+from millstream_server.storage.segment.segment import Segment
+
+# Each piece costs a search of the time index, so a large span is divided in several steps.
+_PIECES_MAX = 16
+
+
+class Span(NamedTuple):
+    """A range of offsets within one segment."""
+
+    start_offset: int
+    end_offset: int
+    #: An estimate.
+    size_bytes: int
+    #: An upper bound for its timestamps, or None if the time index has none.
+    newest_ms: int | None
+
+
+class FileRange(NamedTuple):
+    """The complete frames that cover a range of offsets."""
+
+    path: str
+    position: int
+    size_bytes: int
+
+
+class SpanFinder:
+    """Locates the spans of one log. Any thread except the event loop may use it."""
+
+    def __init__(self, files: LogFiles) -> None:
+        self._files = files
+
+    def locate(self, start: int, end: int, bytes_max: int) -> FileRange | list[Span]:
+        """``Log.locate`` documents the result and the errors."""
+        files = self._files
+        while True:
+            files.check()
+            if start < files.start_offset or end > files.written_end_offset:
+                raise OffsetOutOfRangeError(start, files.start_offset, files.written_end_offset)
+            with suppress(SegmentReplacedError):
+                return self._locate(start, end, bytes_max)
+
+    def _locate(self, start: int, end: int, bytes_max: int) -> FileRange | list[Span]:
+        files = self._files
+        segments, generation, spans = files.segments.all, files.generation, []
+        if segments[0].base_offset > start:  # Retention deleted a segment after the range check.
+            raise OffsetOutOfRangeError(start, files.start_offset, end)
+        for segment in segments:
+            low, high = max(start, segment.base_offset), min(end, segment.tail.next_offset)
+            if low >= high:
+                continue
+            try:
+                if segment is not segments[-1]:
+                    segment.load_times(segment.tail.next_offset)
+                if (low, high) == (start, end):
+                    return self._in_segment(segment, start, end, bytes_max)
+            except (CorruptSegmentError, OSError) as error:
+                raise_read_failure(files, segment, low, generation, error)
+            size = segment.size * (high - low) // (segment.tail.next_offset - segment.base_offset)
+            spans.append(Span(low, high, size, self._newest_ms(segment)))
+        return spans
+
+    def _in_segment(
+        self, segment: Segment, start: int, end: int, bytes_max: int
+    ) -> FileRange | list[Span]:
+        first, last = segment.position_of(start), segment.position_of(end - 1)
+        with segment.store.reading() as file:
+            placed = next(walk_headers(file, last, segment.size), None)
+        if placed is None:
+            raise CorruptSegmentError(last, "unexpected end of file")
+        size = placed.end - first
+        if size <= bytes_max or first == last:
+            return FileRange(segment.store.path, first, size)
+        count = min(_PIECES_MAX, size // bytes_max + 1, end - start)
+        borders: list[tuple[int, int | None]] = [(start, None)]
+        for number in range(1, count):
+            offset = start + (end - start) * number // count
+            borders.append(self._border(segment, borders[-1][0], offset))
+        borders.append((end, self._newest_ms(segment)))
+        return [
+            Span(low, high, size * (high - low) // (end - start), newest_ms)
+            for (low, _), (high, newest_ms) in pairwise(borders)
+        ]
+
+    def _border(self, segment: Segment, previous: int, offset: int) -> tuple[int, int | None]:
+        """Return an offset above ``previous`` and at most ``offset``, with the largest timestamp
+        below it if the time index has it."""
+        with suppress(CorruptIndexError):
+            entry = segment.time_index.last_at_or_below(offset)
+            if entry is not None and previous < entry.offset <= offset:
+                return entry.offset, self._by_type(
+                    entry.max_timestamp_ms, entry.append_timestamp_ms
+                )
+        return offset, None
+
+    def _newest_ms(self, segment: Segment) -> int:
+        return self._by_type(segment.max_timestamp_ms, segment.append_timestamp_ms)
+
+    def _by_type(self, producer_ms: int, append_ms: int) -> int:
+        """Return the timestamp that applies to this log, or the larger one if both can."""
+        config = self._files.config
+        if config.was_retyped:
+            return max(producer_ms, append_ms)
+        return append_ms if config.log_append_time else producer_ms

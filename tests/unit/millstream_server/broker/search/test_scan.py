@@ -1,0 +1,150 @@
+"""The scan and the merge return exactly the records that a simple filter selects, in time order."""
+
+from collections import Counter
+from random import Random
+
+import pytest
+
+from millstream.record import CODEC_NUMBERS, CorruptBatchError, build_batch, parse_header
+from millstream.v1 import errors_pb2
+from millstream_protocol.v1 import partition_search_service_pb2 as pb
+from millstream_server.broker.search.merge import Merge
+from millstream_server.broker.search.position import PartitionRange
+from millstream_server.broker.search.scanning.scan import scan
+from millstream_server.storage.batches.compacted_batches import placed_like
+from tests.fakes.kafka_batches import NOW_MS
+from tests.fakes.search_reference import field_of, random_query, random_records, record_of
+from tests.fakes.stored_batches import framed, stored_batch, stored_kafka_batch
+
+KINDS = ("columnar", "kafka", "compacted")
+CODECS = tuple(CODEC_NUMBERS.values())
+ALL = {"hits_max": 1 << 30, "bytes_max": 1 << 30}
+
+
+class StoredLog:
+    def __init__(self, random, kinds=KINDS, codecs=CODECS, batches=12):
+        self.records, self.batches, self.end = [], [], 0
+        for _ in range(batches):
+            kind, codec = random.choice(kinds), random.choice(codecs)
+            span = range(self.end, self.end + random.choice((1, 2, 5, 30)))
+            kept = sorted(random.sample(span, (len(span) + 1) // 2))
+            records = random_records(random, kept if kind == "compacted" else span)
+            if kind == "kafka":
+                self.batches.append(stored_kafka_batch(records, codec=codec))
+            else:
+                gaps = span if kind == "compacted" else None
+                self.batches.append(stored_batch(records, span=gaps, codec=codec))
+            self.records += records
+            self.end = span.stop
+
+    def scan(self, is_late=lambda: False, **fields):
+        request = pb.SearchSpanRequest(**{"end_offset": self.end, **ALL, **fields})
+        start, end = request.start_offset, request.end_offset
+        headers = map(parse_header, self.batches)
+        covering = [
+            batch
+            for batch, header in zip(self.batches, headers, strict=True)
+            if header.next_offset > start and header.base_offset < end
+        ]
+        return scan(framed(*covering), request, log_append_time=False, is_late=is_late)
+
+
+@pytest.mark.parametrize("codec", CODEC_NUMBERS)
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_scan_finds_what_the_reference_filter_finds(kind, codec):
+    random = Random(f"{kind}/{codec}")
+    log, found = StoredLog(random, (kind,), (CODEC_NUMBERS[codec],)), 0
+    for _ in range(60):
+        query = random_query(random)
+        expected = sorted(filter(query.matches, log.records), key=lambda one: (one[1], one[0]))
+        assert list(map(record_of, log.scan(query=query.text).hits)) == expected, query.text
+        found += len(expected)
+    assert found > 200
+
+
+@pytest.mark.parametrize("seed", range(40))
+def test_merged_hits_are_complete_and_sorted_however_the_scans_are_cut_short(seed):
+    random = Random(seed)
+    logs = [StoredLog(random, batches=random.randint(1, 8)) for _ in range(3)]
+    query, newest_first = random_query(random, 1), bool(seed % 2)
+    since_ms, until_ms = NOW_MS + random.choice((-99, 10)), NOW_MS + random.choice((40, 999))
+    ranges = [PartitionRange("t", b"id", number) for number in range(len(logs))]
+    for one, log in zip(ranges, logs, strict=True):
+        one.end_offset = log.end
+    hits = []
+    while unfinished := [one for one in ranges if not one.is_done]:
+        # Each new merge continues from the ranges, as a search does from its cursor.
+        memory_bytes = random.choice((1, 1500, 1 << 20))
+        merge, scanning = (
+            Merge(unfinished, newest_first=newest_first, memory_bytes=memory_bytes),
+            [],
+        )
+        limit = len(hits) + random.choice((7, 999))
+        while not merge.is_done and len(hits) < limit:
+            while len(scanning) < 3 and (span := merge.next_span()):
+                one = merge.range_of(span)
+                response = logs[one.number].scan(
+                    lambda: random.random() < 0.03,
+                    partition=one.number,
+                    start_offset=span.start_offset,
+                    end_offset=span.end_offset,
+                    query=query.text,
+                    since_ms=since_ms,
+                    until_ms=until_ms,
+                    newest_first=newest_first,
+                    after=one.after and {"timestamp_ms": one.after[0], "offset": one.after[1]},
+                    hits_max=random.choice((1, 5, 999)),
+                )
+                scanning.append((span, response))
+            if scanning:
+                merge.scanned(*scanning.pop(random.randrange(len(scanning))))
+            hits += merge.take(random.randint(1, 5), 1 << 20)
+            merge.note_progress()
+    expected = [
+        (record[1], number, record[0])
+        for number, log in enumerate(logs)
+        for record in log.records
+        if query.matches(record) and since_ms <= record[1] < until_ms
+    ]
+    found = [(one.record.timestamp_ms, one.record.partition, one.record.offset) for one in hits]
+    assert found == sorted(expected, reverse=newest_first), query.text
+
+
+def test_counts_are_grouped_by_field_and_time_bucket():
+    log = StoredLog(Random(1))
+    response = log.scan(count={"fields": ["key"], "interval_ms": 20, "origin_ms": NOW_MS + 5})
+    expected = Counter(
+        (NOW_MS + 5 + (one[1] - NOW_MS - 5) // 20 * 20, "".join(field_of(one, "key")))
+        for one in log.records
+    )
+    assert {(one.bucket_start_ms, *one.values): one.count for one in response.counts} == expected
+    assert not response.hits
+
+
+def test_levels_are_counted_under_their_usual_names():
+    counts = StoredLog(Random(1)).scan(query="level=*", count={"fields": ["level"]}).counts
+    assert {one.values[0] for one in counts} == {"DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL"}
+
+
+@pytest.mark.parametrize("position", [20, 110, -1])
+def test_corruption_is_detected_even_where_it_hides_no_hit(position):
+    log = StoredLog(Random(1), batches=1)
+    batch = bytearray(log.batches[0])
+    batch[position] ^= 1
+    request = pb.SearchSpanRequest(end_offset=log.end, query="absent", **ALL)
+    with pytest.raises(CorruptBatchError):
+        scan(framed(bytes(batch)), request, log_append_time=False, is_late=bool)
+
+
+def test_a_batch_that_cannot_be_decoded_is_reported_and_the_others_are_searched():
+    log = StoredLog(Random(1), batches=2)
+    like = parse_header(log.batches[0])
+    times = {"base_timestamp_ms": NOW_MS, "max_timestamp_ms": NOW_MS}
+    count = like.last_offset_delta + 1
+    log.batches[0] = placed_like(
+        build_batch(b"junk", record_count=count, attributes=4, **times), like
+    )
+    response = log.scan()
+    assert response.error == errors_pb2.ERROR_REASON_CORRUPT_BATCH
+    assert "offset 0 cannot be decoded" in response.message
+    assert len(response.hits) == parse_header(log.batches[1]).record_count

@@ -1,0 +1,293 @@
+"""`Search` on brokers with real logs and real workers."""
+
+import os
+import signal
+from pathlib import Path
+from random import Random
+
+import grpc
+import pytest
+
+from millstream.v1 import broker_service_pb2 as broker_pb
+from millstream.v1 import errors_pb2
+from millstream.v1 import search_service_pb2 as pb
+from millstream.v1 import search_service_pb2_grpc as pb_grpc
+from millstream_server.runtime.rpc.errors import error_of
+from tests.fakes.broker_node import with_config
+from tests.fakes.kafka_batches import NOW_MS
+from tests.fakes.search_reference import random_query, random_records, record_of
+from tests.fakes.waiting import until
+
+SMALL = with_config(
+    search_span_bytes=8192, search_memory_bytes=8192, search_workers=1, search_failover_ms=100
+)
+KEPT = {"retention_ms": "-1", "segment_bytes": "65536"}
+
+
+@pytest.fixture
+async def node(start_broker):
+    return await start_broker(config=SMALL)
+
+
+def call(node, topics=("logs",), **fields):
+    return pb_grpc.SearchServiceStub(node.channel).Search(pb.SearchRequest(topics=topics, **fields))
+
+
+async def search(node, topics=("logs",), **fields):
+    """Return the hits and the last response."""
+    responses = [one async for one in call(node, topics, **fields)]
+    return [hit for one in responses for hit in one.hits], responses[-1]
+
+
+async def error_from(node, topics=("logs",), **fields):
+    with pytest.raises(grpc.RpcError) as raised:
+        await search(node, topics, **fields)
+    return error_of(raised.value)
+
+
+async def publish(node, records, topic="logs", partition=0, per_batch=40):
+    for start in range(0, len(records), per_batch):
+        request = broker_pb.PublishRequest(topic=topic, partition=partition)
+        for _, time_ms, key, value, headers in records[start : start + per_batch]:
+            pairs = [{"name": name, "value": content} for name, content in headers]
+            request.records.add(timestamp_ms=time_ms, key=key, value=value, headers=pairs)
+        await node.stub.Publish(request)
+
+
+def lines(*values, time_ms=NOW_MS):
+    return [(0, time_ms + index, None, value, []) for index, value in enumerate(values)]
+
+
+def values_of(hits):
+    return [hit.record.value for hit in hits]
+
+
+async def next_hits(responses, count):
+    hits = []
+    while len(hits) < count:
+        response = await responses.read()
+        hits += response.hits
+    return values_of(hits), response
+
+
+def workers():
+    children = Path(f"/proc/self/task/{os.getpid()}/children").read_text().split()
+    return [int(one) for one in children if "scanning" in Path(f"/proc/{one}/cmdline").read_text()]
+
+
+async def test_any_broker_merges_all_partitions_by_time_and_pages_with_a_cursor(start_broker):
+    first, second = [await start_broker(number, config=SMALL) for number in (1, 2)]
+    random, stored = Random(1), []
+    configs = {name.replace("_", "."): value for name, value in KEPT.items()}
+    for topic, leaders in (("logs.a", [1, 2]), ("logs.b", [2]), ("other", [1])):
+        first.metadata.create_topic(topic, leaders, configs)
+        for number in range(len(leaders)):
+            records = random_records(random, range(600), spread_ms=400)
+            await publish(first, records, topic, number)
+            stored += [(one[1], topic, number, one) for one in records if topic != "other"]
+    assert len(first.replica("logs.a").log.files.segments.all) > 1
+    for turn in range(8):
+        query, newest_first = random_query(random, 1), bool(turn % 2)
+        since_ms, until_ms = (
+            NOW_MS + random.choice((-999, 450)),
+            NOW_MS + random.choice((500, 9999)),
+        )
+        asked = {"query": query.text, "since": str(since_ms), "until": str(until_ms)}
+        hits, cursor = [], b""
+        while True:
+            page, last = await search(
+                random.choice((first, second)),
+                ["logs.*"],
+                **asked,
+                newest_first=newest_first,
+                limit=250,
+                cursor=cursor,
+            )
+            hits, cursor = hits + page, last.cursor
+            if not last.progress.limit_reached:
+                break
+        expected = [
+            one for one in stored if since_ms <= one[0] < until_ms and query.matches(one[3])
+        ]
+        found = [(h.record.timestamp_ms, h.topic, h.record.partition, record_of(h)) for h in hits]
+        assert found == sorted(expected, reverse=newest_first), query.text
+        assert (last.progress.partitions_done, last.progress.partitions_total) == (3, 3)
+        assert (last.progress.bytes_remaining, last.progress.failures) == (0, [])
+
+
+async def test_the_time_index_limits_what_is_read(node):
+    await node.lead("logs", **KEPT)
+    await publish(node, lines(*(b"line %04d " % number * 10 for number in range(4000))))
+    size_bytes = node.replica("logs").log.size_bytes
+    hits, last = await search(node, since=str(NOW_MS + 3990))
+    assert len(hits) == 10
+    assert 0 < last.progress.bytes_searched < size_bytes / 20
+    hits, last = await search(node, newest_first=True, limit=3)
+    assert [hit.record.offset for hit in hits] == [3999, 3998, 3997]
+    assert last.progress.limit_reached
+    assert node.scrape("millstream_search_scanned_bytes_total") < size_bytes / 4
+
+
+async def test_a_compacted_topic_yields_only_its_remaining_records(start_broker):
+    node = await start_broker(config=with_config(search_span_bytes=8192, compaction_interval_ms=20))
+    await node.lead("logs", cleanup_policy="compact", min_cleanable_dirty_ratio="0", **KEPT)
+    records = [(n, NOW_MS + n, b"%d" % (n % 300), b"hit " * 50, []) for n in range(2000)]
+    await publish(node, records)
+    log = node.replica("logs").log
+    await until(lambda: log.size_bytes < 200_000)
+    hits, last = await search(node, query="hit")
+    found = list(map(record_of, hits))
+    assert found[-300:] == records[-300:]
+    assert len(found) < 1000
+    assert all(one == records[one[0]] for one in found)
+    assert not last.progress.failures
+
+
+async def test_append_times_are_searched_if_the_topic_uses_them(node):
+    await node.lead("logs", message_timestamp_type="LogAppendTime")
+    await publish(node, lines(b"old clock", time_ms=1000))
+    hits, _ = await search(node, since="1h")
+    assert values_of(hits) == [b"old clock"]
+
+
+async def test_counts_are_sorted_by_bucket_and_size(node):
+    await node.lead("logs", **KEPT)
+    await publish(
+        node, lines(*[b'{"service": "a"}', b'{"service": "b"}', b"x", b"service=b"] * 500)
+    )
+    count = {"fields": ["service", "@topic"], "interval_ms": 1000, "origin_ms": NOW_MS}
+    responses = [one async for one in call(node, count=count)]
+    counts = [(c.bucket_start_ms - NOW_MS, *c.values, c.count) for r in responses for c in r.counts]
+    groups = (("b", "logs", 500), ("", "logs", 250), ("a", "logs", 250))
+    assert counts == [(start_ms, *group) for start_ms in (0, 1000) for group in groups]
+
+
+async def test_too_many_groups_are_an_error(node):
+    await node.lead("logs", **KEPT)
+    await publish(node, lines(*(b"id=%0100d" % number for number in range(200))))
+    assert "too many groups" in (await error_from(node, count={"fields": ["id"]})).message
+
+
+async def test_a_tail_shows_the_newest_hits_and_then_new_ones_from_new_topics(node):
+    await node.lead("logs.a", **KEPT)
+    await publish(node, lines(b"hit 1", b"hit 2", b"miss", b"hit 3"), "logs.a")
+    asked = {"query": "hit", "follow": True, "newest_first": True, "since": str(NOW_MS)}
+    responses = call(node, ["logs.*"], limit=2, **asked)
+    values, last = await next_hits(responses, 2)
+    assert (values, last.progress.following) == ([b"hit 3", b"hit 2"], False)
+    await node.lead("logs.b", **KEPT)
+    await publish(node, lines(b"miss", b"late hit", b"later hit", time_ms=5), "logs.b")
+    values, last = await next_hits(responses, 2)
+    assert (values, last.progress.following) == ([b"late hit", b"later hit"], True)
+    responses.cancel()
+    await publish(node, lines(b"hit while away"), "logs.a")
+    responses = call(node, ["logs.*"], cursor=last.cursor, **asked)
+    assert (await next_hits(responses, 1))[0] == [b"hit while away"]
+    node.metadata.delete_topic("logs.b")
+    while not (failures := (await responses.read()).progress.failures):
+        pass
+    assert [(one.topic, one.message) for one in failures] == [("logs.b", "the topic was deleted")]
+    while (progress := (await responses.read()).progress).failures:
+        pass
+    assert progress.partitions_total == 1
+    responses.cancel()
+
+
+async def test_a_partition_without_a_leader_is_reported_and_its_cursor_retries_it(node):
+    await node.lead("logs", 2, **KEPT)
+    await publish(node, lines(b"zero"), partition=0)
+    await publish(node, lines(b"one"), partition=1)
+    node.metadata.change_partition("logs", 0, leader_id=None, leader_epoch=2)
+    hits, last = await search(node)
+    assert values_of(hits) == [b"one"]
+    [failure] = last.progress.failures
+    assert (failure.partition, failure.error) == (0, errors_pb2.ERROR_REASON_LEADER_NOT_AVAILABLE)
+    assert last.progress.partitions_done == 1
+    node.metadata.change_partition("logs", 0, leader_id=1, leader_epoch=3)
+    await node.until_leading("logs", 2)
+    hits, last = await search(node, cursor=last.cursor)
+    assert (values_of(hits), last.progress.failures) == ([b"zero"], [])
+
+
+async def test_records_that_were_deleted_before_their_turn_are_reported(node):
+    await node.lead("logs", **KEPT)
+    await publish(node, lines(b"a", b"b", b"c"))
+    _, last = await search(node, newest_first=True, limit=1)
+    deletion = {"topic": "logs", "before_offset": 1}
+    await node.stub.DeleteRecords(broker_pb.DeleteRecordsRequest(deletions=[deletion]))
+    hits, last = await search(node, newest_first=True, cursor=last.cursor)
+    assert values_of(hits) == [b"b"]
+    assert "offsets 0 to 0 were deleted" in last.progress.failures[0].message
+
+
+async def test_a_corrupt_segment_is_reported_and_takes_its_log_offline(node):
+    await node.lead("logs", **KEPT)
+    await publish(node, lines(b"needle"))
+    log = node.replica("logs").log
+    path = Path(log.files.segments.active.store.path)
+    path.write_bytes(path.read_bytes().replace(b"needle", b"noodle"))  # noqa: ASYNC240
+    hits, last = await search(node, query="needle")
+    assert (hits, len(last.progress.failures)) == ([], 1)
+    assert log.failure is not None
+
+
+async def test_workers_have_a_low_priority_are_replaced_and_stop_with_the_broker(start_broker):
+    node = await start_broker(config=with_config(search_workers=1))
+    await node.lead("logs", **KEPT)
+    await publish(node, lines(b"a"))
+    assert workers() == []
+    await search(node)
+    [worker] = workers()
+    assert os.getpriority(os.PRIO_PROCESS, worker) == min(19, os.nice(0) + 10)
+    os.kill(worker, signal.SIGKILL)
+    assert values_of((await search(node))[0]) == [b"a"]
+    await node.stop()
+    assert workers() == []
+
+
+async def test_a_cancelled_search_frees_its_slot_and_its_worker(start_broker):
+    node = await start_broker(config=with_config(search_workers=1, searches_max=1))
+    await node.lead("logs", **KEPT)
+    await publish(node, lines(b"a"))
+    await search(node)
+    [worker] = workers()
+    os.kill(worker, signal.SIGSTOP)  # This stands for a scan that takes very long.
+    responses = call(node)
+    await responses.read()
+    await responses.read()
+    assert (await error_from(node)).reason == "THROTTLED"
+    responses.cancel()
+    await until(lambda: worker not in workers())
+    assert values_of((await search(node))[0]) == [b"a"]
+
+
+async def test_a_stopping_broker_ends_a_tail(node):
+    await node.lead("logs")
+    responses = call(node, follow=True, limit=0)
+    while not (await responses.read()).progress.following:
+        pass
+    node.app._servicer.end_streams()
+    with pytest.raises(grpc.RpcError) as raised:
+        await next_hits(responses, 1)
+    assert error_of(raised.value).reason == "NODE_SHUTTING_DOWN"
+
+
+async def test_invalid_requests_name_the_mistake(node):
+    await node.lead("logs")
+    _, last = await search(node)
+    error = await error_from(node, query="level>=error (a")
+    assert (error.reason, error.metadata["position"]) == ("INVALID_REQUEST", "13")
+    for topics, fields, message in (
+        ([], {}, "at least one topic"),
+        (["log"], {}, "there is no topic 'log'"),
+        (["logs", "x*"], {}, "no topic matches 'x*'"),
+        (["logs[a"], {}, "not a glob pattern"),
+        (["l[z-a]"], {}, "not a glob pattern"),
+        (["logs"], {"since": "soon"}, "since: 'soon' is not a time"),
+        (["logs"], {"since": "1h", "until": "2h"}, "until: must be later"),
+        (["logs"], {"until": "now", "follow": True}, "cannot be combined with until"),
+        (["logs"], {"count": {}, "limit": 1}, "cannot be combined with limit"),
+        (["logs"], {"cursor": b"\xff"}, "not the cursor of a search"),
+        (["logs"], {"cursor": last.cursor, "query": "a"}, "another query"),
+    ):
+        assert message in (await error_from(node, topics, **fields)).message
