@@ -26,7 +26,6 @@ from millstream_server.broker.produce.produce_stream import ProduceStream
 from millstream_server.broker.produce.publishing import Publishing
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.search.partition_search import PartitionSearch
-from millstream_server.broker.search.scope import is_pattern
 from millstream_server.broker.search.searching import Searching
 from millstream_server.runtime.rpc.access import (
     ANY_TOPIC,
@@ -40,6 +39,7 @@ from millstream_server.runtime.rpc.audit import Audit, Names, listed
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.runtime.rpc.rows import Row, Service, Stream
 from millstream_server.runtime.rpc.table import CallTable
+from millstream_server.runtime.text.topic_patterns import is_pattern
 
 
 def parse_produce_request(data: bytes) -> tuple[int, Any]:

@@ -1,6 +1,5 @@
 """Selects the topics of a search by name or glob pattern. No I/O."""
 
-import re
 from collections.abc import Sequence
 from typing import Any
 
@@ -8,17 +7,10 @@ import re2  # type: ignore[import-untyped]
 
 from millstream_metadata.image import Image, TopicState
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.runtime.text.topic_patterns import is_pattern, regular_expression
 
 _ENTRIES_MAX = 1000
 _PATTERNS_MAX = 64
-_LENGTH_MAX = 300
-_PART = re.compile(r"\[[!^]?[\w.-]+\]|[\w.*?-]", re.ASCII)
-_IN_RE2 = {"*": ".*", "?": ".", ".": r"\."}
-
-
-def is_pattern(entry: str) -> bool:
-    """True if the entry is a glob pattern instead of a topic name."""
-    return any(sign in entry for sign in "*?[")
 
 
 class Scope:
@@ -63,22 +55,10 @@ def _matches(pattern: Any, topic: TopicState) -> bool:
 
 
 def _compile(pattern: str) -> Any:
-    if len(pattern) > _LENGTH_MAX:
-        raise _invalid(f"a pattern has at most {_LENGTH_MAX} characters")
-    parts = _PART.findall(pattern)
-    problem = _invalid(
-        f"{pattern!r} is not a glob pattern: it may contain the characters of topic names, "
-        "*, ? and sets such as [a-z]"
-    )
-    if "".join(parts) != pattern:
-        raise problem
-    options = re2.Options()
-    options.log_errors = False
-    expression = "".join(_IN_RE2.get(part) or part.replace("[!", "[^") for part in parts)
     try:
-        return re2.compile(expression.encode(), options)
-    except re2.error:
-        raise problem from None
+        return re2.compile(regular_expression(pattern).encode())
+    except ValueError as error:
+        raise _invalid(str(error)) from None
 
 
 def _invalid(problem: str) -> ServiceError:

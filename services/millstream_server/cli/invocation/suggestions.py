@@ -1,0 +1,53 @@
+"""Suggests what a mistyped topic name or glob pattern may have meant."""
+
+import re
+from collections.abc import Iterable, Iterator
+from difflib import get_close_matches
+
+from millstream_server.runtime.text.topic_patterns import is_pattern, matching
+
+_SEPARATOR = re.compile(r"[._-]")
+# Text between wildcards. The lookahead excludes the inside of a set.
+_LITERAL = re.compile(r"[\w.-]+(?![^\[]*\])")
+# Names that share only a prefix such as "logs." are less similar than this.
+_NAME_SIMILARITY_MIN = 0.75
+
+
+def suggest_topic(name: str, known: Iterable[str]) -> str:
+    """Return ``"; did you mean ...?"`` for a name or pattern that selects none of the known topics,
+    or ``""`` if nothing is similar."""
+    topics = sorted(known)
+    found = next(_patterns(name, topics) if is_pattern(name) else _names(name, topics), name)
+    return "" if found == name else f"; did you mean {found!r}?"
+
+
+def _names(name: str, topics: list[str]) -> Iterator[str]:
+    """Yield replacements for a name, the most likely first."""
+    lowered = name.lower()
+    by_lowered = {topic.lower(): topic for topic in topics}
+    if lowered in by_lowered:
+        yield by_lowered[lowered]
+    if sum(topic.startswith(f"{name}.") for topic in topics) > 1:
+        yield f"{name}.*"
+    yield from (topic for topic in topics if lowered in _SEPARATOR.split(topic.lower()))
+    for near in get_close_matches(lowered, by_lowered, cutoff=_NAME_SIMILARITY_MIN):
+        yield by_lowered[near]
+
+
+def _patterns(pattern: str, topics: list[str]) -> Iterator[str]:
+    """Yield patterns that match a topic, and differ from this one in one run of literal text."""
+    pieces = {piece for topic in topics for piece in _pieces(topic)}
+    for literal in _LITERAL.finditer(pattern):
+        for near in get_close_matches(literal[0].lower(), pieces, n=10):
+            candidate = pattern[: literal.start()] + near + pattern[literal.end() :]
+            if matching(candidate, topics):
+                yield candidate
+
+
+def _pieces(topic: str) -> Iterator[str]:
+    """Yield the words of a name, and its beginnings and endings at each separator."""
+    yield topic
+    yield from _SEPARATOR.split(topic)
+    for separator in _SEPARATOR.finditer(topic):
+        for index in separator.span():
+            yield from (topic[:index], topic[index:])

@@ -1,0 +1,35 @@
+"""Glob patterns for topic names, such as ``logs.*``."""
+
+import re
+from collections.abc import Iterable
+from fnmatch import fnmatchcase
+
+_LENGTH_MAX = 300
+_PART = re.compile(r"\[[!^]?[\w.-]+\]|[\w.*?-]", re.ASCII)
+_RANGE = re.compile(r"(.)-(.)")
+_TRANSLATED = {"*": ".*", "?": ".", ".": r"\."}
+
+
+def is_pattern(entry: str) -> bool:
+    """True if the entry is a glob pattern instead of a topic name."""
+    return any(sign in entry for sign in "*?[")
+
+
+def regular_expression(pattern: str) -> str:
+    """Translate a glob pattern or a topic name to an RE2 expression, which must match a whole name.
+    Raises ValueError."""
+    if len(pattern) > _LENGTH_MAX:
+        raise ValueError(f"a pattern has at most {_LENGTH_MAX} characters")
+    parts = _PART.findall(pattern)
+    ranges = (ends for part in parts for ends in _RANGE.findall(part[1:-1].lstrip("!^")))
+    if "".join(parts) != pattern or any(low > high for low, high in ranges):
+        raise ValueError(
+            f"{pattern!r} is not a glob pattern: it may contain the characters of topic names, "
+            "*, ? and sets such as [a-z]"
+        )
+    return "".join(_TRANSLATED.get(part) or part.replace("[!", "[^") for part in parts)
+
+
+def matching(pattern: str, names: Iterable[str]) -> list[str]:
+    """Return the names that a glob pattern matches, for programs that do not have RE2."""
+    return [name for name in names if fnmatchcase(name, pattern.replace("[^", "[!"))]
