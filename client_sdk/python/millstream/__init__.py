@@ -1,4 +1,4 @@
-"""Millstream's Python SDK: producers, consumers and admin clients, blocking and asyncio.
+"""Millstream's Python SDK: producers, consumers, search and admin clients, blocking and asyncio.
 
     from millstream import Consumer, Producer
 
@@ -55,6 +55,16 @@ if TYPE_CHECKING:
     from millstream._producer.batch import DeliveryCallback, Durability, RecordMetadata
     from millstream._producer.receipt import AsyncReceipt, AsyncReceipts, Receipt, Receipts
     from millstream._producer.sync_producer import Producer
+    from millstream._search.async_search import AsyncSearch, async_search, async_search_counts
+    from millstream._search.core_fields import CoreFields
+    from millstream._search.results import (
+        SearchCount,
+        SearchFailure,
+        SearchHit,
+        SearchPage,
+        SearchProgress,
+    )
+    from millstream._search.sync_search import Search, search, search_counts
 
 __version__ = "0.3.0.dev0"
 
@@ -98,6 +108,16 @@ _MODULES = {
     "_admin.sync_admin": ("Admin",),
     "_consumer.sync_consumer": ("Consumer",),
     "_producer.sync_producer": ("Producer",),
+    "_search.async_search": ("AsyncSearch", "async_search", "async_search_counts"),
+    "_search.core_fields": ("CoreFields",),
+    "_search.results": (
+        "SearchCount",
+        "SearchFailure",
+        "SearchHit",
+        "SearchPage",
+        "SearchProgress",
+    ),
+    "_search.sync_search": ("Search", "search", "search_counts"),
 }
 _MODULE_OF = {name: module for module, names in _MODULES.items() for name in names}
 
@@ -109,6 +129,7 @@ __all__ = [
     "AsyncProducer",
     "AsyncReceipt",
     "AsyncReceipts",
+    "AsyncSearch",
     "BrokerInfo",
     "ClusterDescription",
     "ConfigValue",
@@ -116,6 +137,7 @@ __all__ = [
     "ConsumerBatch",
     "ConsumerConfig",
     "ConsumerRecord",
+    "CoreFields",
     "DeliveryCallback",
     "Durability",
     "GroupChange",
@@ -142,9 +164,19 @@ __all__ = [
     "Receipt",
     "Receipts",
     "RecordMetadata",
+    "Search",
+    "SearchCount",
+    "SearchFailure",
+    "SearchHit",
+    "SearchPage",
+    "SearchProgress",
     "TopicInfo",
     "TopicPartition",
     "__version__",
+    "async_search",
+    "async_search_counts",
+    "search",
+    "search_counts",
 ]
 __all__ += _errors.__all__
 

@@ -11,7 +11,7 @@ i indeterminate (the change may have happened), f fatal (this client can no long
     |    UnsupportedError, PermissionDeniedError, UnauthenticatedError, InternalTopicError,
     |    UnknownSessionError, VersionConflictError[r], UnknownNodeError, NodeInUseError,
     |    ElectionNotNeededError, EligibleLeadersNotAvailableError[r],
-    |    NoReassignmentInProgressError, InvalidReplicaAssignmentError
+    |    NoReassignmentInProgressError, InvalidReplicaAssignmentError, QuerySyntaxError
     +- PlacementError
     |    UnknownTopicError[mr], UnknownPartitionError[mr], NotLeaderError[mr],
     |    LeaderNotAvailableError[mr], FencedLeaderEpochError[mr], UnknownLeaderEpochError[mr],
@@ -20,7 +20,8 @@ i indeterminate (the change may have happened), f fatal (this client can no long
     +- ServerError
     |    InternalServerError[i], ThrottledError[r], TimedOutError[ir],
     |    NodeShuttingDownError[mr], StorageError[ir], DiskFullError[r], LogDamagedError,
-    |    NotControllerError[r], QuorumUnavailableError[ir], UnavailableError[ir]
+    |    NotControllerError[r], QuorumUnavailableError[ir], UnavailableError[ir],
+    |    IncompleteSearchError
     +- OffsetError
     |    OffsetOutOfRangeError, OffsetNotAvailableError[r], LogTruncatedError,
     |    NoCommittedOffsetError, InvalidCommitOffsetError
@@ -79,6 +80,7 @@ from millstream._errors.request import (
     NodeInUseError,
     NoReassignmentInProgressError,
     PermissionDeniedError,
+    QuerySyntaxError,
     RecordTooLargeError,
     RequestError,
     RequestTooLargeError,
@@ -96,7 +98,8 @@ __all__ = [
     "CoordinatorLoadingError", "CorruptBatchError", "DiskFullError", "DuplicateSequenceError",
     "ElectionNotNeededError", "EligibleLeadersNotAvailableError", "FencedInstanceError",
     "FencedLeaderEpochError", "FencedMemberEpochError", "ForkedError", "GroupError",
-    "GroupFullError", "GroupNotEmptyError", "InternalServerError", "InternalTopicError",
+    "GroupFullError", "GroupNotEmptyError", "IncompleteSearchError",
+    "InternalServerError", "InternalTopicError",
     "InvalidCommitOffsetError", "InvalidConfigError", "InvalidGroupIdError",
     "InvalidPartitionCountError", "InvalidProducerEpochError", "InvalidReplicaAssignmentError",
     "InvalidReplicationFactorError", "InvalidRequestError", "InvalidTopicNameError",
@@ -106,6 +109,7 @@ __all__ = [
     "NotEnoughReplicasAfterAppendError", "NotEnoughReplicasError", "NotLeaderError", "OffsetError",
     "OffsetNotAvailableError", "OffsetOutOfRangeError", "OutOfOrderSequenceError",
     "PermissionDeniedError", "PlacementError", "ProducerStateError", "PurgedError",
+    "QuerySyntaxError",
     "QuorumUnavailableError", "RecordTooLargeError", "RequestError", "RequestTooLargeError",
     "ServerError", "StaleMemberEpochError", "StaleNodeEpochError", "StorageError", "ThrottledError",
     "TimedOutError", "TopicAlreadyExistsError", "UnauthenticatedError", "UnavailableError",
@@ -280,6 +284,12 @@ class UnavailableError(ServerError):
     code = "UNAVAILABLE"
     retriable = True
     indeterminate = True
+
+
+class IncompleteSearchError(ServerError):
+    """Some partitions could not be searched, so hits may be missing; `failures` lists them."""
+
+    code = "INCOMPLETE_SEARCH"
 
 
 class ClientError(MillstreamError):

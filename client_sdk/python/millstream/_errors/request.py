@@ -13,6 +13,15 @@ class InvalidRequestError(RequestError):
     code = "INVALID_REQUEST"
 
 
+class QuerySyntaxError(InvalidRequestError):
+    """The query of a search is invalid."""
+
+    @property
+    def position(self) -> int:
+        """The number of characters in the query before the error."""
+        return int(self.details.get("position", 0))
+
+
 class TopicAlreadyExistsError(RequestError):
     """A topic with this name already exists."""
 

@@ -1,0 +1,1 @@
+"""Searches topics through the brokers' ``Search`` RPC."""

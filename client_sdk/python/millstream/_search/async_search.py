@@ -1,0 +1,130 @@
+"""Searches topics from asyncio code."""
+
+from collections.abc import AsyncGenerator, Callable, Iterable
+from contextlib import aclosing
+from datetime import datetime, timedelta
+from types import TracebackType
+from typing import Any, Self, Unpack
+
+from millstream._client.options import ClientOptions
+from millstream._errors import ClientClosedError
+from millstream._search.arrow import as_batch, hits_schema
+from millstream._search.base import SearchBase
+from millstream._search.request import Time, counts_request, hits_request
+from millstream._search.results import SearchCount, SearchHit, SearchPage, SearchProgress
+from millstream._search.stream import new_stream
+
+
+class AsyncSearch(SearchBase):
+    """The result of ``async_search``. Read it once: as hits, as pages or as Arrow batches.
+
+    Leaving the loop or cancelling its task closes the search.
+    """
+
+    async def __aiter__(self) -> AsyncGenerator[SearchHit, None]:
+        """Yield the hits in order."""
+        async with aclosing(self._read()) as pages:
+            async for page in pages:
+                for hit in self._hits_of(page):
+                    yield hit
+
+    async def pages(self) -> AsyncGenerator[SearchPage, None]:
+        """Yield every response of the broker, including those that only report progress."""
+        async with aclosing(self._read()) as pages:
+            async for page in pages:
+                self._deliver()
+                yield page
+
+    async def arrow_batches(self) -> AsyncGenerator[Any, None]:
+        """Yield the hits as ``pyarrow.RecordBatch`` objects, which all have the same schema."""
+        schema = hits_schema()
+        async with aclosing(self._read()) as pages:
+            async for page in pages:
+                batch = as_batch(page.hits, schema) if page.hits else None
+                self._deliver()
+                if batch is not None:
+                    yield batch
+
+    async def _read(self) -> AsyncGenerator[SearchPage, None]:
+        self._begin()
+        try:
+            while not self._is_closed and (page := await self._stream.read()) is not None:
+                self._progress = page.progress
+                yield page
+        except ClientClosedError:
+            if not self._is_closed:
+                raise
+        finally:
+            await self.close()
+
+    async def close(self) -> None:
+        """Cancel the search, which stops its loop. It is safe to call this more than once."""
+        self._is_closed = True
+        await self._stream.close()
+
+    async def __aenter__(self) -> Self:
+        """Return the search."""
+        return self
+
+    async def __aexit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> None:
+        """Cancel the search."""
+        await self.close()
+
+
+def async_search(
+    topics: str | Iterable[str],
+    query: str = "",
+    *,
+    since: Time | None = None,
+    until: Time | None = None,
+    newest_first: bool = False,
+    limit: int | None = None,
+    follow: bool = False,
+    cursor: bytes | None = None,
+    highlight: bool = False,
+    allow_partial: bool = False,
+    **settings: Unpack[ClientOptions],
+) -> AsyncSearch:
+    """Like ``search``, but for ``async for`` and ``async with``. Do not await the result."""
+    request = hits_request(
+        topics,
+        query,
+        since=since,
+        until=until,
+        newest_first=newest_first,
+        limit=limit,
+        follow=follow,
+        cursor=cursor,
+        highlight=highlight,
+    )
+    return AsyncSearch(new_stream(request, allow_partial, settings))
+
+
+async def async_search_counts(
+    topics: str | Iterable[str],
+    query: str = "",
+    *,
+    by: str | Iterable[str] = (),
+    every: timedelta | int | None = None,
+    origin: datetime | int | None = None,
+    since: Time | None = None,
+    until: Time | None = None,
+    on_progress: Callable[[SearchProgress], object] | None = None,
+    allow_partial: bool = False,
+    **settings: Unpack[ClientOptions],
+) -> list[SearchCount]:
+    """Like ``search_counts``, but for asyncio."""
+    request = counts_request(
+        topics, query, by=by, every=every, origin=origin, since=since, until=until
+    )
+    stream = new_stream(request, allow_partial, settings)
+    async with aclosing(AsyncSearch(stream).pages()) as pages:
+        async for page in pages:
+            if on_progress is not None:
+                on_progress(page.progress)
+    return stream.state.counts

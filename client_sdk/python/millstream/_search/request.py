@@ -1,0 +1,128 @@
+"""Converts the arguments of a search to its request. The broker checks their meaning."""
+
+from collections.abc import Iterable
+from datetime import datetime, timedelta
+
+from millstream._errors import InvalidRequestError
+from millstream._search.core_fields import EPOCH
+from millstream.v1 import search_service_pb2 as pb
+
+#: A point in time, an age, milliseconds since the Unix epoch, or text that the broker parses.
+Time = datetime | timedelta | int | str
+_MILLISECOND = timedelta(milliseconds=1)
+_INT64_MAX = (1 << 63) - 1
+
+
+def hits_request(
+    topics: str | Iterable[str],
+    query: str,
+    *,
+    since: Time | None,
+    until: Time | None,
+    newest_first: bool,
+    limit: int | None,
+    follow: bool,
+    cursor: bytes | None,
+    highlight: bool,
+) -> pb.SearchRequest:
+    """Return the request of a search for hits. Raises InvalidRequestError."""
+    request = _request(topics, query, since, until)
+    if limit is not None:
+        request.limit = _integer("limit", limit, 0, "a number of hits")
+    if not isinstance(cursor, bytes | None):
+        raise InvalidRequestError(f"cursor must be the bytes of an earlier search, not {cursor!r}")
+    request.cursor = cursor or b""
+    request.newest_first, request.follow = bool(newest_first), bool(follow)
+    request.highlight = bool(highlight)
+    return request
+
+
+def counts_request(
+    topics: str | Iterable[str],
+    query: str,
+    *,
+    by: str | Iterable[str],
+    every: timedelta | int | None,
+    origin: datetime | int | None,
+    since: Time | None,
+    until: Time | None,
+) -> pb.SearchRequest:
+    """Return the request of a search for counts. Raises InvalidRequestError."""
+    request = _request(topics, query, since, until)
+    request.count.SetInParent()
+    request.count.fields.extend(_texts("by", by))
+    if every is not None:
+        every_ms = every // _MILLISECOND if isinstance(every, timedelta) else every
+        request.count.interval_ms = _integer("every", every_ms, 1, "a timedelta or milliseconds")
+    if origin is not None:
+        if every is None:
+            raise InvalidRequestError("origin requires every")
+        origin_ms = _milliseconds(origin) if isinstance(origin, datetime) else origin
+        request.count.origin_ms = _integer("origin", origin_ms, None, "a datetime or milliseconds")
+    return request
+
+
+def _request(
+    topics: str | Iterable[str], query: str, since: Time | None, until: Time | None
+) -> pb.SearchRequest:
+    names = _texts("topics", topics)
+    if not names:
+        raise InvalidRequestError("topics must have at least one name or pattern")
+    return pb.SearchRequest(
+        topics=names,
+        query=_text("query", query),
+        since=_time("since", since),
+        until=_time("until", until),
+    )
+
+
+def _time(name: str, time: Time | None) -> str:
+    """Return a time as text. The broker's clock resolves an age."""
+    if time is None:
+        return ""
+    if isinstance(time, str):
+        return _text(name, time)
+    if isinstance(time, timedelta):
+        if time < timedelta(0):
+            raise InvalidRequestError(f"{name} is an age, so it must not be negative")
+        return f"{time // _MILLISECOND}ms"
+    time_ms = _milliseconds(time) if isinstance(time, datetime) else time
+    time_ms = _integer(name, time_ms, None, "a datetime, a timedelta, text or whole milliseconds")
+    try:
+        # As digits, the broker would take a small number for seconds.
+        return (EPOCH + time_ms * _MILLISECOND).isoformat(timespec="milliseconds")
+    except OverflowError:
+        raise InvalidRequestError(f"{name} must be in the years 1 to 9999, not {time!r}") from None
+
+
+def _milliseconds(moment: datetime) -> int:
+    """Convert a datetime. One without a zone is in local time, as everywhere in Python."""
+    try:
+        aware = moment if moment.tzinfo else moment.astimezone()
+    except (OverflowError, ValueError):
+        raise InvalidRequestError(f"{moment!r} is out of range for the local time zone") from None
+    return (aware - EPOCH) // _MILLISECOND
+
+
+def _integer(name: str, value: object, minimum: int | None, expected: str) -> int:
+    if isinstance(value, bool) or not isinstance(value, int) or abs(value) > _INT64_MAX:
+        raise InvalidRequestError(f"{name} must be {expected}, not {value!r}")
+    if minimum is not None and value < minimum:
+        raise InvalidRequestError(f"{name} must be at least {minimum}, not {value}")
+    return value
+
+
+def _texts(name: str, texts: str | Iterable[str]) -> list[str]:
+    if isinstance(texts, str | bytes) or not isinstance(texts, Iterable):
+        return [_text(name, texts)]
+    return [_text(name, text) for text in texts]
+
+
+def _text(name: str, text: object) -> str:
+    if not isinstance(text, str):
+        raise InvalidRequestError(f"{name} must be text, not {text!r}")
+    try:
+        text.encode()
+    except UnicodeEncodeError:
+        raise InvalidRequestError(f"{name} is not valid Unicode: {text!r}") from None
+    return text

@@ -1,0 +1,141 @@
+"""The types in which applications receive the results of a search."""
+
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+from millstream._errors.status import code_of
+from millstream._fetch.records import Headers
+from millstream._search.core_fields import CoreFields, core_fields, json_object
+from millstream.v1 import search_service_pb2 as pb
+
+
+class SearchHit(NamedTuple):
+    """A record that matches the query. It has the fields of a ``ConsumerRecord``."""
+
+    topic: str
+    partition: int
+    offset: int
+    timestamp_ms: int
+    key: bytes | None
+    value: bytes | None
+    headers: Headers
+    leader_epoch: int
+    # The pieces of text that matched. Empty without `highlight`.
+    matches: tuple[str, ...] = ()
+
+    @property
+    def timestamp(self) -> int:
+        """Kafka's name for ``timestamp_ms``."""
+        return self.timestamp_ms
+
+    @property
+    def text(self) -> str:
+        """The value as text. Invalid UTF-8 is replaced with U+FFFD, and a null value is empty."""
+        return (self.value or b"").decode("utf-8", "replace")
+
+    def json(self) -> dict[str, Any] | None:
+        """Parse the value. Returns None if it is not a JSON object."""
+        return json_object(self.text)
+
+    def core_fields(self) -> CoreFields:
+        """Return the level, message, service and other core fields, whichever sender wrote them."""
+        return core_fields(self.text, self.headers, self.timestamp_ms)
+
+
+@dataclass(frozen=True, slots=True)
+class SearchFailure:
+    """A partition whose hits may be missing."""
+
+    topic: str
+    partition: int
+    # The name of the reason, as in `MillstreamError.code`.
+    error: str
+    message: str
+
+    def __str__(self) -> str:
+        return f"{self.topic}-{self.partition}: {self.message or self.error}"
+
+
+@dataclass(frozen=True, slots=True)
+class SearchProgress:
+    """How far a search has come. Times are in milliseconds since the Unix epoch."""
+
+    partitions_total: int = 0
+    # The number of partitions whose hits have all been returned or counted.
+    partitions_done: int = 0
+    bytes_searched: int = 0
+    # An estimate. It drops without a scan when the time index excludes a part of a log.
+    bytes_remaining: int = 0
+    # All hits that sort before this timestamp have been returned. None: not known.
+    reached_ms: int | None = None
+    # The partitions that could not be searched completely.
+    failures: tuple[SearchFailure, ...] = ()
+    # The search of the stored records has finished, and the hits are now new records.
+    following: bool = False
+    # The search stopped at its limit, and there may be more hits.
+    limit_reached: bool = False
+    # The time range, as the broker resolved it.
+    since_ms: int | None = None
+    until_ms: int | None = None
+
+
+class SearchPage(NamedTuple):
+    """One response of the broker. A page without hits only reports progress."""
+
+    hits: list[SearchHit]
+    progress: SearchProgress
+
+
+@dataclass(frozen=True, slots=True)
+class SearchCount:
+    """The number of hits in one group."""
+
+    # The value of each field in `by`. It is empty for records without the field.
+    values: tuple[str, ...]
+    # The start of the time bucket in milliseconds since the Unix epoch. None without `every`.
+    bucket_start_ms: int | None
+    count: int
+
+
+def hit_from_proto(hit: pb.SearchHit) -> SearchHit:
+    """Convert a hit from its Protobuf message."""
+    record = hit.record
+    return SearchHit(
+        hit.topic,
+        record.partition,
+        record.offset,
+        record.timestamp_ms,
+        _optional(record, "key"),
+        _optional(record, "value"),
+        tuple([(one.name, _optional(one, "value")) for one in record.headers]),
+        record.leader_epoch,
+        tuple(hit.matches),
+    )
+
+
+def progress_from_proto(progress: pb.SearchProgress) -> SearchProgress:
+    """Convert the progress from its Protobuf message."""
+    return SearchProgress(
+        progress.partitions_total,
+        progress.partitions_done,
+        progress.bytes_searched,
+        progress.bytes_remaining,
+        _optional(progress, "reached_ms"),
+        tuple(
+            SearchFailure(one.topic, one.partition, code_of(one.error), one.message)
+            for one in progress.failures
+        ),
+        progress.following,
+        progress.limit_reached,
+        _optional(progress, "since_ms"),
+        _optional(progress, "until_ms"),
+    )
+
+
+def count_from_proto(count: pb.SearchCount) -> SearchCount:
+    """Convert a count from its Protobuf message."""
+    return SearchCount(tuple(count.values), _optional(count, "bucket_start_ms"), count.count)
+
+
+def _optional(message: Any, field: str) -> Any:
+    return getattr(message, field) if message.HasField(field) else None

@@ -1,0 +1,95 @@
+"""Joins the responses of a search's calls into one result. This module does no I/O."""
+
+from dataclasses import replace
+
+from millstream._client.offsets import TopicPartition
+from millstream._errors import IncompleteSearchError
+from millstream._errors.status import from_code
+from millstream._loggers import get_logger
+from millstream._search.results import (
+    SearchCount,
+    SearchFailure,
+    SearchPage,
+    SearchProgress,
+    count_from_proto,
+    hit_from_proto,
+    progress_from_proto,
+)
+from millstream.v1 import search_service_pb2 as pb
+
+_log = get_logger("millstream.search")
+_FAILURES_NAMED_MAX = 3
+
+
+class SearchState:
+    """The responses that a search has received so far, and the request that continues it."""
+
+    def __init__(self, request: pb.SearchRequest, *, allow_partial: bool) -> None:
+        self._request = request
+        self._allow_partial = allow_partial
+        self._progress = SearchProgress()
+        # The progress when the previous call failed.
+        self._earlier = SearchProgress()
+        self.counts: list[SearchCount] = []
+
+    @property
+    def follows(self) -> bool:
+        """True if the search continues with new records."""
+        return self._request.follow
+
+    @property
+    def cursor(self) -> bytes | None:
+        """The cursor after the last response."""
+        return self._request.cursor or None
+
+    def begin_call(self) -> pb.SearchRequest:
+        """Return the request for the next call. Counts have no cursor, so they start again."""
+        self.counts = []
+        if self._request.cursor:
+            self._earlier = self._progress
+        return self._request
+
+    def take(self, response: pb.SearchResponse) -> SearchPage:
+        """Record a response, and return its page."""
+        request = self._request
+        progress = self._joined(progress_from_proto(response.progress))
+        request.cursor = response.cursor
+        if request.HasField("limit") and not progress.following:
+            request.limit -= len(response.hits)
+        self.counts += map(count_from_proto, response.counts)
+        if request.follow:
+            known = {_place(one) for one in self._progress.failures}
+            if new := tuple(one for one in progress.failures if _place(one) not in known):
+                _log.warning("%s", _describe(new))
+        self._progress = progress
+        return SearchPage([hit_from_proto(hit) for hit in response.hits], progress)
+
+    def _joined(self, progress: SearchProgress) -> SearchProgress:
+        """Add the bytes and failures of earlier calls, which a cursor does not hold."""
+        earlier = () if progress.following else self._earlier.failures
+        failures = {_place(one): one for one in (*earlier, *progress.failures)}
+        return replace(
+            progress,
+            bytes_searched=self._earlier.bytes_searched + progress.bytes_searched,
+            failures=tuple(failures.values()),
+        )
+
+    def check_complete(self) -> None:
+        """Raise IncompleteSearchError if hits may be missing, unless the caller accepts that."""
+        failures = self._progress.failures
+        if failures and not self._allow_partial:
+            error = IncompleteSearchError(_describe(failures))
+            error.failures = {_place(one): from_code(one.error, one.message) for one in failures}
+            raise error
+
+
+def _place(failure: SearchFailure) -> TopicPartition:
+    return TopicPartition(failure.topic, failure.partition)
+
+
+def _describe(failures: tuple[SearchFailure, ...]) -> str:
+    named = [str(one) for one in failures[:_FAILURES_NAMED_MAX]]
+    if len(failures) > len(named):
+        named.append(f"and {len(failures) - len(named)} more")
+    partitions = "1 partition" if len(failures) == 1 else f"{len(failures)} partitions"
+    return f"{partitions} could not be searched completely: {'; '.join(named)}"

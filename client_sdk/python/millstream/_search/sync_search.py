@@ -1,0 +1,177 @@
+"""Searches topics without an event loop."""
+
+from collections.abc import Callable, Generator, Iterable
+from contextlib import closing
+from datetime import datetime, timedelta
+from types import TracebackType
+from typing import Any, Self, Unpack
+
+from millstream._client.loop_thread import LoopThread
+from millstream._client.options import ClientOptions
+from millstream._errors import ClientClosedError
+from millstream._fetch.arrow import import_arrow
+from millstream._search.arrow import as_batch, hits_schema
+from millstream._search.base import SearchBase
+from millstream._search.request import Time, counts_request, hits_request
+from millstream._search.results import SearchCount, SearchHit, SearchPage, SearchProgress
+from millstream._search.stream import SearchStream, new_stream
+
+
+class Search(SearchBase):
+    """The result of ``search``. Read it once: as hits, as pages or as Arrow batches.
+
+    Leaving the loop closes the search, and so does Ctrl-C. Any thread may call ``close``.
+    """
+
+    def __init__(self, stream: SearchStream) -> None:
+        super().__init__(stream)
+        self._thread = LoopThread()
+
+    def __iter__(self) -> Generator[SearchHit, None, None]:
+        """Yield the hits in order."""
+        with closing(self._read()) as pages:
+            for page in pages:
+                yield from self._hits_of(page)
+
+    def pages(self) -> Generator[SearchPage, None, None]:
+        """Yield every response of the broker, including those that only report progress."""
+        with closing(self._read()) as pages:
+            for page in pages:
+                self._deliver()
+                yield page
+
+    def arrow_batches(self) -> Any:
+        """Return the hits as a ``pyarrow.RecordBatchReader``, which is an iterator of batches.
+
+        Its ``schema`` is the same for every search. Raises ImportError without pyarrow.
+        """
+        schema = hits_schema()
+        return import_arrow().RecordBatchReader.from_batches(schema, self._batches(schema))
+
+    def _batches(self, schema: Any) -> Generator[Any, None, None]:
+        with closing(self._read()) as pages:
+            for page in pages:
+                batch = as_batch(page.hits, schema) if page.hits else None
+                self._deliver()
+                if batch is not None:
+                    yield batch
+
+    def _read(self) -> Generator[SearchPage, None, None]:
+        self._begin()
+        try:
+            while (page := self._thread.run(self._stream.read())) is not None:
+                self._progress = page.progress
+                yield page
+        except ClientClosedError:
+            if not self._is_closed:
+                raise
+        finally:
+            self.close()
+
+    def close(self) -> None:
+        """Cancel the search, which stops its loop. It is safe to call this more than once."""
+        self._is_closed = True
+        if self._has_begun:
+            self._thread.end(self._stream.close())
+
+    def __enter__(self) -> Self:
+        """Return the search."""
+        return self
+
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> None:
+        """Cancel the search."""
+        self.close()
+
+
+def search(
+    topics: str | Iterable[str],
+    query: str = "",
+    *,
+    since: Time | None = None,
+    until: Time | None = None,
+    newest_first: bool = False,
+    limit: int | None = None,
+    follow: bool = False,
+    cursor: bytes | None = None,
+    highlight: bool = False,
+    allow_partial: bool = False,
+    **settings: Unpack[ClientOptions],
+) -> Search:
+    """Find the records that match a query, sorted by time across all topics and partitions.
+
+    The search begins when its result is read. If its broker fails, it continues on another broker,
+    and no hit is lost or repeated.
+
+    Args:
+        topics: Topic names or glob patterns.
+        query: Such as ``service=shop level>=error``. An empty query matches every record.
+        since: The earliest timestamp: a datetime, an age as a timedelta, milliseconds since the
+            Unix epoch, or text such as ``"1h"`` or ``"yesterday 14:00"``.
+        until: The end of the time range (exclusive), in the same forms.
+        newest_first: Return the newest hits first.
+        limit: The maximum number of hits among the stored records.
+        follow: After the stored records, wait for new hits. With ``limit=0``, return only those.
+        cursor: Continue after the ``cursor`` of an earlier search.
+        highlight: Set ``SearchHit.matches``.
+        allow_partial: Do not raise IncompleteSearchError. Check ``progress.failures`` instead.
+        settings: The settings that every client has, such as ``bootstrap_servers``.
+
+    Raises InvalidRequestError or InvalidConfigError. Reading the result may also raise
+    QuerySyntaxError, UnknownTopicError, UnsupportedError if the brokers are too old, or the last
+    error if no broker serves the search for default.api.timeout.ms. After the last hit, it raises
+    IncompleteSearchError if a partition could not be searched. With ``follow``, it logs a warning
+    instead, and it waits for a broker without a time limit once it has begun.
+    """
+    request = hits_request(
+        topics,
+        query,
+        since=since,
+        until=until,
+        newest_first=newest_first,
+        limit=limit,
+        follow=follow,
+        cursor=cursor,
+        highlight=highlight,
+    )
+    return Search(new_stream(request, allow_partial, settings))
+
+
+def search_counts(
+    topics: str | Iterable[str],
+    query: str = "",
+    *,
+    by: str | Iterable[str] = (),
+    every: timedelta | int | None = None,
+    origin: datetime | int | None = None,
+    since: Time | None = None,
+    until: Time | None = None,
+    on_progress: Callable[[SearchProgress], object] | None = None,
+    allow_partial: bool = False,
+    **settings: Unpack[ClientOptions],
+) -> list[SearchCount]:
+    """Count the records that match a query. The brokers count, so no records are transferred.
+
+    The groups are sorted by time bucket, and then by descending count. Empty groups are omitted.
+    The other arguments and the errors are those of ``search``.
+
+    Args:
+        by: Up to four fields to group by, named as in a query.
+        every: The length of a time bucket, as a timedelta or in milliseconds.
+        origin: A time at which a bucket begins. The default is the Unix epoch.
+        on_progress: Called with the progress of each response. If the broker fails, the count and
+            its progress start again on another broker.
+    """
+    request = counts_request(
+        topics, query, by=by, every=every, origin=origin, since=since, until=until
+    )
+    stream = new_stream(request, allow_partial, settings)
+    with Search(stream) as counting:
+        for page in counting.pages():
+            if on_progress is not None:
+                on_progress(page.progress)
+    return stream.state.counts
