@@ -36,6 +36,7 @@ class Leaders:
         self._peers = peers
         self._local = local
         self._caller = caller
+        self._failover_ms = context.config.search_failover_ms
 
     def count(self, ranges: Sequence[PartitionRange]) -> int:
         """Return the number of brokers that lead these partitions."""
@@ -80,6 +81,8 @@ class Leaders:
             except ServiceError as error:
                 give_up_ms = give_up_ms or self._give_up_ms()
                 is_late = self._context.clock.monotonic_ms() > give_up_ms
+                if is_late:  # The other partitions of a lost broker need not wait as long again.
+                    self._failover_ms = self._context.config.search_failover_ms // 10
                 if is_late or not self._may_pass(partition, error.reason):
                     raise
             await asyncio.sleep(_RETRY_S)
@@ -124,7 +127,7 @@ class Leaders:
         return exists and reason not in _FINAL
 
     def _give_up_ms(self) -> int:
-        return self._context.clock.monotonic_ms() + self._context.config.search_failover_ms
+        return self._context.clock.monotonic_ms() + self._failover_ms
 
 
 def _failed(error: ServiceError) -> pb.LogRange:

@@ -52,6 +52,8 @@ class PartitionRange:
             self.end_offset = found.end_offset
         if self.end_offset is None or self.is_done:
             self.end_offset = found.end_offset
+        if self.is_done:
+            self.finish()
         records = max(0, self.end_offset - max(self.start_offset, found.start_offset))
         self.size_bytes = (
             found.size_bytes * records // max(1, found.end_offset - found.start_offset)

@@ -17,7 +17,7 @@ from millstream_server.runtime.system.memory import (
     keep_big_blocks_on_the_heap,
 )
 
-# A scan stops after this time, so that searches take turns and a cancelled search ends quickly.
+# A scan stops after this much CPU time, so that searches take turns.
 _SCAN_S = 0.1
 
 
@@ -27,12 +27,13 @@ def run_task(task: pb.ScanTask) -> pb.ScanResult:
         with open(task.path, "rb") as file:
             file.seek(task.position)
             data = file.read(task.size_bytes)
-        deadline_s = time.monotonic() + _SCAN_S
+        wall_s, cpu_s = time.monotonic() + _SCAN_S, time.process_time() + _SCAN_S
         response = scan(
             data,
             task.request,
             log_append_time=task.log_append_time,
-            is_late=lambda: time.monotonic() > deadline_s,
+            # The wall clock is cheaper to read, and passes the limit first.
+            is_late=lambda: time.monotonic() > wall_s and time.process_time() > cpu_s,
         )
     except (OSError, CorruptBatchError) as error:
         return pb.ScanResult(unreadable=str(error).encode("utf-8", "replace").decode())
