@@ -41,6 +41,7 @@ from millstream.transport.frames import (
     without_padding,
 )
 from millstream.transport.header_fields import HEADER_LIST_BYTES_MAX, FieldDecoder, Fields
+from millstream.transport.messages import Decompress, gunzip
 from millstream.transport.outbox import Outbox
 from millstream.transport.stream import Stream
 from millstream.transport.windows import ConnectionWindow, HeldBytes
@@ -78,11 +79,15 @@ def shared_buffer(loop: asyncio.AbstractEventLoop) -> memoryview:
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """The size limits and keepalive settings of one side of a connection."""
+    """The size limits, encodings and keepalive settings of one side of a connection."""
 
     message_bytes_max: int = 4 * 1024 * 1024
     # The methods, by path, that have another limit than ``message_bytes_max``.
     message_bytes_max_by_method: Mapping[str, int] = field(default_factory=dict)
+    # The values of ``grpc-encoding`` that a server accepts, in addition to ``identity``.
+    encodings: Mapping[bytes, Decompress] = field(
+        default_factory=lambda: {b"gzip": gunzip, b"deflate": gunzip}
+    )
     # How many bytes the peer may send on a stream before the application reads them.
     stream_window: int = 1024 * 1024
     # How many bytes a connection may buffer. Beyond this, only its oldest incomplete message may
@@ -92,6 +97,10 @@ class Limits:
     # respond within ``keepalive_timeout_s``.
     keepalive_s: float = 0.0
     keepalive_timeout_s: float = 20.0
+
+    def request_bytes_max(self, path: str) -> int:
+        """Return the size limit of a message or an HTTP body that is sent to this path."""
+        return self.message_bytes_max_by_method.get(path.partition("?")[0], self.message_bytes_max)
 
 
 class Connection(asyncio.BufferedProtocol):

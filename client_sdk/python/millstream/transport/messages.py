@@ -10,6 +10,12 @@ import grpc
 _PREFIX = struct.Struct(">BI")
 PREFIX_BYTES = _PREFIX.size
 _plain = struct.Struct(">xI").pack
+# A message is small if it has at most these sizes before and after decompression.
+_SMALL_PACKED_BYTES_MAX = 4 * 1024
+_SMALL_UNPACKED_BYTES_MAX = 256 * 1024
+
+#: Decompresses a message to at most the given number of bytes. Raises MessageFault.
+Decompress = Callable[[bytes, int], bytes]
 
 
 class MessageFault(Exception):
@@ -53,6 +59,20 @@ def gunzip(data: bytes, bytes_max: int) -> bytes:
     return out
 
 
+def unpack_if_small(decompress: Decompress, data: bytes, bytes_max: int) -> bytes | None:
+    """Decompress a message, or return None if that would take too long for an event loop. The
+    compressed size does not decide this alone, because zstd can expand 2 KiB to 64 MiB. Raises
+    MessageFault."""
+    if len(data) > _SMALL_PACKED_BYTES_MAX:
+        return None
+    try:
+        return decompress(data, min(bytes_max, _SMALL_UNPACKED_BYTES_MAX))
+    except MessageFault as fault:
+        if fault.code is not grpc.StatusCode.RESOURCE_EXHAUSTED:
+            raise
+        return None
+
+
 def too_large(size: int, bytes_max: int) -> MessageFault:
     """Create the error for an oversized message. It has grpcio's wording, which clients may
     match."""
@@ -73,9 +93,7 @@ class MessageReader:
 
     __slots__ = ("_bytes_max", "_decompress", "_have", "_head", "_parts", "_want")
 
-    def __init__(
-        self, bytes_max: int, decompress: Callable[[bytes, int], bytes] | None = None
-    ) -> None:
+    def __init__(self, bytes_max: int, decompress: Decompress | None = None) -> None:
         """``decompress`` implements the encoding that the peer announced, or is None without
         compression."""
         self._bytes_max = bytes_max
@@ -154,6 +172,11 @@ class MessageReader:
         """Decompress a message. Raises MessageFault."""
         assert self._decompress is not None  # otherwise ``_begin`` would have rejected it
         return self._decompress(message, self._bytes_max)
+
+    def unpack_if_small(self, message: Packed) -> bytes | None:
+        """See the function ``unpack_if_small``."""
+        assert self._decompress is not None
+        return unpack_if_small(self._decompress, message, self._bytes_max)
 
 
 class BodyReader(MessageReader):

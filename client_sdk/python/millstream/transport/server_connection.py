@@ -37,7 +37,7 @@ from millstream.transport.header_fields import (
 )
 from millstream.transport.http2_exchange import Http2Exchange
 from millstream.transport.intake import SMALL_READ_BYTES, Intake
-from millstream.transport.messages import MessageReader, gunzip
+from millstream.transport.messages import MessageReader
 from millstream.transport.peers import address_of, identity_of
 from millstream.transport.server_call import FindHandler, Priority, PriorityOf, ServerCall
 from millstream.transport.stream import Stream
@@ -59,7 +59,6 @@ _LINGER_S = 5.0
 _FRAMES_PER_STEP = 32
 _FORWARDED_SHARES_MAX = 2_000
 _GRPC_TYPE = re.compile(rb"application/grpc(?!-web)")
-_ENCODINGS = {b"identity": None, b"gzip": gunzip, b"deflate": gunzip}
 _FIRST_FIELDS = (
     (b":status", b"200"),
     (b"content-type", b"application/grpc"),
@@ -230,8 +229,10 @@ class ServerConnection(Connection, Accepted):
             self._refuse(stream_id, grpc.StatusCode.RESOURCE_EXHAUSTED, details, end_stream)
             return
         encoding = found.get(b"grpc-encoding", b"identity")
-        if encoding not in _ENCODINGS:
-            details = f"grpc-encoding {encoding.decode('latin-1')!r} is not supported"
+        decompress = self.limits.encodings.get(encoding)
+        if decompress is None and encoding != b"identity":
+            known = b", ".join(self.limits.encodings).decode()
+            details = f"grpc-encoding {encoding.decode('latin-1')!r} is not supported: use {known}"
             self._refuse(stream_id, grpc.StatusCode.UNIMPLEMENTED, details, end_stream)
             return
         timeout_s = None
@@ -242,8 +243,6 @@ class ServerConnection(Connection, Accepted):
                 self._refuse(stream_id, grpc.StatusCode.INTERNAL, details, end_stream)
                 return
         call = ServerCall(self, found[b":path"].decode("latin-1"), fields, timeout_s)
-        limits = self.limits
-        bytes_max = limits.message_bytes_max_by_method.get(call.method, limits.message_bytes_max)
         call.stream = self.streams[stream_id] = Stream(
             stream_id,
             call,
@@ -251,7 +250,7 @@ class ServerConnection(Connection, Accepted):
             self.peer_stream_window,
             self.window,
             self.limits.stream_window,
-            MessageReader(bytes_max, _ENCODINGS[encoding]),
+            MessageReader(self.limits.request_bytes_max(call.method), decompress),
             self.remove,
         )
         if end_stream:

@@ -12,9 +12,6 @@ from millstream.transport.windows import ConnectionWindow, StreamWindow
 
 # ``send`` returns without waiting while less than this many bytes are queued.
 _AHEAD_BYTES = 64 * 1024
-# A larger compressed message is decompressed on a thread, because gzip can expand it a
-# thousandfold.
-_UNPACKED_ON_LOOP_BYTES_MAX = 4 * 1024
 
 
 class StreamOwner(Protocol):
@@ -159,13 +156,23 @@ class Stream:
                 return None
         message = self._inbox[0]
         size = len(message)
-        if type(message) is Packed and size > _UNPACKED_ON_LOOP_BYTES_MAX:
+        if type(message) is Packed:
             # The message stays in the inbox meanwhile, so that flow control still counts it.
-            message = await asyncio.to_thread(self._reader.unpack, message)
+            try:
+                message = await self._unpacked(message)
+            except MessageFault:
+                self._inbox.popleft()
+                if not self._closed:
+                    self._window.read(size + PREFIX_BYTES)
+                raise
         self._inbox.popleft()
         if not self._closed:
             self._window.read(size + PREFIX_BYTES)
-        return self._reader.unpack(message) if type(message) is Packed else message
+        return message
+
+    async def _unpacked(self, message: Packed) -> bytes:
+        small = self._reader.unpack_if_small(message)
+        return await asyncio.to_thread(self._reader.unpack, message) if small is None else small
 
     async def send(self, message: bytes) -> None:
         """Send a message, and wait while too much data is queued. A message that is sent after the

@@ -35,11 +35,11 @@ from millstream_server.broker.produce.validation import check_record_size
 from millstream_server.broker.replicas.config import BrokerConfig
 from millstream_server.runtime.network.channels import MESSAGE_BYTES_MAX
 from millstream_server.runtime.rpc.callers import Caller
+from millstream_server.runtime.rpc.otlp import EXPORT_RECORDS_MAX
 from millstream_server.runtime.system.interfaces import Clock
 
 EXPORT = otlp.DESCRIPTOR.services_by_name["LogsService"].methods_by_name["Export"]
 # Every record repeats its resource and its scope, so a small export could otherwise fill a disk.
-_RECORDS_MAX = 4_000_000
 _REPEATED_BYTES_MAX = 1_000_000_000
 # Field 1 of the request lists its `ResourceLogs`. In `ResourceLogs` and `ScopeLogs`, field 1 is the
 # resource or the scope, and field 2 lists the `ScopeLogs` or the log records.
@@ -141,12 +141,12 @@ class _Export:
                     scope = await self._split(member)
                     count += len(scope.begins)
                     repeated_bytes += len(scope.begins) * (len(resource.shared) + len(scope.shared))
-                    if count > _RECORDS_MAX or repeated_bytes > _REPEATED_BYTES_MAX:
+                    if count > EXPORT_RECORDS_MAX or repeated_bytes > _REPEATED_BYTES_MAX:
                         raise ServiceError(
                             Reason.REQUEST_TOO_LARGE,
-                            f"an export may have at most {_RECORDS_MAX} records, and at most "
-                            f"{_REPEATED_BYTES_MAX} bytes of resources and scopes, counted once "
-                            "per record: send smaller batches",
+                            f"an export may have at most {EXPORT_RECORDS_MAX} records, and at "
+                            f"most {_REPEATED_BYTES_MAX} bytes of resources and scopes, counted "
+                            "once per record: send smaller batches",
                         )
         except ValueError as error:
             message = f"the bytes are not a message of type {EXPORT.input_type.name}: {error}"

@@ -11,7 +11,14 @@ from millstream.transport.time_budget import TimeBudget
 from millstream_server.runtime.network.channels import MESSAGE_BYTES_MAX
 from millstream_server.runtime.rpc.audit import Names
 from millstream_server.runtime.rpc.callers import Callers
+from millstream_server.runtime.rpc.encodings import ENCODINGS
 from millstream_server.runtime.rpc.health import HEALTH_SERVICE, HealthServicer
+from millstream_server.runtime.rpc.otlp import (
+    EXPORT_BYTES_MAX,
+    LOGS_METHOD,
+    LOGS_PATH,
+    UnservedExports,
+)
 from millstream_server.runtime.rpc.overload import priority_of
 from millstream_server.runtime.rpc.reflection import REFLECTION_SERVICES, Reflection
 from millstream_server.runtime.rpc.refused_peers import RefusedPeers
@@ -23,11 +30,10 @@ from millstream_server.runtime.rpc.table import CallTable
 _RECEIVED_BYTES_MAX = 2 * MESSAGE_BYTES_MAX
 # The maximum number of concurrent streams on one connection.
 STREAMS_MAX = 1_000
-# Collectors send large batches, and drop a batch that is rejected.
-_OTLP_EXPORT = "/opentelemetry.proto.collector.logs.v1.LogsService/Export"
 _LIMITS = Limits(
     message_bytes_max=_RECEIVED_BYTES_MAX,
-    message_bytes_max_by_method={_OTLP_EXPORT: 64 * 1024 * 1024},
+    message_bytes_max_by_method=dict.fromkeys((LOGS_METHOD, LOGS_PATH), EXPORT_BYTES_MAX),
+    encodings=ENCODINGS,
     connection_bytes=2 * _RECEIVED_BYTES_MAX,
     keepalive_s=30.0,
     keepalive_timeout_s=30.0,
@@ -89,6 +95,7 @@ class GrpcServer:
         self.table = CallTable(
             self.server, registry, callers=callers, topic_names=topic_names, refused=refused
         )
+        self.server.add_generic_rpc_handlers((UnservedExports(refused.note_connection),))
         self._health = HealthServicer()
         if tls is None:
             self.port = self.server.add_insecure_port(address)

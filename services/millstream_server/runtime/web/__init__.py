@@ -1,6 +1,7 @@
-"""gRPC-Web and Connect on a node's port, for browsers and plain HTTP clients::
+"""gRPC-Web, Connect and OTLP/HTTP on a node's port, for browsers and plain HTTP clients::
 
     http1, or the transport's HTTP/2 → front → call → the table of calls
 
+A call uses ``rpc_translation`` for gRPC-Web and Connect, and the package ``otlp`` for OTLP.
 ``cors``, ``protocols``, ``statuses`` and ``json_messages`` decide and encode, without I/O.
 """

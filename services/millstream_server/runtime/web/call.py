@@ -1,11 +1,10 @@
-"""Runs a call of gRPC-Web or Connect through the same table of calls as gRPC."""
+"""Runs a call of gRPC-Web, Connect or OTLP/HTTP through the same table of calls as gRPC."""
 
 import asyncio
 from functools import partial
-from typing import Any
+from typing import Any, Protocol
 
 import grpc
-from google.protobuf.descriptor import MethodDescriptor
 
 from millstream.transport.client_tasks import current_share
 from millstream.transport.exchange import Exchange, Request
@@ -13,32 +12,39 @@ from millstream.transport.header_fields import Fields
 from millstream.transport.messages import MessageFault
 from millstream.transport.server_call import FindHandler, Handler, ServerCall
 from millstream_protocol.errors import ServiceError
-from millstream_server.runtime.web.converter import Converter
-from millstream_server.runtime.web.json_messages import request_from_json, response_to_json
-from millstream_server.runtime.web.protocols import WebProtocol
-from millstream_server.runtime.web.response import Response
 from millstream_server.runtime.web.statuses import Status
+
+
+class Translation(Protocol):
+    """Translates one call between an HTTP protocol and gRPC's messages and status."""
+
+    def timeout_s(self) -> float | None:
+        """Return the caller's timeout, if there is one. Raises ServiceError."""
+
+    async def request(self, body: bytes) -> bytes:
+        """Return the serialised request. Raises ServiceError or MessageFault."""
+
+    def begin(self) -> None:
+        """Send the response headers, if the protocol sends them before the status."""
+
+    async def send(self, message: bytes) -> None:
+        """Send a serialised response."""
+
+    def end(self, status: Status) -> None:
+        """Send the status and end the response."""
 
 
 class WebCall:
     """Both the ``CallConnection`` and the ``CallStream`` of one ``ServerCall``."""
 
-    def __init__(
-        self,
-        request: Request,
-        method: MethodDescriptor,
-        protocol: WebProtocol,
-        response: Response,
-        converter: Converter,
-    ) -> None:
+    def __init__(self, request: Request, method: str, translation: Translation) -> None:
+        """``method`` is the path of the gRPC method."""
         self.loop = asyncio.get_running_loop()
         self.peer = request.peer
         self.auth_context = request.auth_context
         self._request = request
         self._method = method
-        self._protocol = protocol
-        self._response = response
-        self._converter = converter
+        self._translation = translation
         self._message: bytes | None = b""
         self._first_metadata: Fields = []
         self._ended = asyncio.Event()
@@ -48,22 +54,22 @@ class WebCall:
         begin_s = self.loop.time()
         timeout_s = None
         try:
-            timeout_s = self._protocol.timeout_s()
+            timeout_s = self._translation.timeout_s()
             async with asyncio.timeout(timeout_s):
                 self._message = await self._read(exchange, patience_s)
         except ServiceError as error:
             find_handler = partial(_rejecting, find_handler, error)
         except MessageFault as fault:
-            self._response.end(Status(fault.code, str(fault), []))
+            self._translation.end(Status(fault.code, str(fault), []))
             return
         except TimeoutError:
             late = "the deadline expired while the request was being read"
-            self._response.end(Status(grpc.StatusCode.DEADLINE_EXCEEDED, late, []))
+            self._translation.end(Status(grpc.StatusCode.DEADLINE_EXCEEDED, late, []))
             return
         if timeout_s is not None:
             timeout_s -= self.loop.time() - begin_s
-        self._response.begin()
-        call = ServerCall(self, self._request.path.decode(), self._request.fields, timeout_s)
+        self._translation.begin()
+        call = ServerCall(self, self._method, self._request.fields, timeout_s)
         call.stream = self
         call.start(find_handler, current_share(), self.loop.time())
         try:
@@ -76,10 +82,7 @@ class WebCall:
     async def _read(self, exchange: Exchange, patience_s: float) -> bytes:
         async with asyncio.timeout(patience_s):
             data = await exchange.body()
-        data = await self._converter.request(self._protocol.request, data)
-        if self._protocol.is_json:
-            data = await self._converter.request(partial(request_from_json, self._method), data)
-        return data
+        return await self._translation.request(data)
 
     async def wait(self) -> None:
         """See ``CallStream``. The whole request has already arrived when the call starts."""
@@ -91,9 +94,7 @@ class WebCall:
 
     async def send(self, message: bytes) -> None:
         """See ``CallStream``."""
-        if self._protocol.is_json:
-            message = await self._converter.run(partial(response_to_json, self._method), message)
-        await self._response.send(message)
+        await self._translation.send(message)
 
     def send_headers(self, stream: "WebCall", metadata: Fields) -> None:
         """See ``CallConnection``. The HTTP headers do not wait for this metadata, so it is sent
@@ -104,7 +105,7 @@ class WebCall:
         self, stream: "WebCall", code: grpc.StatusCode, details: str, metadata: Fields, alone: bool
     ) -> None:
         """See ``CallConnection``."""
-        self._response.end(Status(code, details, self._first_metadata + metadata))
+        self._translation.end(Status(code, details, self._first_metadata + metadata))
 
     def call_ended(self, call: "ServerCall[WebCall]") -> None:
         """See ``CallConnection``."""

@@ -28,6 +28,8 @@ def response_fields(origin: bytes) -> list[tuple[bytes, bytes]]:
         (b"access-control-allow-origin", origin),
         # A client certificate, which a TLS port requests, counts as a credential.
         (b"access-control-allow-credentials", b"true"),
+        # OTLP exporters in browsers read this header.
+        (b"access-control-expose-headers", b"retry-after"),
         (b"vary", b"origin"),
     ]
 

@@ -19,12 +19,14 @@ from millstream_server.runtime.web import cors
 from millstream_server.runtime.web.call import WebCall
 from millstream_server.runtime.web.converter import Converter
 from millstream_server.runtime.web.http1 import Http1Connection
+from millstream_server.runtime.web.otlp.endpoint import OtlpEndpoint, is_otlp
 from millstream_server.runtime.web.protocols import WebProtocol
 from millstream_server.runtime.web.response import JSON, Response, respond_whole
+from millstream_server.runtime.web.rpc_translation import RpcTranslation
 from millstream_server.runtime.web.statuses import Status
 
 _PATH = re.compile(r"/([\w.]+)/(\w+)", re.ASCII)
-_ONLY_POST = "this port serves gRPC, gRPC-Web and Connect calls, which are sent with POST"
+_ONLY_POST = "this port serves gRPC, gRPC-Web, Connect and OTLP calls, which are sent with POST"
 _CONTENT_TYPES = (
     "content-type must be application/json or application/proto for a unary method, "
     "application/connect+json or application/connect+proto for a stream, or "
@@ -56,10 +58,12 @@ class WebFront:
         self._on_refused = on_refused
         self._patience_s = patience_s
         self._converter = Converter()
+        self._otlp = OtlpEndpoint(self._converter, on_refused, patience_s)
 
     def close(self) -> None:
         """See ``Web``."""
         self._converter.close()
+        self._otlp.close()
 
     def http1_connection(
         self,
@@ -82,7 +86,9 @@ class WebFront:
             if list_bytes(request.fields) > HEADER_LIST_BYTES_MAX:
                 message = f"the request headers exceed {HEADER_LIST_BYTES_MAX} bytes"
                 raise _NoCall(431, Reason.REQUEST_TOO_LARGE, message)
-            if request.method == b"POST":
+            if request.method == b"POST" and is_otlp(request):
+                await self._otlp.answer(find_handler, request, exchange, fields)
+            elif request.method == b"POST":
                 await self._call(find_handler, request, exchange, fields)
             elif request.method == b"OPTIONS":
                 exchange.respond(204, fields + cors.preflight_fields(dict(request.fields)))
@@ -92,6 +98,9 @@ class WebFront:
                 fields.append((b"allow", b"OPTIONS, POST"))
                 raise _NoCall(405, Reason.UNSUPPORTED, _ONLY_POST)
         except _NoCall as refusal:
+            if request.method != b"HEAD" and is_otlp(request):
+                self._otlp.reject(request, exchange, fields, refusal.http_status, refusal.error)
+                return
             self._on_refused(request.peer, refusal.error.message)
             body = b"" if request.method == b"HEAD" else Status.of(refusal.error).connect_error()
             respond_whole(exchange, refusal.http_status, fields, JSON, body)
@@ -120,7 +129,8 @@ class WebFront:
             return
         if not protocol.carries(stream=method.server_streaming):
             raise _NoCall(415, Reason.INVALID_REQUEST, _CONTENT_TYPES)
-        call = WebCall(request, method, protocol, response, self._converter)
+        translation = RpcTranslation(method, protocol, response, self._converter)
+        call = WebCall(request, request.path.decode(), translation)
         await call.run(exchange, find_handler, self._patience_s)
 
 

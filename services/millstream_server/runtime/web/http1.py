@@ -147,6 +147,7 @@ class Http1Connection(Accepted):
             return
         self._idle.cancel()
         self._arrived.clear()
+        self._body = BodyReader(self._limits.request_bytes_max(head.target.decode("latin-1")))
         # The connection ends after a request that is neither a call nor a preflight.
         self._last |= head.method not in (b"POST", b"OPTIONS")
         identity = identity_of(self._transport.get_extra_info("peercert"))

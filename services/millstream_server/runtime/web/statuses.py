@@ -56,6 +56,14 @@ class Status(Struct, frozen=True):
         return _HTTP_STATUS[self.code]
 
     @property
+    def proto(self) -> status_pb2.Status:
+        """The status as a ``google.rpc.Status``, with the details from its trailers."""
+        packed = base64.b64decode(dict(self.trailers).get(_DETAILS, b"") + b"==")
+        status = status_pb2.Status.FromString(packed)
+        status.code, status.message = self.code.value[0], self.message
+        return status
+
+    @property
     def metadata(self) -> Fields:
         """The trailers without the details, which Connect sends in a separate field."""
         return [field for field in self.trailers if field[0] != _DETAILS]
@@ -78,8 +86,7 @@ class Status(Struct, frozen=True):
 
     def _error(self) -> dict[str, Any]:
         code = "canceled" if self.code is _S.CANCELLED else self.code.name.lower()
-        packed = base64.b64decode(dict(self.trailers).get(_DETAILS, b"") + b"==")
-        details = [_detail(one) for one in status_pb2.Status.FromString(packed).details]
+        details = [_detail(one) for one in self.proto.details]
         return {"code": code, "message": self.message, "details": details}
 
 

@@ -1,0 +1,197 @@
+"""Serves a request of OTLP/HTTP as a call of the equivalent gRPC method."""
+
+import re
+from collections.abc import Callable
+from functools import partial
+
+import grpc
+
+from millstream.transport.exchange import Exchange, Request
+from millstream.transport.header_fields import Fields
+from millstream.transport.messages import Decompress, MessageFault, unpack_if_small
+from millstream.transport.server_call import FindHandler
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.runtime.rpc.encodings import ENCODINGS
+from millstream_server.runtime.rpc.otlp import EXPORT_BYTES_MAX, LOGS_METHOD, LOGS_PATH, METHODS
+from millstream_server.runtime.web.call import WebCall
+from millstream_server.runtime.web.converter import Converter
+from millstream_server.runtime.web.otlp import responses
+from millstream_server.runtime.web.response import JSON, respond_whole
+from millstream_server.runtime.web.statuses import Status
+
+_PROTOBUF = b"application/x-protobuf"
+_RPC_PATH = re.compile(rb"/\w+\.[\w.]+/\w+")
+
+
+def is_otlp(request: Request) -> bool:
+    """True for a request to a path of OTLP, and for one that looks like an export to a wrong
+    path."""
+    return _path(request) in METHODS or (
+        _content_type(request) in (_PROTOBUF, JSON) and not _RPC_PATH.match(request.path)
+    )
+
+
+class OtlpEndpoint:
+    """Handles the requests for which ``is_otlp`` is true."""
+
+    def __init__(
+        self, converter: Converter, on_refused: Callable[[str, str], None], patience_s: float
+    ) -> None:
+        """See ``WebFront``."""
+        self._converter = converter
+        # A thread of its own, so that compressed Protobuf does not wait for the conversion of JSON.
+        self._unpacker = Converter()
+        self._on_refused = on_refused
+        self._patience_s = patience_s
+
+    def close(self) -> None:
+        """Stop the thread that decompresses."""
+        self._unpacker.close()
+
+    async def answer(
+        self, find_handler: FindHandler, request: Request, exchange: Exchange, fields: Fields
+    ) -> None:
+        """Serve a POST request. The response includes the header ``fields``."""
+        method, encoding = METHODS.get(_path(request)), _encoding(request)
+        if method is None:
+            http_status = 404
+            why = (
+                f"the path {_path(request)!r} does not exist: send OTLP logs to {LOGS_PATH}. "
+                "Exporters append this path to OTEL_EXPORTER_OTLP_ENDPOINT, but use "
+                "OTEL_EXPORTER_OTLP_LOGS_ENDPOINT as it is"
+            )
+        elif _content_type(request) not in (_PROTOBUF, JSON):
+            http_status = 415
+            why = f"content-type must be {_PROTOBUF.decode()} or {JSON.decode()}"
+        elif encoding != b"identity" and encoding not in ENCODINGS:
+            http_status, known = 415, b", ".join(ENCODINGS)
+            why = f"content-encoding must be one of identity, {known.decode()}"
+            fields = [*fields, (b"accept-encoding", known)]
+        else:
+            reply = _Reply(request, exchange, fields, self._on_refused)
+            export = _Export(
+                method, ENCODINGS.get(encoding), reply, self._unpacker, self._converter
+            )
+            await WebCall(request, method, export).run(exchange, find_handler, self._patience_s)
+            return
+        error = ServiceError(Reason.INVALID_REQUEST, why)
+        self.reject(request, exchange, fields, http_status, error)
+
+    def reject(
+        self,
+        request: Request,
+        exchange: Exchange,
+        fields: Fields,
+        http_status: int,
+        error: ServiceError,
+    ) -> None:
+        """Respond to a request that does not become a call."""
+        _Reply(request, exchange, fields, self._on_refused).fail(http_status, Status.of(error))
+
+
+class _Reply:
+    """Sends the response in the encoding of its request."""
+
+    def __init__(
+        self,
+        request: Request,
+        exchange: Exchange,
+        fields: Fields,
+        on_refused: Callable[[str, str], None],
+    ) -> None:
+        self.is_json = _content_type(request) != _PROTOBUF
+        self._exchange = exchange
+        self._fields = fields
+        self._note = partial(on_refused, request.peer)
+
+    def send(self, http_status: int, body: bytes, fields: Fields) -> None:
+        content_type = JSON if self.is_json else _PROTOBUF
+        respond_whole(self._exchange, http_status, self._fields + fields, content_type, body)
+
+    def fail(self, http_status: int, status: Status) -> None:
+        """Send an error. A permanent one is logged, because many exporters drop the records
+        silently. ``UnservedExports`` logs its own."""
+        proto = status.proto
+        retry_fields = responses.retry_fields(http_status, proto)
+        if not retry_fields and status.code is not grpc.StatusCode.UNIMPLEMENTED:
+            self._note(f"OTLP/HTTP: {status.message}")
+        body = responses.as_json(proto) if self.is_json else proto.SerializeToString()
+        self.send(http_status, body, retry_fields)
+
+
+class _Export:
+    """Implements ``Translation``."""
+
+    def __init__(
+        self,
+        method: str,
+        decompress: Decompress | None,
+        reply: _Reply,
+        unpacker: Converter,
+        converter: Converter,
+    ) -> None:
+        self._method = method
+        self._decompress = decompress
+        self._reply = reply
+        self._unpacker = unpacker
+        self._converter = converter
+        # Converts the method's response to the encoding of the request.
+        self._encode: Callable[[bytes], bytes] = bytes
+        self._response = b""
+
+    def timeout_s(self) -> None:
+        """OTLP/HTTP has no header for a timeout."""
+
+    async def request(self, body: bytes) -> bytes:
+        if self._method != LOGS_METHOD:  # the call fails, whatever the body contains
+            return b""
+        if self._decompress is not None:
+            body = await self._unpacked(self._decompress, body)
+        if not self._reply.is_json:
+            return body
+        # A node without the broker role does not load OpenTelemetry's messages at its start.
+        from millstream_server.runtime.web.otlp.json_export import JsonExport
+
+        export = await self._converter.request(JsonExport, body)
+        self._encode = export.response
+        return export.take_request()
+
+    async def _unpacked(self, decompress: Decompress, body: bytes) -> bytes:
+        try:
+            small = unpack_if_small(decompress, body, EXPORT_BYTES_MAX)
+            if small is not None:
+                return small
+            return await self._unpacker.request(
+                lambda data: decompress(data, EXPORT_BYTES_MAX), body, slow=True
+            )
+        except MessageFault as fault:
+            if fault.code is not grpc.StatusCode.RESOURCE_EXHAUSTED:
+                raise ServiceError(Reason.INVALID_REQUEST, str(fault)) from None
+            raise ServiceError(
+                Reason.REQUEST_TOO_LARGE,
+                f"the decompressed export exceeds {EXPORT_BYTES_MAX} bytes: send smaller batches",
+            ) from None
+
+    def begin(self) -> None:
+        """The headers depend on the status."""
+
+    async def send(self, message: bytes) -> None:
+        self._response = message
+
+    def end(self, status: Status) -> None:
+        if status.code is grpc.StatusCode.OK:
+            self._reply.send(200, self._encode(self._response), [])
+        else:
+            self._reply.fail(responses.http_status_of(status), status)
+
+
+def _path(request: Request) -> str:
+    return request.path.partition(b"?")[0].decode("latin-1")
+
+
+def _content_type(request: Request) -> bytes:
+    return dict(request.fields).get(b"content-type", b"").partition(b";")[0].strip().lower()
+
+
+def _encoding(request: Request) -> bytes:
+    return dict(request.fields).get(b"content-encoding", b"").lower() or b"identity"

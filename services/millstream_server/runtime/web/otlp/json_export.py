@@ -1,0 +1,116 @@
+"""Converts a logs export from OTLP/JSON to Protobuf, and its response back. Does no I/O.
+
+As with Protobuf, an invalid record does not fail the export: it is left out, and the response
+counts it in the partial success. An invalid resource or scope does the same for all its records.
+"""
+
+import json
+from typing import Any
+
+from opentelemetry.proto.collector.logs.v1 import logs_service_pb2 as otlp
+
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.runtime.rpc.otlp import EXPORT_RECORDS_MAX
+from millstream_server.runtime.web.json_messages import JSON_BYTES_MAX
+from millstream_server.runtime.web.otlp.json_spans import JsonCursor
+from millstream_server.runtime.web.otlp.json_to_wire import delimited, message_bytes
+from millstream_server.runtime.web.otlp.responses import as_json
+
+# The repeated fields that lead from the request to a log record.
+_NESTING = ("resource_logs", "scope_logs", "log_records")
+_SHARED = ("resource", "scope")
+# Shippers may pass on control characters without escaping them.
+_parse = json.JSONDecoder(strict=False).decode
+
+
+class JsonExport:
+    """One export."""
+
+    def __init__(self, body: bytes) -> None:
+        """Convert the request. Raises ServiceError if it is malformed or has only invalid
+        records."""
+        self._members = self._rejected = 0
+        self._first_problem = ""
+        cursor = JsonCursor(body)
+        try:
+            request, count = self._group(cursor, otlp.ExportLogsServiceRequest.DESCRIPTOR)
+            cursor.end()
+        except ValueError as error:
+            raise ServiceError(
+                Reason.INVALID_REQUEST,
+                f"the body is not an ExportLogsServiceRequest in JSON: {error}",
+            ) from None
+        if self._rejected and not count:
+            raise ServiceError(Reason.INVALID_REQUEST, self._first_problem)
+        self._request = bytes(request)
+
+    def take_request(self) -> bytes:
+        """Return the serialised request, and stop holding it."""
+        request, self._request = self._request, b""
+        return request
+
+    def response(self, data: bytes) -> bytes:
+        """Convert the serialised response to JSON, and add the records that were left out."""
+        response = otlp.ExportLogsServiceResponse.FromString(data)
+        if self._rejected:
+            response.partial_success.rejected_log_records += self._rejected
+            response.partial_success.error_message = self._first_problem
+        return as_json(response)
+
+    def _group(self, cursor: JsonCursor, descriptor: Any) -> tuple[bytearray, int]:
+        """Convert the request, a `ResourceLogs` or a `ScopeLogs`, and count its valid records."""
+        fields = {name: one for one in descriptor.fields for name in (one.name, one.json_name)}
+        out, count, valid = bytearray(), 0, True
+        unknown, has_members = None, False
+        for name in cursor.names():
+            field = fields.get(name)
+            if field is not None and field.name in _NESTING:
+                count += self._add_members(cursor, field, out)
+                has_members = True
+            elif field is not None and field.name in _SHARED:
+                valid &= self._add_message(cursor.value(), field, out)
+            else:
+                unknown = unknown or name
+                cursor.value()
+        # A shipper that posts plain JSON lines must not be told that they were stored.
+        if unknown and not has_members and descriptor is otlp.ExportLogsServiceRequest.DESCRIPTOR:
+            raise ValueError(f"it has the field {unknown!r}, but no resourceLogs")
+        if valid:
+            return out, count
+        self._rejected += count
+        return bytearray(), 0
+
+    def _add_members(self, cursor: JsonCursor, field: Any, out: bytearray) -> int:
+        count = 0
+        for _ in cursor.elements():
+            self._members += 1
+            if self._members > EXPORT_RECORDS_MAX:
+                raise ServiceError(
+                    Reason.REQUEST_TOO_LARGE,
+                    f"an export in JSON may have at most {EXPORT_RECORDS_MAX} records, scopes and "
+                    "resources: send smaller batches",
+                )
+            if field.name != _NESTING[-1]:
+                member, records = self._group(cursor, field.message_type)
+                out += delimited(field.number, member)
+                count += records
+            elif self._add_message(cursor.value(), field, out):
+                count += 1
+            else:
+                self._rejected += 1
+        return count
+
+    def _add_message(self, text: memoryview, field: Any, out: bytearray) -> bool:
+        """Convert a record, a resource or a scope. Returns False if it is invalid."""
+        try:
+            if len(text) > JSON_BYTES_MAX:
+                raise ValueError(f"it has {len(text)} bytes, at most {JSON_BYTES_MAX} are accepted")
+            document = _parse(str(text, "utf-8", "surrogateescape"))
+            if document is not None:
+                out += delimited(field.number, message_bytes(field.message_type, document))
+        except (ValueError, RecursionError) as error:
+            why = "it is nested too deeply" if isinstance(error, RecursionError) else error
+            problem = f"invalid {field.message_type.name} in JSON: {why}"
+            self._first_problem = self._first_problem or problem
+            return False
+        return True

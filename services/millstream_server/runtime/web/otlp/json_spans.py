@@ -1,0 +1,119 @@
+"""Walks through a JSON document and finds its values without parsing them. Does no I/O.
+
+A JSON parser handles a whole document in one step, during which it holds the GIL, and its result
+can take thirty times the document's size. With this module, an export is parsed one log record at a
+time.
+"""
+
+import json
+import re
+from collections.abc import Iterator
+
+# Each pattern has bounded repetitions, so that one match never holds the GIL for long.
+_SPACE = re.compile(rb"[ \t\r\n]{0,65536}+")
+_SCALAR = re.compile(rb"[\w+.-]{1,1024}+")
+_IN_STRING = re.compile(rb'(?:[^"\\]{1,1024}+|\\.){0,256}+', re.DOTALL)
+# Everything up to the next bracket, or up to a string that is long or has escapes.
+_BETWEEN_BRACKETS = re.compile(rb'(?:[^"\[\]{}]{1,1024}+|"[^"\\]{0,1024}+"){0,256}+')
+_QUOTE, _OPENING, _CLOSING = ord('"'), b"[{", b"]}"
+_NAME_BYTES_MAX = 1024
+
+
+class JsonCursor:
+    """A position in a document. Every method raises ValueError if the document is malformed."""
+
+    def __init__(self, document: bytes) -> None:
+        self._data = document
+        self._at = 0
+
+    def names(self) -> Iterator[str]:
+        """Yield the names in the object at the cursor. The caller must consume each value."""
+        for _ in self._members(b"{", b"}"):
+            name = self.value()
+            if name[0] != _QUOTE or len(name) > _NAME_BYTES_MAX:
+                raise self._expected("the name of a field")
+            self._expect(b":")
+            yield json.loads(bytes(name))
+
+    def elements(self) -> Iterator[None]:
+        """Stop at each element of the array at the cursor. The caller must consume each one."""
+        return self._members(b"[", b"]")
+
+    def value(self) -> memoryview:
+        """Consume the value at the cursor and return its text. Only its end is checked."""
+        self._skip_space()
+        data, begin = self._data, self._at
+        try:
+            if scalar := _SCALAR.match(data, begin):
+                self._at = scalar.end()
+            elif data[begin] == _QUOTE:
+                self._at = self._end_of_string(begin)
+            elif data[begin] in _OPENING:
+                self._at = self._end_of_brackets(begin)
+            else:
+                raise self._expected("a value")
+        except IndexError:
+            raise ValueError("the document is truncated") from None
+        return memoryview(data)[begin : self._at]
+
+    def end(self) -> None:
+        """Check that nothing follows the cursor."""
+        self._skip_space()
+        if self._at != len(self._data):
+            raise self._expected("the end of the document")
+
+    def _members(self, opening: bytes, closing: bytes) -> Iterator[None]:
+        if self._take(b"null"):  # Protobuf's JSON mapping treats it as an absent field.
+            return
+        self._expect(opening)
+        if self._take(closing):
+            return
+        yield
+        while self._take(b","):
+            yield
+        self._expect(closing)
+
+    def _end_of_string(self, at: int) -> int:
+        data = self._data
+        at += 1
+        while data[at] != _QUOTE:
+            # Only a backslash at the end of the document matches nothing.
+            at = max(_end_of(_IN_STRING, data, at), at + 1)
+        return at + 1
+
+    def _end_of_brackets(self, at: int) -> int:
+        data, depth = self._data, 0
+        while True:
+            byte = data[at]
+            if byte in _OPENING:
+                depth, at = depth + 1, at + 1
+            elif byte in _CLOSING:
+                depth, at = depth - 1, at + 1
+                if not depth:
+                    return at
+            elif byte == _QUOTE:
+                at = self._end_of_string(at)
+            at = _end_of(_BETWEEN_BRACKETS, data, at)
+
+    def _skip_space(self) -> None:
+        while (end := _end_of(_SPACE, self._data, self._at)) != self._at:
+            self._at = end
+
+    def _take(self, token: bytes) -> bool:
+        self._skip_space()
+        if found := self._data.startswith(token, self._at):
+            self._at += len(token)
+        return found
+
+    def _expect(self, token: bytes) -> None:
+        if not self._take(token):
+            raise self._expected(repr(token.decode()))
+
+    def _expected(self, what: str) -> ValueError:
+        return ValueError(f"expected {what} at byte {self._at}")
+
+
+def _end_of(pattern: re.Pattern[bytes], data: bytes, at: int) -> int:
+    found = pattern.match(data, at)
+    assert found is not None  # the patterns also match no text
+    return found.end()
