@@ -3,29 +3,16 @@
 The clients' own timeouts are longer than the tests, so only the metadata can make them move.
 """
 
-import threading
-from contextlib import contextmanager
 
 import pytest
 
 from millstream import Admin, Consumer, NewTopic, Producer, TopicPartition
 from millstream.testing import Cluster
+from tests.fakes.frozen import frozen
 from tests.fakes.reading import read
 
 HOUR_MS = 3_600_000
 PATIENT = {"request_timeout_ms": HOUR_MS, "keepalive_time_ms": HOUR_MS}
-
-
-@contextmanager
-def frozen(cluster, node_id):
-    """Block a node's event loop, as SIGSTOP would. Its connections stay open."""
-    blocked, thawed = threading.Event(), threading.Event()
-    cluster._nodes[node_id]._loop.call_soon_threadsafe(lambda: (blocked.set(), thawed.wait()))
-    blocked.wait()
-    try:
-        yield
-    finally:
-        thawed.set()
 
 
 @pytest.fixture

@@ -57,6 +57,8 @@ class SearchStream:
         client = self._client
         if not client.cluster.known:
             await client.start()
+            if client.cluster.brokers():
+                self._addresses.prefer_known()
         attempts, has_warned = self._attempts(), False
         while True:
             try:
@@ -162,7 +164,8 @@ class SearchStream:
                 f"{self._address} cannot search: searching requires a broker of version 0.3.0 or "
                 f"later ({error.message})"
             )
-            error.retriable = not self._unsupported.issuperset(self._addresses.addresses())
+            brokers = self._client.cluster.brokers()
+            error.retriable = any(node.address not in self._unsupported for node in brokers)
         return error
 
 

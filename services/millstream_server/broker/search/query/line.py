@@ -5,25 +5,16 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Any
 
+from millstream._search.schema import ALIASES, NESTED, PAIR
+
 # Numbers stay as they were written, so the text that a query matches also occurs in the raw record.
 _JSON = json.JSONDecoder(parse_int=str, parse_float=str, parse_constant=str, strict=False)
 _WORDS: dict[Any, str] = {True: "true", False: "false", None: "null"}
-# A field in a line of plain text, as logfmt writes it.
-_PAIR = re.compile(r'(?<![\w.-])([\w.-]++)=(?:"([^"]*+)"|(\S*))')
-_NESTED = ("attributes", "extra")
+_PAIR = re.compile(PAIR)
 _HEADERS = "headers."
 _KEY = "key"
 _MESSAGE = "message"
 _TOPIC = "@topic"
-# The names that other senders use for the core fields. They apply if a record lacks the field.
-_ALIASES = {
-    _MESSAGE: ("event", "msg"),
-    "level": ("severity", "levelname", "log.level"),
-    "service": ("service.name",),
-    "host": ("host.name", "hostname"),
-    "pid": ("process.pid",),
-    "exception": ("exception.stacktrace", "exc_info"),
-}
 
 
 class Line:
@@ -73,7 +64,7 @@ class Field:
 
     def __init__(self, name: str) -> None:
         self.name = name
-        self._names = (name, *_ALIASES.get(name, ()))
+        self._names = (name, *ALIASES.get(name, ()))
 
     @property
     def is_level(self) -> bool:
@@ -113,7 +104,7 @@ def _values(line: Line, name: str) -> list[Any]:
         found = [one or other for key, one, other in _PAIR.findall(line.text) if key == name]
     else:
         found = _at_path(document, name)
-        for nested in _NESTED:
+        for nested in NESTED:
             if nested in document:
                 found += _at_path(document[nested], name)
     if name == _KEY and line.key is not None:

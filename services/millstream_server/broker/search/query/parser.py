@@ -14,7 +14,8 @@ In a value without quotes, ``*`` is a wildcard, except in a regular expression o
 import operator
 import re
 
-from millstream_server.broker.search.query.levels import LEVELS, rank_of
+from millstream._search.schema import LEVELS
+from millstream_server.broker.search.query.levels import rank_of
 from millstream_server.broker.search.query.line import Field
 from millstream_server.broker.search.query.terms import (
     AllOf,

@@ -6,8 +6,9 @@ from typing import Any, Protocol
 
 import re2  # type: ignore[import-untyped]
 
+from millstream._search.schema import LEVELS
 from millstream_server.broker.search.query.folding import fold
-from millstream_server.broker.search.query.levels import LEVELS, rank_of
+from millstream_server.broker.search.query.levels import rank_of
 from millstream_server.broker.search.query.line import Field, Line
 
 #: A condition that is cheap to check in raw bytes. For each inner sequence, a matching record
