@@ -44,10 +44,11 @@ WITH_ONE_NODE = (
     "docs/kafka.md",
     "docs/logging.md",
     "docs/opentelemetry.md",
+    "docs/search.md",
 )
 # Programs that pip does not install, by page.
 PROGRAMS = {
-    "docs/browsers.md": ("curl",),
+    "docs/browsers.md": ("curl", "jq", "perl"),
     "docs/grpc-cli.md": ("grpcurl", "ghz", "jq"),
     "docs/kafka.md": ("kcat",),
 }

@@ -3,7 +3,6 @@
 The clients' own timeouts are longer than the tests, so only the metadata can make them move.
 """
 
-
 import pytest
 
 from millstream import Admin, Consumer, NewTopic, Producer, TopicPartition
