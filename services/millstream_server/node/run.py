@@ -25,9 +25,11 @@ def run_node(
     config: NodeConfig,
     unread_variables: Sequence[str] = (),
     on_ready: Callable[[], None] = lambda: None,
+    on_stopping: Callable[[], None] | None = None,
 ) -> int:
     """Run the node in the foreground and return the exit code. ``unread_variables`` are environment
-    variables that match no setting. ``on_ready`` is called once, when the node is ready."""
+    variables that match no setting. ``on_ready`` is called once, when the node is ready.
+    ``on_stopping`` is called in a thread after the signal, while the node still serves requests."""
     configure_logging(config.log_format, config.log_level, node_id=config.node_id)
     if unread_variables:
         _log.warning(
@@ -36,10 +38,12 @@ def run_node(
         )
     keep_big_blocks_on_the_heap()
     with asyncio.Runner(loop_factory=new_event_loop) as runner:
-        return runner.run(_run(config, on_ready))
+        return runner.run(_run(config, on_ready, on_stopping))
 
 
-async def _run(config: NodeConfig, on_ready: Callable[[], None]) -> int:
+async def _run(
+    config: NodeConfig, on_ready: Callable[[], None], on_stopping: Callable[[], None] | None
+) -> int:
     stopping = asyncio.Event()
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):
@@ -57,6 +61,8 @@ async def _run(config: NodeConfig, on_ready: Callable[[], None]) -> int:
             ready.result()
             on_ready()
             await stop
+            if on_stopping:
+                await asyncio.to_thread(on_stopping)
         else:
             ready.cancel()
     except (DataFolderError, NodeStartError) as error:

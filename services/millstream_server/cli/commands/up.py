@@ -69,6 +69,14 @@ def up(
             max=64,
         ),
     ] = 0,
+    sample: Annotated[
+        bool,
+        typer.Option(
+            "--sample",
+            help="Write a day of logs from a made-up web shop to the topics `logs.*`, and keep "
+            "adding lines.",
+        ),
+    ] = False,
     config: Annotated[
         str,
         typer.Option(
@@ -97,9 +105,9 @@ def up(
     if kafka_port == 0:
         given[_KAFKA_KEY] = ""
     if brokers:
-        _up_cluster(invocation, folder, port, kafka_port, brokers, config, given)
+        _up_cluster(invocation, folder, port, kafka_port, brokers, config, given, sample)
     else:
-        _up_embedded(invocation, folder, port, kafka_port, config, given)
+        _up_embedded(invocation, folder, port, kafka_port, config, given, sample)
 
 
 def _up_embedded(
@@ -109,8 +117,10 @@ def _up_embedded(
     kafka_port: int | None,
     config_path: str,
     given: dict[str, str],
+    sample: bool,
 ) -> None:
-    from millstream_server.cli.local.embedded import Announcement, run_embedded
+    from millstream_server.cli.local.announcement import Announcement
+    from millstream_server.cli.local.embedded import run_embedded
     from millstream_server.local_cluster.connection import CONNECTION_FILE
     from millstream_server.runtime.network.addresses import join_address, split_address
 
@@ -141,7 +151,9 @@ def _up_embedded(
     if node.speaks_kafka:
         kafka_address = join_address(*node.kafka_address(split_address(node.kafka_listener)[1]))
     address = node.advertised_listeners or node.listeners
-    announcement = Announcement(invocation.output, address, str(folder), kafka_address)
+    announcement = Announcement(
+        invocation.output, address, str(folder), kafka_address, sample=sample
+    )
     raise Finished(run_embedded(loaded, announcement))
 
 
@@ -205,6 +217,7 @@ def _up_cluster(
     brokers: int,
     config_path: str,
     given: dict[str, str],
+    sample: bool,
 ) -> None:
     from millstream_server.cli.local.cluster_foreground import run_cluster
     from millstream_server.local_cluster import LocalCluster, PortsTakenError
@@ -254,7 +267,7 @@ def _up_cluster(
         for wanted, node in zip(kafka_ports, cluster.plan.with_role("broker"), strict=True):
             if node.kafka_port:
                 _check_kafka_port(invocation, wanted, node.kafka_port, is_asked=bool(kafka_port))
-        raise Finished(run_cluster(cluster, invocation.output))
+        raise Finished(run_cluster(cluster, invocation.output, sample))
 
 
 def _log_level(invocation: Invocation) -> str:

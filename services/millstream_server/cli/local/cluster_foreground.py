@@ -8,7 +8,7 @@ from types import FrameType
 
 from millstream_server.cli.invocation.failures import EXIT_OK, CommandError
 from millstream_server.cli.invocation.output import Output
-from millstream_server.cli.local.embedded import Announcement
+from millstream_server.cli.local.announcement import Announcement
 from millstream_server.local_cluster import ClusterStartError, LocalCluster
 
 _WATCH_PERIOD_S = 0.5
@@ -16,7 +16,7 @@ _WATCH_PERIOD_S = 0.5
 _RESTART_PAUSE_S = 2.0
 
 
-def run_cluster(cluster: LocalCluster, output: Output) -> int:
+def run_cluster(cluster: LocalCluster, output: Output, sample: bool) -> int:
     """Run the cluster until SIGINT or SIGTERM, and return the exit code.
 
     A second signal during the shutdown kills the nodes. Raises CommandError if the cluster does not
@@ -24,6 +24,8 @@ def run_cluster(cluster: LocalCluster, output: Output) -> int:
     """
     from millstream_server.node.data_folder import DataFolderError
 
+    addresses = cluster.bootstrap_servers, str(cluster.plan.folder), cluster.kafka_bootstrap
+    announcement = Announcement(output, *addresses, sample=sample)
     stopping = threading.Event()
 
     def on_signal(number: int, frame: FrameType | None) -> None:
@@ -37,8 +39,7 @@ def run_cluster(cluster: LocalCluster, output: Output) -> int:
     try:
         with output.progress("starting", len(cluster.plan.nodes), "nodes") as progress:
             cluster.start(progress=_until(stopping, lambda ready, total: progress.set(ready)))
-        folder = str(cluster.plan.folder)
-        Announcement(output, cluster.bootstrap_servers, folder, cluster.kafka_bootstrap).write()
+        announcement.ready()
         _watch(cluster, output, stopping)
     except _Stopped:
         pass
@@ -48,6 +49,7 @@ def run_cluster(cluster: LocalCluster, output: Output) -> int:
         if not stopping.is_set():
             stopping.set()
         output.note("stopping")
+        announcement.stopping()
         cluster.stop()
         for number, handler in previous.items():
             signal.signal(number, handler)

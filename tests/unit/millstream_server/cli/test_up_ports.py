@@ -24,7 +24,7 @@ def up(port, tmp_path, monkeypatch):
     )
     monkeypatch.setattr(
         "millstream_server.cli.local.cluster_foreground.run_cluster",
-        lambda cluster, _: said.append(cluster.kafka_bootstrap) or 0,
+        lambda cluster, *_: said.append(cluster.kafka_bootstrap) or 0,
     )
 
     def run(*arguments):
