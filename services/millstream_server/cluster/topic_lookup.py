@@ -31,7 +31,7 @@ def topic_by_name(image: Image, name: str) -> TopicState:
     """The topic of this name. Raises ServiceError UNKNOWN_TOPIC."""
     topic = image.topic(name)
     if topic is None:
-        raise ServiceError(Reason.UNKNOWN_TOPIC, f"topic {name!r} does not exist")
+        raise ServiceError(Reason.UNKNOWN_TOPIC, f"topic {name!r} does not exist", {"topic": name})
     return topic
 
 

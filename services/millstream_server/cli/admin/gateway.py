@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from millstream_server.cli.admin.documents import document
 from millstream_server.cli.records.positions import PartitionId, StartPosition
+from millstream_server.runtime.text.topic_patterns import is_pattern, matching
 
 if TYPE_CHECKING:
     from millstream import Admin, OffsetSpec
@@ -118,6 +119,24 @@ def list_topics(admin: "Admin", *, include_internal: bool) -> list[dict[str, Any
 def describe_topics(admin: "Admin", names: Sequence[str]) -> list[dict[str, Any]]:
     """Describe topics in the order of ``names``. Raises UnknownTopicError."""
     return [_record(topic) for topic in admin.describe_topics(list(names))]
+
+
+def select_topics(admin: "Admin", entries: Sequence[str]) -> list[dict[str, Any]]:
+    """Describe, once each, the topics that these names and glob patterns select. Patterns do not
+    match internal topics. Raises UnknownTopicError if an entry selects no topic."""
+    from millstream import UnknownTopicError
+
+    has_patterns = any(map(is_pattern, entries))
+    known = {topic.name: topic for topic in admin.list_topics()} if has_patterns else {}
+    selected = {}
+    for entry in entries:
+        if not is_pattern(entry):
+            (selected[entry],) = admin.describe_topics([entry])
+        elif names := matching(entry, known):
+            selected |= {name: known[name] for name in names}
+        else:
+            raise UnknownTopicError(f"no topic matches {entry!r}", details={"topic": entry})
+    return [_record(topic) for topic in selected.values()]
 
 
 def create_topic(

@@ -22,20 +22,27 @@ from millstream_server.cli.records.positions import (
     parse_start,
 )
 from millstream_server.cli.records.record_format import RecordFormat, record_object, unescape
-from millstream_server.runtime.text.time_formats import format_timestamp, parse_timestamp_ms
+from millstream_server.runtime.text.time_formats import format_timestamp, parse_age_or_timestamp_ms
+from millstream_server.runtime.text.topic_patterns import is_pattern, regular_expression
 
 DEFAULT_FORMAT = "%v\\n"
 _POLL_MS = 250
 _RECORDS_PER_POLL = 500
 # How often positions are compared with the end offsets while records keep arriving.
 _POSITION_CHECK_S = 2.0
+_TIMESTAMP_MS_MAX = 1 << 63
 
 
 def consume(
     invocation: Invocation,
     topics: Annotated[
         list[str],
-        typer.Argument(metavar="TOPIC", help="The topics to read.", autocompletion=complete_topic),
+        typer.Argument(
+            metavar="TOPIC",
+            help="The topics to read, or glob patterns such as `'logs.*'`. A pattern includes "
+            "topics that are created later only with `--group`.",
+            autocompletion=complete_topic,
+        ),
     ],
     offset: Annotated[
         str,
@@ -61,6 +68,15 @@ def consume(
             min=1,
         ),
     ] = None,
+    since: Annotated[
+        str,
+        typer.Option(
+            "--since",
+            metavar="TIME",
+            help="Read only the records whose timestamp is this time or later. An age such as "
+            "`1h` is also accepted.",
+        ),
+    ] = "",
     until: Annotated[
         str,
         typer.Option(
@@ -118,18 +134,27 @@ def consume(
     seconds or milliseconds. It is in UTC unless a time zone follows, such as `+01:00`,
     `Europe/Berlin` or `local`. For example:
 
-        millstream consume logs -o @-2h --until -1h
+        millstream consume 'logs.*' --since 2h --until 1h
         millstream consume logs -o end -f '%d %k %v\n'
     """
     try:
         form = RecordFormat(record_format, unescape(null))
         start = parse_start(offset or ("stored" if group else "start"), now_ms())
         chosen = parse_partitions(partitions) if partitions else None
-        until_ms = parse_timestamp_ms(until.removeprefix("@"), now_ms()) if until else None
+        since_ms, until_ms = _time_ms(since), _time_ms(until)
+        expression = _expression(topics)
     except ValueError as error:
         raise UsageError(str(error)) from None
     if group and chosen is not None:
         raise UsageError("-p cannot be combined with -g, because the group assigns the partitions")
+    period = None
+    if since_ms is not None:
+        if group or offset or last is not None:
+            raise UsageError("--since cannot be combined with -g, -o or --last")
+        if until_ms is not None and until_ms <= since_ms:
+            raise UsageError("--until must be later than --since")
+        start = StartPosition("time", since_ms)
+        period = range(since_ms, _TIMESTAMP_MS_MAX if until_ms is None else until_ms)
     if until_ms is not None and (group or last is not None or exit_at_end):
         raise UsageError("--until cannot be combined with -g, --last or -e")
     if until_ms is not None and until_ms > now_ms():
@@ -148,9 +173,20 @@ def consume(
         _read_assigned(invocation, topics, chosen, StartPosition("before_end", last), 0, True, kept)
         writer.write(kept.records())
     elif group:
-        _read_as_member(invocation, topics, group, start, number, exit_at_end, writer)
+        _read_as_member(invocation, topics, expression, group, start, number, exit_at_end, writer)
     else:
-        _read_assigned(invocation, topics, chosen, start, number, exit_at_end, writer, until_ms)
+        _read_assigned(
+            invocation, topics, chosen, start, number, exit_at_end, writer, period, until_ms
+        )
+
+
+def _time_ms(text: str) -> int | None:
+    return parse_age_or_timestamp_ms(text.removeprefix("@"), now_ms()) if text else None
+
+
+def _expression(topics: list[str]) -> str:
+    """Return one regular expression for all glob patterns among the topics. Raises ValueError."""
+    return "|".join(regular_expression(one) for one in topics if is_pattern(one))
 
 
 class _Sink(Protocol):
@@ -216,6 +252,7 @@ def _read_assigned(
     number: int,
     exit_at_end: bool,
     writer: _Sink,
+    period: range | None = None,
     until_ms: int | None = None,
 ) -> None:
     from millstream import TopicPartition
@@ -225,7 +262,7 @@ def _read_assigned(
     with invocation.admin() as admin:
         partition_ids = [
             (topic["name"], partition["partition"])
-            for topic in gateway.describe_topics(admin, topics)
+            for topic in gateway.select_topics(admin, topics)
             for partition in topic["partitions"]
             if chosen is None or partition["partition"] in chosen
         ]
@@ -237,7 +274,10 @@ def _read_assigned(
             for partition_id, (_, end) in gateway.log_bounds(admin, partition_ids).items()
         }
         _note_starts_beyond_end(invocation, starts, ends)
-        if until_ms is not None:
+        if until_ms is not None and period is not None:
+            # Timestamps are not ordered, so any later record can belong to the period.
+            exit_at_end = True
+        elif until_ms is not None:
             later = gateway.offsets_at(admin, partition_ids, until_ms)
             ends = {
                 partition_id: _or(later.get(partition_id), end)
@@ -250,7 +290,7 @@ def _read_assigned(
         for partition_id, position in starts.items():
             consumer.seek(TopicPartition(*partition_id), position)
         wait_s_max = invocation.timeout_s if exit_at_end else None
-        _read_all(consumer, progress, number, writer, wait_s_max=wait_s_max)
+        _read_all(consumer, progress, number, writer, period=period, wait_s_max=wait_s_max)
 
 
 def _note_starts_beyond_end(
@@ -275,6 +315,7 @@ def _or(offset: int | None, end: int) -> int:
 def _read_as_member(
     invocation: Invocation,
     topics: list[str],
+    expression: str,
     group: str,
     start: StartPosition,
     number: int,
@@ -292,7 +333,7 @@ def _read_as_member(
     with invocation.admin() as admin:
         partition_ids = [
             (topic["name"], partition["partition"])
-            for topic in gateway.describe_topics(admin, topics)
+            for topic in gateway.select_topics(admin, topics)
             for partition in topic["partitions"]
         ]
         committed = gateway.committed_offsets(admin, group)
@@ -309,7 +350,8 @@ def _read_as_member(
             # Joining would rebalance the group and take partitions from its members.
             consumer.assign([TopicPartition(*partition_id) for partition_id in partition_ids])
         else:
-            consumer.subscribe(topics)
+            names = [one for one in topics if not is_pattern(one)]
+            consumer.subscribe(names, pattern=expression or None)
         _read_all(consumer, progress, number, writer, shared=True)
 
 
@@ -320,12 +362,14 @@ def _read_all(
     writer: _Sink,
     *,
     shared: bool = False,
+    period: range | None = None,
     wait_s_max: float | None = None,
 ) -> None:
     """Read until ``number`` records or the end offsets are reached.
 
-    With ``shared``, only the partitions assigned to this group member must reach their end. Raises
-    CommandError if records remain but none arrives for ``wait_s_max`` seconds.
+    With ``shared``, only the partitions assigned to this group member must reach their end.
+    Records whose timestamp is outside ``period`` are skipped. Raises CommandError if records remain
+    but none arrives for ``wait_s_max`` seconds.
     """
     left = number
     arrived_s = checked_s = monotonic()
@@ -337,10 +381,13 @@ def _read_all(
         found = consumer.getmany(timeout_ms=_POLL_MS, max_records=wanted)
         records = [record for of_partition in found.values() for record in of_partition]
         if records:
-            writer.write(records)
+            kept = records
+            if period is not None:
+                kept = [record for record in records if record.timestamp_ms in period]
+            writer.write(kept)
             arrived_s = monotonic()
             progress.passed(records)
-            left -= len(records)
+            left -= len(kept)
             if number and left <= 0:
                 return
         if not records or monotonic() - checked_s > _POSITION_CHECK_S:

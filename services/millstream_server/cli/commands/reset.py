@@ -226,7 +226,12 @@ def _check_exist(admin: Any, partition_ids: list[tuple[str, int]]) -> None:
     ]
     if problems:
         message = "nothing was changed: " + "; ".join(problems)
-        raise UnknownTopicError(message) if len(known) < len(names) else CommandError(message)
+        missing = [name for name in names if name not in known]
+        if not missing:
+            raise CommandError(message)
+        raise UnknownTopicError(
+            message, details={"topic": missing[0]} if len(problems) == 1 else {}
+        )
 
 
 def _bounds(

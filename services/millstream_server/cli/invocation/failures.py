@@ -73,8 +73,9 @@ def exit_code_of(error: "MillstreamError") -> int:
         return EXIT_FAILED
 
 
-def sentence_of(error: "MillstreamError", bootstrap_servers: str) -> str:
-    """Return a one-line description of the error, with advice on what to do."""
+def sentence_of(error: "MillstreamError", bootstrap_servers: str, suggestion: str = "") -> str:
+    """Return a one-line description of the error, with advice on what to do. ``suggestion`` is a
+    suffix that replaces the usual advice."""
     if "advertised_address" in error.details:
         return _flat(error.message)
     if error.code == "UNAVAILABLE":
@@ -89,6 +90,8 @@ def sentence_of(error: "MillstreamError", bootstrap_servers: str) -> str:
         return f"{text}; the cluster did not respond in time; try again, or raise --timeout"
     if error.code == "RECORD_TOO_LARGE" and "max.request.size" in text:  # the client's own limit
         return f"{text}; send smaller records, or raise that limit (15 MiB at most) with -X"
+    if suggestion:
+        return text + suggestion
     advice = _ADVICE.get(error.code)
     if not advice:
         return text

@@ -29,7 +29,7 @@ from millstream_server.cli.invocation.properties import (
 from millstream_server.runtime.text.time_formats import parse_duration_ms
 
 if TYPE_CHECKING:
-    from millstream import Admin, Consumer, Producer
+    from millstream import Admin, Consumer, MillstreamError, Producer
 
 DEFAULT_BOOTSTRAP = "127.0.0.1:9092"
 DEFAULT_TIMEOUT_S = 15.0
@@ -233,10 +233,9 @@ def _guarded(
     function: Callable[..., None], common: Mapping[str, Any], values: Mapping[str, Any]
 ) -> None:
     """Run the function, and convert every error to a one-line message and an exit code."""
-    servers = DEFAULT_BOOTSTRAP
+    invocation = Invocation(Output())
     try:
         invocation = build_invocation(common, os.environ)
-        servers = invocation.bootstrap_servers
         _set_up_sdk_log(invocation.output)
         function(invocation, **values)
     except (Finished, KeyboardInterrupt, BrokenPipeError, typer.Exit):
@@ -250,7 +249,9 @@ def _guarded(
         from millstream import MillstreamError
 
         if isinstance(error, MillstreamError):
-            raise CommandError(sentence_of(error, servers), exit_code_of(error)) from error
+            suggestion = _suggestion(invocation, error)
+            sentence = sentence_of(error, invocation.bootstrap_servers, suggestion)
+            raise CommandError(sentence, exit_code_of(error)) from error
         if isinstance(error, OSError) and error.strerror:
             where = f"{error.filename}: " if error.filename else ""
             raise CommandError(f"{where}{error.strerror}") from error
@@ -258,6 +259,22 @@ def _guarded(
             f"unexpected {type(error).__name__}: {error}; run again with -v -v for the traceback",
             EXIT_FAILED,
         ) from error
+
+
+def _suggestion(invocation: Invocation, error: "MillstreamError") -> str:
+    """Return "; did you mean ...?" if the error is about an unknown topic that resembles one of the
+    cluster's topics, and otherwise an empty string."""
+    from millstream import MillstreamError
+    from millstream_server.cli.invocation.suggestions import suggest_topic
+
+    if error.code != "UNKNOWN_TOPIC" or "topic" not in error.details:
+        return ""
+    try:
+        with invocation.admin() as admin:
+            known = [topic.name for topic in admin.list_topics()]
+    except MillstreamError:  # The original error is still reported.
+        return ""
+    return suggest_topic(error.details["topic"], known)
 
 
 def _set_up_sdk_log(output: Output) -> None:

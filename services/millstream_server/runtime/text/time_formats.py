@@ -1,6 +1,7 @@
 """Parses points in time and durations as people write them. The current time is an argument."""
 
 import re
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta, tzinfo
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
@@ -57,6 +58,13 @@ def parse_timestamp_ms(text: str, now_ms: int) -> int:
             "an hour ago, or milliseconds since 1970; a zone may follow, such as +01:00, "
             "Europe/Berlin or local, and the default is UTC"
         ) from None
+
+
+def parse_age_or_timestamp_ms(text: str, now_ms: int) -> int:
+    """Like ``parse_timestamp_ms``, but a duration such as ``1h`` means that long before now."""
+    with suppress(ValueError):
+        text = f"-{parse_duration_ms(text)}ms"
+    return parse_timestamp_ms(text, now_ms)
 
 
 def _calendar_ms(text: str, now_ms: int) -> int:

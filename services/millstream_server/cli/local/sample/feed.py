@@ -15,6 +15,7 @@ from millstream_server.cli.local.sample.traffic import HISTORY_MS, sample_lines
 
 _PERIOD_S = 0.5
 _CONNECT_TIMEOUT_MS = 15_000
+_CLOSE_TIMEOUT_S = 2.0
 _STOP_TIMEOUT_S = 3.0
 
 
@@ -55,14 +56,15 @@ class SampleFeed:
             with ExitStack() as stack:
                 admin = stack.enter_context(Admin(self._settings))
                 producer = Producer(self._settings)
-                stack.callback(producer.close, 0)
+                stack.callback(producer.close, _CLOSE_TIMEOUT_S)
                 self._feed(SampleTopics(admin, self._folder), producer)
         except (CommandError, MillstreamError, OSError) as error:
             if self._stopping.is_set():
                 return
             what = "the sample logs have stopped" if self._has_history else "no sample logs"
             print(f"millstream: {what}: {error}", file=self._stderr, flush=True)
-            if not self._has_history:
+        finally:
+            if not self._has_history and not self._stopping.is_set():
                 self._on_ready(False)
 
     def _feed(self, topics: SampleTopics, producer: Producer) -> None:

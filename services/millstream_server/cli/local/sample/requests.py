@@ -78,8 +78,8 @@ class Request:
         if payments_down:
             self._time_out(order)
         elif self._happens(0.12):
-            reason = self._chance.choice(("insufficient_funds", "expired_card", "suspected_fraud"))
-            self._log_after(150, 600, "payments.cards", "WARNING", "Card declined", reason=reason)
+            reason = self._chance.choice(("insufficient funds", "expired card", "suspected fraud"))
+            self._log_after(150, 600, "payments.cards", "WARNING", f"Card declined: {reason}")
             self._respond("POST", "/checkout", 402)
         else:
             self._log_after(150, 600, "payments.cards", "INFO", f"Charged {total:.2f} EUR")
