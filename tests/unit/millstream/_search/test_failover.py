@@ -5,7 +5,7 @@ from itertools import islice
 
 import pytest
 
-from millstream import Admin, IncompleteSearchError, NewTopic, Producer, search
+from millstream import Admin, IncompleteSearchError, NewTopic, Producer, search, search_counts
 from millstream._search import stream
 from millstream.testing import Cluster
 from tests.fakes.frozen import frozen
@@ -64,6 +64,31 @@ def test_a_silent_call_is_replaced_and_a_tail_survives_a_restart(monkeypatch):
             while len(seen) < 2:
                 seen += next(pages).hits
     assert values(seen, None) == ["a", "b"]
+
+
+def test_a_count_starts_again_if_its_broker_is_killed():
+    with Cluster() as cluster:
+        write(cluster, "a", "b")
+        seen = []
+
+        def kill_once(progress):
+            if not seen:
+                cluster.kill(1)
+                cluster.restart(1)
+            seen.append(progress)
+
+        servers = cluster.bootstrap_servers
+        [group] = search_counts("t", on_progress=kill_once, bootstrap_servers=servers)
+    assert group.count == 2
+
+
+def test_a_node_without_the_broker_role_is_not_asked():
+    with Cluster(brokers=2) as cluster:
+        write(cluster, "a")
+        servers = f"127.0.0.1:{cluster._nodes[1].port},{cluster.bootstrap_servers}"
+        found = search("t", bootstrap_servers=servers)
+        assert values(found, None) == ["a"]
+        assert not found._stream._unsupported
 
 
 def test_a_throttled_search_uses_another_broker():
