@@ -1,0 +1,203 @@
+"""``make bench-search``: measures searches on one node, and says which targets they meet.
+
+Variables: MEGABYTES (the size of the large topic), REPEAT (the runs per median), SECONDS (the time
+per producer latency). The run needs grep, jq and temporary disk space of 2.3 times MEGABYTES. It
+fails if a search returns the wrong number of hits, but not if it misses a target.
+"""
+
+import math
+import os
+import shlex
+import shutil
+import signal
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from millstream import Admin, NewTopic, search
+from tools.benchmarks.search.latency import IDLE, producer_latencies_s
+from tools.benchmarks.search.lines import FIELD_FILTER, FIELD_QUERY, RARE_LITERAL, Lines
+from tools.benchmarks.search.loading import copied_to, send, send_as_kafka
+from tools.benchmarks.search.report import Report, WrongHitsError
+from tools.embedded_node import EmbeddedNode
+from tools.figures import integer, print_result, progress
+
+_MEGABYTES_MIN = 50
+_PARTITIONS = 3
+_RECENT_MS = 5 * 60_000
+# The lines are 10 ms apart, or more if the smaller topic would otherwise span less than this.
+_SPAN_MS_MIN = 2 * _RECENT_MS
+_GAP_MS_MIN = 10
+_NEWEST = 100
+# The time for the last five minutes "does not grow" if it differs by no more than the usual noise.
+_GROWTH_MAX = 1.25
+# No literal can exclude a line from this query, and no line matches it.
+_PARSING_QUERY = "NOT level=*"
+
+
+class Bench:
+    """The measurements, on a node with the topics "large" and "tenth"."""
+
+    def __init__(self, node: EmbeddedNode, megabytes: int, report: Report) -> None:
+        self._node = node
+        self._megabytes = megabytes
+        self._report = report
+        self._plain = node.folder / "plain.log"
+        self._lines = Lines(round(time.time()) * 1000)
+        self.count = self._lines.count_in(megabytes)
+        self._gap_ms = max(_GAP_MS_MIN, math.ceil(_SPAN_MS_MIN / (self.count // 10)))
+
+    def load(self) -> None:
+        """Write both topics, and a plain file with the lines of the large one."""
+        progress(f"writing {self.count:,} lines")
+        large = copied_to(self._plain, self._lines.generate(self.count, self._gap_ms))
+        send(self._node.address, self._topic("large"), large)
+        tenth = self._lines.generate(self.count // 10, self._gap_ms)
+        send(self._node.address, self._topic("tenth"), tenth)
+
+    def newest_errors(self) -> None:
+        """This must be the node's first search, because it measures the start of the workers."""
+        sdk = self._sdk("large", "level=error", newest_first=True, limit=_NEWEST)
+        command = self._shell(self._command("search", "large", "level=error", "-n", str(_NEWEST)))
+        ways = {"SDK, cold workers": sdk, "SDK, warm workers": sdk, "command line": command}
+        for way, work in ways.items():
+            name = f"newest {_NEWEST} errors, {way}"
+            seconds = self._report.timed(name, work, _NEWEST, once="cold" in way)
+            self._report.at_most(f"{name}, seconds", seconds, 0.3)
+
+    def rare_literal(self) -> None:
+        """Find one line, with search and with grep."""
+        timed = partial(self._report.timed, hits=1, megabytes=self._megabytes)
+        grep = f"grep -F {RARE_LITERAL}"
+        plain = self._shell(f"{grep} {shlex.quote(str(self._plain))}")
+        grep_s = timed("rare literal, grep -F on a plain file", plain)
+        for way, work in self._ways(RARE_LITERAL).items():
+            seconds = timed(f"rare literal, {way}", work)
+            self._report.at_least(
+                f"rare literal, {way}, times grep's speed", grep_s / seconds, 1 / 3
+            )
+        timed("rare literal, consume | grep", self._consumed_by(grep), once=True)
+
+    def field_query(self) -> None:
+        """Find the errors of one service, with search and with jq."""
+        hits = self._lines.field_hits(self.count)
+        timed = partial(self._report.timed, hits=hits, megabytes=self._megabytes)
+        jq = self._consumed_by(f"jq -c {shlex.quote(FIELD_FILTER)}")
+        jq_s = timed("field query, consume | jq", jq, once=True)
+        for way, work in self._ways(FIELD_QUERY).items():
+            seconds = timed(f"field query, {way}", work)
+            self._report.at_least(f"field query, {way}, times jq's speed", jq_s / seconds, 15)
+
+    def last_five_minutes(self) -> None:
+        """Search the same recent lines in both topics, in turns because the times are short."""
+        since_ms = self._lines.end_ms - _RECENT_MS
+        hits = self._lines.field_hits(_RECENT_MS // self._gap_ms + 1)
+        works = {
+            f"last five minutes, {size} MB topic": self._sdk(topic, FIELD_QUERY, since=since_ms)
+            for topic, size in (("tenth", self._megabytes // 10), ("large", self._megabytes))
+        }
+        tenth_s, large_s = self._report.timed_in_turns(works, hits)
+        name = "last five minutes, growth with a topic ten times larger"
+        self._report.at_most(name, large_s / tenth_s, _GROWTH_MAX)
+
+    def producers(self, seconds: int) -> None:
+        """Compare a producer's latency during full scans with its usual latency."""
+        queries = {"scan for a literal": RARE_LITERAL, "scan that parses all": _PARSING_QUERY}
+        address, p99_ms = self._node.address, {}
+        found = producer_latencies_s(address, self._topic("live"), "large", queries, seconds)
+        for name, latencies_s in found.items():
+            percentiles_ms = [1000 * one for one in statistics.quantiles(latencies_s, n=100)]
+            p99_ms[name] = percentiles_ms[98]
+            figures = {"p50_ms": round(percentiles_ms[49], 2), "p99_ms": round(p99_ms[name], 2)}
+            self._report.add(f"producer, {name}", **figures, records=len(latencies_s))
+        for name in queries:
+            ratio = p99_ms[name] / p99_ms[IDLE]
+            self._report.at_most(f"producer's p99, {name}, times the usual", ratio, 2)
+
+    def batch_formats(self) -> None:
+        """Repeat both queries on smaller topics with other kinds of batches."""
+        sdk = partial(send, self._node.address)
+        for kind, share, write in (
+            ("uncompressed", 20, sdk),
+            ("zstd", 20, partial(sdk, compression_type="zstd")),
+            ("Kafka-format", 20, partial(send_as_kafka, self._node.kafka_bootstrap)),
+            ("one-record", 100, partial(sdk, batch_size=1)),
+        ):
+            megabytes = self._megabytes / share
+            count = self._lines.count_in(megabytes)
+            write(self._topic(kind), self._lines.generate(count, self._gap_ms))
+            for name, query, hits in (
+                ("rare literal", RARE_LITERAL, 1),
+                ("field query", FIELD_QUERY, self._lines.field_hits(count)),
+            ):
+                label = f"{name}, {megabytes:g} MB of {kind} batches"
+                self._report.timed(label, self._sdk(kind, query), hits, megabytes)
+
+    def _topic(self, name: str) -> str:
+        with Admin(bootstrap_servers=self._node.address) as admin:
+            admin.create_topics([NewTopic(name, partitions=_PARTITIONS)])
+        return name
+
+    def _ways(self, query: str) -> dict[str, Callable[[], int]]:
+        command = self._shell(self._command("search", "large", query))
+        return {"SDK": self._sdk("large", query), "command line": command}
+
+    def _sdk(self, topic: str, query: str, **options: Any) -> Callable[[], int]:
+        address = self._node.address
+        return lambda: len(list(search(topic, query, bootstrap_servers=address, **options)))
+
+    def _consumed_by(self, program: str) -> Callable[[], int]:
+        return self._shell(f"{self._command('consume', 'large', '-e')} | {program}")
+
+    def _command(self, *words: str) -> str:
+        script = Path(sys.executable).with_name("millstream")
+        return shlex.join([str(script), *words, "-b", self._node.address])
+
+    def _shell(self, command: str) -> Callable[[], int]:
+        # The output goes to a pipe, because grep stops at the first hit if it goes to /dev/null.
+        words = ["bash", "-o", "pipefail", "-c", command]
+        environment = {**os.environ, "LC_ALL": "C"}
+        return lambda: subprocess.check_output(words, env=environment).count(b"\n")
+
+
+def main() -> None:
+    """Run all measurements, and print the verdicts and the result line."""
+    megabytes, seconds = integer("MEGABYTES", 2000), integer("SECONDS", 10)
+    repeat = integer("REPEAT", 3)
+    if megabytes < _MEGABYTES_MIN or seconds < 1 or repeat < 1:
+        sys.exit(f"MEGABYTES must be at least {_MEGABYTES_MIN}, and SECONDS and REPEAT at least 1")
+    if missing := [name for name in ("bash", "grep", "jq") if not shutil.which(name)]:
+        sys.exit(f"this benchmark needs {' and '.join(missing)}")
+    # SIGTERM also stops the node and removes its gigabytes of data.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    begin_s, report = time.monotonic(), Report(repeat)
+    with tempfile.TemporaryDirectory(prefix="millstream-bench-") as folder:
+        node = EmbeddedNode(Path(folder))
+        try:
+            node.start()
+            bench = Bench(node, megabytes, report)
+            bench.load()
+            bench.newest_errors()
+            bench.rare_literal()
+            bench.field_query()
+            bench.last_five_minutes()
+            bench.producers(seconds)
+            bench.batch_formats()
+        except WrongHitsError as error:
+            sys.exit(str(error))
+        finally:
+            node.stop()
+    report.print_targets()
+    sizes = {"megabytes": megabytes, "lines": bench.count, "repeat": repeat}
+    results = {"rows": report.rows, "targets": report.targets}
+    print_result({**sizes, "seconds": round(time.monotonic() - begin_s), **results})
+
+
+if __name__ == "__main__":
+    main()
