@@ -11,6 +11,7 @@ from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.names import complete_group
 from millstream_server.cli.invocation.output import Column, Table
+from millstream_server.cli.invocation.suggestions import suggest_topic
 
 _GROUP = Annotated[
     str,
@@ -230,7 +231,9 @@ def offset_delete(
         ]
         shown = ", ".join(f"{topic}:{number}" for topic, number in partition_ids)
         if not partition_ids:
-            invocation.output.note("there are no committed offsets")
+            known = {topic for topic, _ in committed}
+            hints = (suggest_topic(topic, known) for topic, _ in choices)
+            invocation.output.note(f"there are no committed offsets{next(filter(None, hints), '')}")
             return
         if invocation.dry_run:
             invocation.output.note(f"would delete the offsets of {shown}")

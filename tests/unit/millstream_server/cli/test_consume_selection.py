@@ -122,3 +122,9 @@ def test_consume_suggests_the_nearest_pattern(run):
         69,
         "millstream: no topic matches 'log.*'; did you mean 'logs.*'?\n",
     )
+
+
+def test_offset_delete_suggests_a_topic_with_committed_offsets(run):
+    assert run("consume", "logs.cart", "-e", "-g", "carts")[0] == 0
+    code, _, err = run("group", "offset-delete", "carts", "-t", "logs.crat", "--yes")
+    assert (code, err) == (0, "there are no committed offsets; did you mean 'logs.cart'?\n")
