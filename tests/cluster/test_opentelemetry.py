@@ -2,12 +2,15 @@
 
 import json
 import os
+import socket
 import subprocess
+from functools import partial
 
 import grpc
 import pytest
 from opentelemetry import trace
 from opentelemetry.exporter.otlp.proto.grpc.log_exporter import OTLPLogExporter
+from opentelemetry.exporter.otlp.proto.http import log_exporter as http
 from opentelemetry.logs import SeverityNumber
 from opentelemetry.proto.collector.logs.v1.logs_service_pb2 import ExportLogsServiceRequest
 from opentelemetry.proto.collector.logs.v1.logs_service_pb2_grpc import LogsServiceStub
@@ -64,10 +67,9 @@ def create(cluster, topic, configs):
         admin.wait_for_topics([topic])
 
 
-def log_in_python(endpoint):
+def log_in_python(create_exporter):
     provider = LoggerProvider(Resource({"service.name": "shop", "replica": 3}))
-    exporter = OTLPLogExporter(endpoint, compression=grpc.Compression.Gzip)
-    provider.add_log_record_processor(BatchLogRecordProcessor(exporter))
+    provider.add_log_record_processor(BatchLogRecordProcessor(create_exporter()))
     span = trace.SpanContext(int("ab" * 16, 16), int("cd" * 8, 16), False, trace.TraceFlags(1))
     with trace.use_span(trace.NonRecordingSpan(span)):
         for body in BODIES:
@@ -77,16 +79,49 @@ def log_in_python(endpoint):
     provider.shutdown()
 
 
-def log_in_javascript(endpoint):
-    node = node_with("@opentelemetry/sdk-logs")
-    environment = {**os.environ, "OTEL_EXPORTER_OTLP_ENDPOINT": endpoint}
-    subprocess.run([node, ROOT / "tests/conformance/otel_logs.js"], env=environment, check=True)
+def log_in_javascript(exporter):
+    package = f"@opentelemetry/exporter-logs-otlp-{exporter}"
+    script = ROOT / "tests/conformance/otel_logs.js"
+    subprocess.run([node_with(package), script, package], check=True)
 
 
-@pytest.mark.parametrize("log", [log_in_python, log_in_javascript])
-def test_an_sdk_ships_bodies_of_every_kind(log, millstream_cluster):
-    log(f"http://{millstream_cluster.bootstrap_servers}")
-    records = read(millstream_cluster, len(BODIES))
+@pytest.fixture
+def endpoint_cluster(millstream_cluster, monkeypatch):
+    """A cluster whose address is in the only OpenTelemetry variable that is set."""
+    for name in [name for name in os.environ if name.startswith("OTEL_")]:
+        monkeypatch.delenv(name)
+    endpoint = f"http://{millstream_cluster.bootstrap_servers}"
+    monkeypatch.setenv("OTEL_EXPORTER_OTLP_ENDPOINT", endpoint)
+    return millstream_cluster
+
+
+SDKS = {
+    "python-grpc": partial(
+        log_in_python, partial(OTLPLogExporter, compression=grpc.Compression.Gzip)
+    ),
+    "python-http": partial(log_in_python, http.OTLPLogExporter),
+    "javascript-grpc": partial(log_in_javascript, "grpc"),
+    "javascript-http-json": partial(log_in_javascript, "http"),
+    "javascript-http-protobuf": partial(log_in_javascript, "proto"),
+}
+
+
+def test_the_node_sdk_delivers_every_line_with_only_the_endpoint_set(endpoint_cluster):
+    script = ROOT / "tests/conformance/otel_node_sdk.js"
+    with subprocess.Popen([node_with("@opentelemetry/sdk-node"), script, "1500"]) as program:
+        assert program.wait() == 0
+    lines = [json.loads(one.value) for one in read(endpoint_cluster, 1_500)]
+    # The SDK sends its last batches concurrently.
+    assert {one["message"] for one in lines} == {f"line {number}" for number in range(1_500)}
+    assert {(one["level"], one["service"], one["host"], one["pid"]) for one in lines} == {
+        ("INFO", "shop", socket.gethostname(), program.pid)
+    }
+
+
+@pytest.mark.parametrize("sdk", SDKS)
+def test_an_sdk_ships_bodies_of_every_kind(sdk, endpoint_cluster):
+    SDKS[sdk]()
+    records = read(endpoint_cluster, len(BODIES))
     assert messages(records) == ["AP8=" if isinstance(one, bytes) else one for one in BODIES]
     assert records[0].key == b"shop"
     assert dict(records[0].headers) == {"service.name": b"shop", "replica": b"3"}
@@ -96,6 +131,7 @@ def test_an_sdk_ships_bodies_of_every_kind(log, millstream_cluster):
         "level": "ERROR",
         "logger": "cart",
         "message": "größe",
+        "service": "shop",
         "attributes": {"amount": 5},
         "severity_number": 17,
         "trace_id": "ab" * 16,

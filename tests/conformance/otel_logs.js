@@ -1,6 +1,7 @@
 // Logs through OpenTelemetry's SDK for JavaScript, to where OTEL_EXPORTER_OTLP_ENDPOINT says.
+// The argument is the name of the exporter's package.
 const { ROOT_CONTEXT, trace } = require("@opentelemetry/api");
-const { OTLPLogExporter } = require("@opentelemetry/exporter-logs-otlp-grpc");
+const { OTLPLogExporter } = require(process.argv[2]);
 const { resourceFromAttributes } = require("@opentelemetry/resources");
 const { BatchLogRecordProcessor, LoggerProvider } = require("@opentelemetry/sdk-logs");
 

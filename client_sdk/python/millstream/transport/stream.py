@@ -155,20 +155,20 @@ class Stream:
             if not self._inbox:
                 return None
         message = self._inbox[0]
-        size = len(message)
         if type(message) is Packed:
             # The message stays in the inbox meanwhile, so that flow control still counts it.
             try:
                 message = await self._unpacked(message)
             except MessageFault:
-                self._inbox.popleft()
-                if not self._closed:
-                    self._window.read(size + PREFIX_BYTES)
+                self._remove_first()
                 raise
-        self._inbox.popleft()
+        self._remove_first()
+        return message
+
+    def _remove_first(self) -> None:
+        size = len(self._inbox.popleft())
         if not self._closed:
             self._window.read(size + PREFIX_BYTES)
-        return message
 
     async def _unpacked(self, message: Packed) -> bytes:
         small = self._reader.unpack_if_small(message)

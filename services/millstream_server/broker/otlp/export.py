@@ -25,7 +25,7 @@ from millstream.v1.record_pb2 import Header
 from millstream_metadata.topic_config import TopicSettings, settings
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.otlp.delivery import Delivery, unavailable
-from millstream_server.broker.otlp.log_records import attributes_of, fields_of, line_of
+from millstream_server.broker.otlp.log_records import fields_of, headers_and_origin, line_of
 from millstream_server.broker.otlp.repair import TOO_DEEP, decode
 from millstream_server.broker.otlp.templates import key_of, topic_of
 from millstream_server.broker.otlp.wire import delimited_tag, fields
@@ -99,6 +99,7 @@ class _Target(Struct, frozen=True):
     partition: int
     key: bytes | None
     headers: list[Header]
+    origin: dict[str, object]
     shared_bytes: int
     settings: TopicSettings
 
@@ -189,7 +190,7 @@ class _Export:
     async def _target(self, resource: memoryview) -> _Target | ServiceError:
         """Return a resource's target, or the error that permanently rejects its records."""
         try:
-            attributes = await self._convert(Resource, resource, attributes_of)
+            attributes, origin = await self._convert(Resource, resource, headers_and_origin)
         except ServiceError as error:
             return error
         topic = await self._delivery.topic(topic_of(self._config.otlp_logs_topic, attributes))
@@ -202,6 +203,7 @@ class _Export:
             self._publishing.partition_for(topic, key),
             key,
             [Header(name=name, value=value) for name, value in attributes.items()],
+            origin,
             len(key or b"") + sum(sizes),
             settings(topic.configs, self._config.topic_defaults),
         )
@@ -212,7 +214,8 @@ class _Export:
         except ServiceError as error:
             self._delivery.reject(len(scope.begins), error)
             return
-        to_line = partial(line_of, scope_fields)
+        bytes_max = target.settings.max_message_bytes - target.shared_bytes
+        to_line = partial(line_of, target.origin, scope_fields, bytes_max)
         for member in scope.members():
             try:
                 value, timestamp_ms = await self._convert(LogRecord, member, to_line)

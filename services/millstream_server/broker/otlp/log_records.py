@@ -1,7 +1,8 @@
 """Converts OpenTelemetry log records to Millstream records. Does no I/O.
 
-A record's value is a line of JSON. It starts with the same fields as the lines that
-``millstream.logging`` writes, so that one program can read both.
+A record's value is a line of JSON. It has the same core fields as the lines that
+``millstream.logging`` writes, so that one query finds both. Those that come from attributes follow
+OpenTelemetry's semantic conventions for resources and exceptions.
 """
 
 import json
@@ -17,12 +18,16 @@ from opentelemetry.proto.resource.v1.resource_pb2 import Resource
 
 # Each level covers four severity numbers, starting at 1.
 _LEVELS = ("TRACE", "DEBUG", "INFO", "WARN", "ERROR", "FATAL")
+# The core fields that identify the sender, and their attributes.
+_ORIGIN = {"service": "service.name", "host": "host.name", "pid": "process.pid"}
 _encode = json.JSONEncoder(ensure_ascii=False).encode
 
 
-def attributes_of(resource: Resource) -> dict[str, bytes | None]:
-    """Convert the attributes of a resource to header values."""
-    return {one.key: _header_value(one.value) for one in resource.attributes}
+def headers_and_origin(resource: Resource) -> tuple[dict[str, bytes | None], dict[str, object]]:
+    """Return the attributes of a resource as header values, and the core fields that it adds to
+    each of its lines."""
+    headers = {one.key: _header_value(one.value) for one in resource.attributes}
+    return headers, _origin(_object(resource.attributes))
 
 
 def fields_of(scope: InstrumentationScope) -> dict[str, object]:
@@ -32,21 +37,60 @@ def fields_of(scope: InstrumentationScope) -> dict[str, object]:
     )
 
 
-def line_of(scope_fields: Mapping[str, object], record: LogRecord) -> tuple[bytes, int | None]:
-    """Return the JSON line for a log record, and its timestamp in milliseconds if it has one."""
+def line_of(
+    origin: Mapping[str, object],
+    scope_fields: Mapping[str, object],
+    bytes_max: int,
+    record: LogRecord,
+) -> tuple[bytes, int | None]:
+    """Return the JSON line for a log record, and its timestamp in milliseconds if it has one.
+
+    A line that would exceed ``bytes_max`` omits the core fields that only repeat attributes.
+    """
     time_ns = record.time_unix_nano or record.observed_time_unix_nano
-    line = {
-        **_given(time=_time(time_ns), level=_level(record), logger=scope_fields.get("logger")),
-        "message": _plain(record.body),
-        **_details(record),
-        **scope_fields,
-    }
-    return _encode(line).encode(), time_ns // 1_000_000 or None
+    attributes, level = _object(record.attributes), _level(record)
+    first = _given(time=_time(time_ns), level=level, logger=scope_fields.get("logger"))
+    first["message"] = _plain(record.body)
+    last = {**_details(record, attributes, level), **scope_fields}
+    derived = {**_origin(attributes), **origin, **_exception(attributes)} if attributes else origin
+    line = _encode({**first, **derived, **last}).encode()
+    if len(line) > bytes_max:
+        line = _encode(first | last).encode()
+    return line, time_ns // 1_000_000 or None
 
 
-def _details(record: LogRecord) -> dict[str, object]:
+def _origin(attributes: Mapping[str, object]) -> dict[str, object]:
+    origin = {name: value for name, key in _ORIGIN.items() if (value := attributes.get(key))}
+    pid = origin.get("pid")
+    # Every value in OTEL_RESOURCE_ATTRIBUTES is a string.
+    if isinstance(pid, str) and pid.isdecimal() and len(pid) < 20:
+        origin["pid"] = int(pid)
+    return origin
+
+
+def _exception(attributes: Mapping[str, object]) -> dict[str, str]:
+    """Return the field ``exception``: the stack trace, followed by the type and the message unless
+    it contains the message. The stack traces of Go, for example, do not."""
+    kind = attributes.get("exception.type")
+    message = attributes.get("exception.message")
+    stack = attributes.get("exception.stacktrace")
+    if not (kind or message or stack):
+        return {}
+    kind, message, stack = _text(kind), _text(message), _text(stack).rstrip("\n")
+    if stack and message.strip() in stack:
+        return {"exception": stack}
+    summary = ": ".join(filter(None, (kind, message)))
+    return {"exception": f"{stack}\n{summary}" if stack else summary}
+
+
+def _text(value: object) -> str:
+    return value if isinstance(value, str) else "" if value is None else _encode(value)
+
+
+def _details(record: LogRecord, attributes: dict[str, object], level: str) -> dict[str, object]:
     return _given(
-        attributes=_object(record.attributes),
+        attributes=attributes,
+        severity_text=record.severity_text != level and record.severity_text,
         severity_number=record.severity_number,
         event_name=record.event_name,
         trace_id=record.trace_id.hex(),
@@ -63,7 +107,7 @@ def _given(**fields: object) -> dict[str, object]:
 
 def _level(record: LogRecord) -> str:
     index = (record.severity_number - 1) // 4
-    return record.severity_text or (_LEVELS[index] if 0 <= index < len(_LEVELS) else "")
+    return record.severity_text.upper() or (_LEVELS[index] if 0 <= index < len(_LEVELS) else "")
 
 
 def _time(time_ns: int) -> str:

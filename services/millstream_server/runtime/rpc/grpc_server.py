@@ -21,7 +21,7 @@ from millstream_server.runtime.rpc.otlp import (
 )
 from millstream_server.runtime.rpc.overload import priority_of
 from millstream_server.runtime.rpc.reflection import REFLECTION_SERVICES, Reflection
-from millstream_server.runtime.rpc.refused_peers import RefusedPeers
+from millstream_server.runtime.rpc.refused_peers import OnRefused, RefusedPeers
 from millstream_server.runtime.rpc.rows import is_public
 from millstream_server.runtime.rpc.table import CallTable
 
@@ -44,7 +44,7 @@ LIVE, STARTUP, READY = "", "startup", "ready"
 
 
 def make_server(
-    on_refused: Callable[[str, str], None] | None = None,
+    on_refused: OnRefused | None = None,
     web: Web | None = None,
     budget: TimeBudget | None = None,
     callers: Callers | None = None,
@@ -76,26 +76,26 @@ class GrpcServer:
         callers: Callers | None = None,
         topic_names: Names = bytes.hex,
         tls: TlsContext | None = None,
-        web: Callable[[Callable[[str, str], None]], Web] | None = None,
+        web: Callable[[OnRefused, OnRefused], Web] | None = None,
         budget: TimeBudget | None = None,
     ) -> None:
         """``callers`` identifies nodes; by default every caller is treated as a node.
         ``topic_names`` resolves topic ids for the audit log. ``tls`` returns the context of each
         new connection; without it the port is plaintext. ``web`` creates the front end for
-        browsers, given the function that reports rejected connections. ``budget`` limits the time
-        spent on clients. Raises RuntimeError if the address is in use."""
+        HTTP clients, given the functions that report rejected connections and exports. ``budget``
+        limits the time spent on clients. Raises RuntimeError if the address is in use."""
         self._reflection = reflection
         self.refused = refused = RefusedPeers(registry)
         self.server = make_server(
             refused.note_connection,
-            web(refused.note_connection) if web is not None else None,
+            web(refused.note_connection, refused.note_export) if web is not None else None,
             budget,
             callers,
         )
         self.table = CallTable(
             self.server, registry, callers=callers, topic_names=topic_names, refused=refused
         )
-        self.server.add_generic_rpc_handlers((UnservedExports(refused.note_connection),))
+        self.server.add_generic_rpc_handlers((UnservedExports(refused.note_export),))
         self._health = HealthServicer()
         if tls is None:
             self.port = self.server.add_insecure_port(address)

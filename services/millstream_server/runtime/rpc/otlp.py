@@ -6,7 +6,6 @@ therefore names the variable to set.
 
 from __future__ import annotations  # grpc.RpcMethodHandler takes no parameters at run time
 
-from collections.abc import Callable
 from functools import partial
 from typing import Any
 
@@ -15,6 +14,7 @@ import grpc
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.rpc.callers import Context
 from millstream_server.runtime.rpc.errors import abort
+from millstream_server.runtime.rpc.refused_peers import OnRefused
 
 LOGS_METHOD = "/opentelemetry.proto.collector.logs.v1.LogsService/Export"
 LOGS_PATH = "/v1/logs"
@@ -48,9 +48,7 @@ _WHY_UNSERVED = {
 class UnservedExports(grpc.GenericRpcHandler):
     """Rejects the exports that have no row in the node's table of calls."""
 
-    def __init__(self, on_refused: Callable[[str, str], None]) -> None:
-        """``on_refused`` is called with the client's address and the reason, because many exporters
-        do not report errors."""
+    def __init__(self, on_refused: OnRefused) -> None:
         self._on_refused = on_refused
 
     def service(self, details: grpc.HandlerCallDetails) -> grpc.RpcMethodHandler[Any, Any] | None:

@@ -14,6 +14,7 @@ from millstream.transport.server_call import FindHandler
 from millstream.transport.time_budget import Share
 from millstream.transport.windows import HeldBytes
 from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.runtime.rpc.refused_peers import OnRefused
 from millstream_server.runtime.rpc.rows import is_public
 from millstream_server.runtime.web import cors
 from millstream_server.runtime.web.call import WebCall
@@ -48,17 +49,17 @@ class WebFront:
     def __init__(
         self,
         origins: Iterable[str],
-        on_refused: Callable[[str, str], None],
+        on_refused: OnRefused,
+        on_export_refused: OnRefused,
         patience_s: float = 60.0,
     ) -> None:
-        """``on_refused`` is called with the client's address and the reason when a request is
-        rejected. Clients get ``patience_s`` for the headers of a request, and again for its
-        body."""
+        """``on_export_refused`` is called for a rejected OTLP request, and ``on_refused`` for any
+        other. Clients get ``patience_s`` for the headers of a request, and again for its body."""
         self._origins = frozenset(origin.encode() for origin in origins)
         self._on_refused = on_refused
         self._patience_s = patience_s
         self._converter = Converter()
-        self._otlp = OtlpEndpoint(self._converter, on_refused, patience_s)
+        self._otlp = OtlpEndpoint(self._converter, on_export_refused, patience_s)
 
     def close(self) -> None:
         """See ``Web``."""

@@ -94,7 +94,9 @@ async def test_invalid_utf8_is_escaped_in_every_string(broker):
     first, second = await stored(broker, 2)
     assert first.key == rb"shop\xe9"
     assert json.loads(first.value) == {
-        "level": r"level\xe9",
+        "level": r"LEVEL\XE9",
+        "severity_text": r"level\xe9",
+        "service": r"shop\xe9",
         "logger": r"name\xe9",
         "message": r"größe\xe9",
         "attributes": {r"key\xe9": [r"item\xe9"]},
@@ -103,6 +105,54 @@ async def test_invalid_utf8_is_escaped_in_every_string(broker):
         "scope_attributes": {r"key\xe9": [r"item\xe9"]},
     }
     assert json.loads(second.value)["message"] == "fine"
+
+
+def pairs(values):
+    kinds = {str: "string_value", int: "int_value"}
+    return [KeyValue(key=key, value={kinds[type(one)]: one}) for key, one in values.items()]
+
+
+async def test_core_fields_come_from_the_resource_or_else_from_the_record(broker):
+    await broker.lead(TOPIC)
+    resource = Resource(attributes=pairs({"service.name": "shop", "process.pid": "41"}))
+    attributes = {"service.name": "other", "host.name": "web-1"}
+    record = line("paid", severity_text="warn", attributes=pairs(attributes))
+    await export(broker, logs(record, resource=resource.SerializeToString()))
+    (found,) = await stored(broker, 1)
+    assert [one.name for one in found.headers] == ["service.name", "process.pid"]
+    assert json.loads(found.value) == {
+        "level": "WARN",
+        "message": "paid",
+        "service": "shop",
+        "host": "web-1",
+        "pid": 41,
+        "attributes": attributes,
+        "severity_text": "warn",
+    }
+
+
+async def test_the_exception_has_the_stack_trace_and_the_message_once(broker):
+    await broker.lead(TOPIC)
+    python = 'Traceback (most recent call last):\n  File "a.py"\nKeyError: 7'
+    cases = {
+        python: {"type": "KeyError", "message": "7", "stacktrace": python + "\n"},
+        "main.go:5\n*Error: no": {"type": "*Error", "message": "no", "stacktrace": "main.go:5"},
+        "KeyError: 7": {"type": "KeyError", "message": 7},
+        "KeyError": {"type": "KeyError"},
+    }
+    given = [{f"exception.{name}": one for name, one in case.items()} for case in cases.values()]
+    await export(broker, logs(*(line("failed", attributes=pairs(one)) for one in given)))
+    lines = [json.loads(one.value) for one in await stored(broker, len(cases))]
+    assert [one["exception"] for one in lines] == list(cases)
+    assert [one["attributes"] for one in lines] == given
+
+
+async def test_core_fields_never_make_a_record_too_large(broker):
+    await broker.lead(TOPIC, max_message_bytes="2000")
+    attributes = {"exception.stacktrace": "x" * 1_500}
+    assert not (await export(broker, logs(line("1", attributes=pairs(attributes))))).ListFields()
+    (found,) = await stored(broker, 1)
+    assert json.loads(found.value) == {"message": "1", "attributes": attributes}
 
 
 async def test_values_that_are_nested_too_deeply_are_replaced_with_a_warning(broker):

@@ -13,6 +13,7 @@ from millstream.transport.server_call import FindHandler
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.rpc.encodings import ENCODINGS
 from millstream_server.runtime.rpc.otlp import EXPORT_BYTES_MAX, LOGS_METHOD, LOGS_PATH, METHODS
+from millstream_server.runtime.rpc.refused_peers import OnRefused
 from millstream_server.runtime.web.call import WebCall
 from millstream_server.runtime.web.converter import Converter
 from millstream_server.runtime.web.otlp import responses
@@ -34,9 +35,7 @@ def is_otlp(request: Request) -> bool:
 class OtlpEndpoint:
     """Handles the requests for which ``is_otlp`` is true."""
 
-    def __init__(
-        self, converter: Converter, on_refused: Callable[[str, str], None], patience_s: float
-    ) -> None:
+    def __init__(self, converter: Converter, on_refused: OnRefused, patience_s: float) -> None:
         """See ``WebFront``."""
         self._converter = converter
         # A thread of its own, so that compressed Protobuf does not wait for the conversion of JSON.
@@ -97,7 +96,7 @@ class _Reply:
         request: Request,
         exchange: Exchange,
         fields: Fields,
-        on_refused: Callable[[str, str], None],
+        on_refused: OnRefused,
     ) -> None:
         self.is_json = _content_type(request) != _PROTOBUF
         self._exchange = exchange
@@ -109,12 +108,12 @@ class _Reply:
         respond_whole(self._exchange, http_status, self._fields + fields, content_type, body)
 
     def fail(self, http_status: int, status: Status) -> None:
-        """Send an error. A permanent one is logged, because many exporters drop the records
-        silently. ``UnservedExports`` logs its own."""
+        """Send an error. A permanent one is also reported, except UNIMPLEMENTED, which
+        ``UnservedExports`` has reported."""
         proto = status.proto
         retry_fields = responses.retry_fields(http_status, proto)
         if not retry_fields and status.code is not grpc.StatusCode.UNIMPLEMENTED:
-            self._note(f"OTLP/HTTP: {status.message}")
+            self._note(status.message)
         body = responses.as_json(proto) if self.is_json else proto.SerializeToString()
         self.send(http_status, body, retry_fields)
 

@@ -60,7 +60,7 @@ def _exceeds_64_bits(value: object) -> bool:
 @cache
 def _fields_of(descriptor: Any) -> dict[str, tuple[_Encode, str]]:
     """Return the encoder of each field and a description of its type, under both of its names."""
-    fields = {}
+    fields: dict[str, tuple[_Encode, str]] = {}
     for field in descriptor.fields:
         wire_type, encode, expected = _type_of(field)
         tag = encode_varint(field.number << 3 | wire_type)

@@ -79,7 +79,7 @@ class Broker(Callers):
 async def serving(
     patience_s: float = 60, tls: ssl.SSLContext | None = None
 ) -> AsyncIterator[Broker]:
-    broker, front = Broker(), WebFront([ORIGIN], lambda *_: None, patience_s)
+    broker, front = Broker(), WebFront([ORIGIN], lambda *_: None, lambda *_: None, patience_s)
     failures: list[object] = []
     asyncio.get_running_loop().set_exception_handler(lambda _, failure: failures.append(failure))
     server = broker.server = Server(

@@ -1,0 +1,16 @@
+"""Rejected OTLP exports are all counted, but do not flood the node's log."""
+
+from prometheus_client import CollectorRegistry
+from structlog.testing import capture_logs
+
+from millstream_server.runtime.rpc.refused_peers import RefusedPeers
+
+
+def test_each_reason_for_rejecting_an_export_is_logged_once_a_minute() -> None:
+    registry, clock = CollectorRegistry(), [0.0]
+    refused = RefusedPeers(registry, lambda: clock[0])
+    with capture_logs() as lines:
+        for clock[0], reason in ((0, "traces"), (5, "traces"), (6, "metrics"), (61, "traces")):
+            refused.note_export("peer", reason)
+    assert [line["reason"] for line in lines] == ["traces", "metrics", "traces"]
+    assert registry.get_sample_value("millstream_refused_peers_total", {"reason": "otlp"}) == 4

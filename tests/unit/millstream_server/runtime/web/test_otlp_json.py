@@ -1,0 +1,170 @@
+"""OTLP/JSON becomes the same Protobuf as with the library, and a bad record costs only itself."""
+
+import json
+from typing import Any
+
+import pytest
+from google.protobuf import json_format
+from hypothesis import given, settings
+from hypothesis import strategies as st
+from opentelemetry.proto.collector.logs.v1.logs_service_pb2 import ExportLogsServiceRequest
+from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord
+
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.runtime.web.json_messages import JSON_BYTES_MAX
+from millstream_server.runtime.web.otlp import json_export
+from millstream_server.runtime.web.otlp.json_export import JsonExport
+from millstream_server.runtime.web.otlp.json_spans import JsonCursor
+
+GOOD = b'{"body": {"stringValue": "good"}}'
+TEXT = st.text('a"\\[]{},é😀\n', max_size=8)
+
+
+def attributes_of(values: Any) -> Any:
+    return st.lists(st.fixed_dictionaries({"key": TEXT, "value": values}), max_size=2)
+
+
+VALUES = st.recursive(
+    st.one_of(
+        st.fixed_dictionaries({name: strategy})
+        for name, strategy in {
+            "string_value": TEXT,
+            "bool_value": st.booleans(),
+            "int_value": st.integers(-(2**63), 2**63 - 1),
+            "double_value": st.floats(allow_nan=False),
+            "bytes_value": st.binary(max_size=5),
+        }.items()
+    ),
+    lambda inner: (
+        st.lists(inner, max_size=2).map(lambda values: {"array_value": {"values": values}})
+        | attributes_of(inner).map(lambda values: {"kvlist_value": {"values": values}})
+    ),
+    max_leaves=4,
+)
+RECORDS = st.fixed_dictionaries(
+    {"body": VALUES, "attributes": attributes_of(VALUES)},
+    optional={
+        "time_unix_nano": st.integers(0, 2**64 - 1),
+        "severity_number": st.integers(0, 24),
+        "flags": st.integers(0, 2**32 - 1),
+        "dropped_attributes_count": st.integers(0, 2**32 - 1),
+    },
+)
+
+
+def body(*records: bytes, scope: bytes = b"{}") -> bytes:
+    scope_logs = b'{"logRecords": [%s], "scope": %s}' % (b", ".join(records), scope)
+    return b'{"resourceLogs": [{"scopeLogs": [%s]}]}' % scope_logs
+
+
+def records_of(export: JsonExport) -> list[LogRecord]:
+    request = ExportLogsServiceRequest.FromString(export.take_request())
+    scopes = [scope for resource in request.resource_logs for scope in resource.scope_logs]
+    return [record for scope in scopes for record in scope.log_records]
+
+
+@settings(max_examples=20, deadline=None)
+@given(st.lists(RECORDS, max_size=2), attributes_of(VALUES), st.booleans(), st.booleans())
+def test_json_of_the_protobuf_library_is_converted_back(
+    records: list[Any], attributes: list[Any], snake_case: bool, terse: bool
+) -> None:
+    scope = {"scope": {"name": "cart", "attributes": attributes}, "log_records": records}
+    resource = {"resource": {"attributes": attributes}, "scope_logs": [scope, scope]}
+    request = ExportLogsServiceRequest(resource_logs=[resource, resource])
+    text = json_format.MessageToJson(
+        request,
+        preserving_proto_field_name=snake_case,
+        use_integers_for_enums=terse,
+        ensure_ascii=not terse,
+        indent=None if terse else 2,
+    )
+    assert ExportLogsServiceRequest.FromString(JsonExport(text.encode()).take_request()) == request
+
+
+def test_ids_are_hexadecimal_and_numbers_may_be_unquoted() -> None:
+    record = {
+        "traceId": "AB" * 16,
+        "spanId": "cd" * 8,
+        "timeUnixNano": 1_700_000_000_123_456_789,
+        "body": {"intValue": 1e21},
+        "attributes": None,
+        "futureField": [{"a": "]"}],
+    }
+    assert records_of(JsonExport(body(json.dumps(record).encode()))) == [
+        LogRecord(
+            trace_id=b"\xab" * 16,
+            span_id=b"\xcd" * 8,
+            time_unix_nano=1_700_000_000_123_456_789,
+            body={"double_value": 1e21},
+        )
+    ]
+
+
+@pytest.mark.parametrize(
+    ("text", "converted"),
+    [
+        (b"caf\xe9", b"caf\xe9"),
+        (rb"half \ud83d", rb"half \ud83d"),
+        (b"raw\ttab", b"raw\ttab"),
+        (rb"\"}" * 1_000, b'"}' * 1_000),
+    ],
+    ids=["latin-1", "surrogate", "control", "escapes"],
+)
+def test_unusual_strings_are_kept(text: bytes, converted: bytes) -> None:
+    assert converted in JsonExport(body(GOOD.replace(b"good", text))).take_request()
+
+
+@pytest.mark.parametrize(
+    ("record", "problem"),
+    [
+        (b'{"traceId": "q83v"}', "traceId must be hexadecimal"),
+        (b'{"body": "text"}', "each AnyValue must be an object"),
+        (b'{"body": {"stringValue": 5}}', "stringValue must be a string"),
+        (b'{"body": {"bytesValue": "*"}}', "bytesValue must be Base64"),
+        (b'{"timeUnixNano": -1}', "timeUnixNano must be an unsigned 64-bit integer"),
+        (b'{"severityNumber": "LOUD"}', "severityNumber must be a SeverityNumber"),
+        (b'{"attributes": {"a": 1}}', "attributes must be an array"),
+        (b'{"flags": tru}', "Expecting value"),
+        (b"5", "each LogRecord must be an object"),
+        pytest.param(b"[" * 20_000 + b"]" * 20_000, "nested too deeply", id="deep"),
+        pytest.param(GOOD.replace(b"good", b"x" * JSON_BYTES_MAX), "at most", id="large"),
+    ],
+)
+def test_an_invalid_record_is_rejected_alone(record: bytes, problem: str) -> None:
+    export = JsonExport(body(GOOD, record, GOOD))
+    assert len(records_of(export)) == 2
+    partial = json.loads(export.response(b""))["partialSuccess"]
+    assert partial["rejectedLogRecords"] == "1"
+    assert problem in partial["errorMessage"]
+
+
+def test_an_export_fails_if_an_invalid_scope_leaves_no_record() -> None:
+    with pytest.raises(ServiceError, match="InstrumentationScope in JSON: name must be a string"):
+        JsonExport(body(GOOD, GOOD, scope=b'{"name": 1}'))
+
+
+@pytest.mark.parametrize("text", [b"{}", b' {"resourceLogs": null} ', b'{"resourceLogs":[],"a":1}'])
+def test_an_export_may_be_empty(text: bytes) -> None:
+    export = JsonExport(text)
+    assert (export.take_request(), export.response(b"")) == (b"", b"{}")
+
+
+def test_a_document_that_is_truncated_or_no_export_is_rejected() -> None:
+    whole = body(GOOD.replace(b"good", rb"a\"b"))
+    others = [whole + whole, b"[]", b'{"message": "a line"}', b'{"resourceLogs": {}}', b"{1: 2}"]
+    for text in [*(whole[:size] for size in range(len(whole))), *others]:
+        with pytest.raises(ServiceError) as caught:
+            JsonExport(text)
+        assert caught.value.reason is Reason.INVALID_REQUEST
+
+
+def test_the_conversion_stops_at_too_many_records(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(json_export, "EXPORT_RECORDS_MAX", 10)
+    with pytest.raises(ServiceError, match="send smaller batches"):
+        JsonExport(body(*[b"{}"] * 10))
+
+
+@pytest.mark.parametrize("value", [["a"] * 1_000, {"a": "b" * 300_000}, "\\" * 1_001, [[], {}]])
+def test_the_cursor_finds_the_end_of_a_value_that_needs_several_matches(value: object) -> None:
+    text = json.dumps(value).encode()
+    assert JsonCursor(text + b", 1]").value() == text
