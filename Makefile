@@ -73,6 +73,10 @@ conformance: setup ## Run the same scenarios for every SDK, and print their tabl
 kafka-suites: setup ## Run the test suites of Kafka's clients: AIOKAFKA CONFLUENT_KAFKA ONLY PROGRAMS KGO_TEST_RECORDS
 	@$(BIN)/python -m tools.kafka_suites
 
+.PHONY: shippers
+shippers: setup ## Run Fluent Bit, rsyslog and the OpenTelemetry Collector with the files in deploy/shippers: ONLY RECORDS
+	@$(BIN)/python -m tools.shippers
+
 .PHONY: test-unit
 test-unit: setup ## Run the fast tests only
 	@$(BIN)/python -m pytest --numprocesses auto tests/unit

@@ -31,6 +31,9 @@ NOT_RUN = {
     "millstream broker drain 4": "test_reassignment.py does, and starts the broker again",
     "millstream node unregister": "test_reassignment.py does, behind a decommission",
     "export MILLSTREAM_METADATA_VERSION_MAX": "test_feature_gate.py upgrades with this setting",
+    "export BROKER_HOST": "make shippers runs the shippers with these variables",
+    "otelcol-contrib ": "as above",
+    "fluent-bit ": "as above",
     "issue ": "test_tls.py renews certificates",
     "mv ": "as above",
 }

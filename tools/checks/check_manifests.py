@@ -21,6 +21,7 @@ DEPLOY = ROOT / "deploy"
 BASE = DEPLOY / "kubernetes" / "base"
 TLS_OVERLAY = DEPLOY / "kubernetes" / "overlays" / "prod-3-tls"
 KAFKA_OVERLAY = DEPLOY / "kubernetes" / "overlays" / "kafka"
+SHIPPER = DEPLOY / "shippers" / "otel-collector"
 GRPC_PROBES = {
     "startupProbe": {"port": 9092, "service": "startup"},
     "readinessProbe": {"port": 9092, "service": "ready"},
@@ -74,6 +75,7 @@ def check_kubernetes() -> None:
         listed = yaml.safe_load((BASE / "kustomization.yaml").read_text())["resources"]
         base = [document for name in listed for document in documents((BASE / name).read_text())]
     check_objects(base, GRPC_PROBES)
+    check_shipper(base)
     overlay = rendered(TLS_OVERLAY)
     if overlay is not None:
         check_objects(overlay, ADMIN_PROBES)
@@ -96,7 +98,34 @@ def check_kafka_port(objects: list[dict[str, Any]]) -> None:
         raise CheckError(f"the Kafka port is missing or misplaced in {sorted(found ^ wanted)}")
 
 
-def check_objects(objects: list[dict[str, Any]], probes: dict[str, Any]) -> None:
+def check_shipper(base: list[dict[str, Any]]) -> None:
+    """Check that the DaemonSet gives the Collector its files and their variables, that it sends to
+    the Service of the base manifests, and that it does not read its own output."""
+    (workload,) = documents((SHIPPER / "daemon-set.yaml").read_text())
+    check_schemas(rendered(SHIPPER) or [workload])
+    (container,) = workload["spec"]["template"]["spec"]["containers"]
+    kustomization = yaml.safe_load((SHIPPER / "kustomization.yaml").read_text())
+    (config_map,) = kustomization["configMapGenerator"]
+    if [Path(path).name for path in container["args"][1::2]] != config_map["files"]:
+        raise CheckError("the shipper's arguments must name the files of its ConfigMap")
+    config = "".join((SHIPPER / name).read_text() for name in config_map["files"])
+    variables = {one["name"]: one.get("value") for one in container["env"]}
+    if wrong := set(re.findall(r"\$\{env:(\w+)}", config)) ^ set(variables):
+        raise CheckError(f"the shipper's variables are missing or unused: {sorted(wrong)}")
+    ports = {
+        (one["metadata"]["name"], str(port["port"]))
+        for one in base
+        if one["kind"] == "Service"
+        for port in one["spec"]["ports"]
+        if port["name"] == "grpc"
+    }
+    if (variables["BROKER_HOST"], variables["BROKER_PORT"]) not in ports:
+        raise CheckError("the shipper must send to the gRPC port of a Service")
+    if f"/*_{workload['metadata']['name']}-*/" not in config:
+        raise CheckError("the shipper must exclude the log files of its own pods")
+
+
+def check_schemas(objects: list[dict[str, Any]]) -> None:
     for version in KUBERNETES_VERSIONS:
         for item in objects:
             try:
@@ -104,6 +133,10 @@ def check_objects(objects: list[dict[str, Any]], probes: dict[str, Any]) -> None
             except kubernetes_validate.ValidationError as error:
                 name = f"{item['kind']} {item['metadata']['name']}"
                 raise CheckError(f"{name} under Kubernetes {version}: {error}") from None
+
+
+def check_objects(objects: list[dict[str, Any]], probes: dict[str, Any]) -> None:
+    check_schemas(objects)
     workloads = [item for item in objects if item["kind"] == "StatefulSet"]
     policies = {one["metadata"]["name"]: one["spec"]["podManagementPolicy"] for one in workloads}
     if policies != POD_MANAGEMENT:

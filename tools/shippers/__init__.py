@@ -1,0 +1,1 @@
+"""Runs real log shippers with the configuration files in deploy/shippers."""

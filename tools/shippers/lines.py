@@ -1,0 +1,99 @@
+"""The log lines that the shippers are given, and the fields that each must have when it arrives."""
+
+import json
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+
+_TRACE = {"trace_id": "0af7651916cd43dd8448eb211c80319c", "span_id": "b7ad6b7169203331"}
+_AWKWARD = 'café 日本 "quoted" back\\slash\ttab'
+# Syslog's severities, by number.
+_SEVERITIES = ("EMERGENCY", "ALERT", "CRITICAL", "ERROR", "WARNING", "NOTICE", "INFO", "DEBUG")
+_USER_FACILITY = 8
+
+
+@dataclass(frozen=True)
+class Line:
+    """What a program logs, which may span several lines of text."""
+
+    text: str
+    # The fields of the stored record, by their JSON paths. None means that a field is absent.
+    fields: dict[str, object]
+
+    @property
+    def message(self) -> str:
+        return str(self.fields["message"])
+
+    @property
+    def is_error(self) -> bool:
+        return self.fields.get("level") in _SEVERITIES[:4]
+
+
+def _past(milliseconds: int) -> datetime:
+    """Return a time that no shipper can have taken from its own clock."""
+    now = datetime.now(UTC) - timedelta(hours=1)
+    return now.replace(microsecond=milliseconds * 1000)
+
+
+def _json_line(message: str, host: str, level: str, **more: object) -> Line:
+    time = _past(123)
+    fields = {"message": message, "service": "shop", "host": f"other-{host}"}
+    written = {"time": time.isoformat(), "level": level, **fields, "pid": 4711, **more}
+    # The order's number does not fit into a float.
+    order = 2**53 + 1
+    return Line(
+        json.dumps({**written, "logger": "cart", "order": order}),
+        {**written, "time": time, "level": level.upper(), "attributes.order": order},
+    )
+
+
+def program_output(tag: str, service: str, host: str, count: int) -> list[Line]:
+    """Return one line of each kind, and ``count`` ordinary lines. Each message contains ``tag``."""
+    source = {"service": service, "host": host}
+
+    def text(content: str, level: str | None, **more: object) -> Line:
+        fields = {"message": content, "level": level, "exception": None, **source}
+        return Line(content, {**fields, **more})
+
+    def stack_trace(content: str, message: str) -> Line:
+        return text(content, "ERROR", message=message, exception=content)
+
+    raised, thrown = f"cart.DeclinedError: {tag} declined", f"12:00:01 ERROR {tag} failed"
+    traceback = (
+        'Traceback (most recent call last):\n  File "cart.py", line 7, in pay\n'
+        f"    charge(card)\n    ^^^^^^^^^^^^\n{raised}"
+    )
+    java = (
+        f"{thrown}\njava.lang.IllegalStateException: closed\n\tat shop.Cart.pay(Cart.java:7)\n"
+        "Caused by: java.io.IOException: reset\n\tat shop.Bank.call(Bank.java:9)\n\t... 3 more"
+    )
+    second = _past(0)
+    structlog = {"event": f"{tag} event", "level": "debug", "time": f"{second:%FT%TZ}"}
+    odd = {"msg": f"{tag} odd", "time": "noon", "trace_id": "7"}
+    nameless = json.dumps({"tag": tag})
+    return [
+        text(f"{tag} has no level", None),
+        text(f"2026-01-02 12:00:00,123 WARNING cart {tag} {_AWKWARD}", "WARNING"),
+        text(f"INFO {tag} has settings:\n  retries: 3", "INFO"),
+        stack_trace(java, thrown),
+        _json_line(f"{tag} {_AWKWARD}", host, "error", exception=traceback, **_TRACE),
+        stack_trace(traceback, raised),
+        text(json.dumps(structlog), "DEBUG", message=structlog["event"], time=second),
+        text(json.dumps(odd), None, message=odd["msg"], **{"attributes.time": "noon"}),
+        text(nameless, None),
+        text(f'{{"level": "ERROR", "message": "{tag} is cut o', None),
+        text(f"INFO {tag} is long: {'x' * 100_000}", "INFO"),
+        *(_json_line(f"{tag} paid {number}", host, "info") for number in range(count)),
+        text(f"CRITICAL {tag} is the last line", "CRITICAL"),
+    ]
+
+
+def syslog_messages(tag: str, service: str, host: str, count: int) -> list[Line]:
+    """Return ``count`` messages in the format of RFC 5424. Each contains ``tag``."""
+    lines = []
+    for number in range(count):
+        time, severity = _past(123), number % len(_SEVERITIES)
+        message, pid = f"{tag} {number} {_AWKWARD.expandtabs()}", 4711 if number % 3 else None
+        head = f"<{_USER_FACILITY + severity}>1 {time.isoformat()} {host} {service} {pid or '-'}"
+        fields = {"time": time, "level": _SEVERITIES[severity], "message": message, "pid": pid}
+        lines.append(Line(f"{head} - - {message}", {**fields, "service": service, "host": host}))
+    return lines

@@ -1,0 +1,96 @@
+"""The places from which shippers read: a log file, the log files of a pod, and a syslog port."""
+
+import socket
+import time
+from dataclasses import replace
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Protocol
+
+from tools.shippers.lines import Line, program_output, syslog_messages
+
+# The name of the service whose lines do not name one.
+SERVICE = "billing"
+# A container runtime splits longer lines.
+_CRI_PART_CHARACTERS = 16_384
+_CONNECT_TIMEOUT_S = 60.0
+
+
+class Source(Protocol):
+    @property
+    def variables(self) -> dict[str, str]:
+        """The environment variables that point a shipper at this source."""
+
+    def write(self, tag: str, host: str, count: int) -> list[Line]:
+        """Log about ``count`` lines, and return them."""
+
+    def rotate(self) -> None:
+        """Continue in a new file, if the source has files."""
+
+
+class LogFile:
+    def __init__(self, folder: Path) -> None:
+        self._path = folder / "log" / f"{SERVICE}.log"
+        self._path.parent.mkdir()
+        self.variables = {"LOG_FILES": f"{self._path.parent}/*.log"}
+
+    def write(self, tag: str, host: str, count: int) -> list[Line]:
+        lines = program_output(tag, SERVICE, host, count)
+        with self._path.open("a", encoding="utf-8") as file:
+            file.writelines(f"{line.text}\n" for line in lines)
+        return lines
+
+    def rotate(self) -> None:
+        self._path.rename(f"{self._path}.1")
+
+
+class PodFiles:
+    """Writes the CRI format, in a tree like /var/log/pods."""
+
+    def __init__(self, folder: Path) -> None:
+        pod = "prod_billing-7d9f-x2x4z_0f8fad5b-d9cb-469f-a165-70867728950e"
+        self._path = folder / "pods" / pod / SERVICE / "0.log"
+        self._path.parent.mkdir(parents=True)
+        self.variables = {"LOG_FILES": f"{folder}/pods/*/*/*.log"}
+
+    def write(self, tag: str, host: str, count: int) -> list[Line]:
+        lines = program_output(tag, SERVICE, host, count)
+        now = datetime.now(UTC).replace(microsecond=456_000)
+        with self._path.open("a", encoding="utf-8") as file:
+            for text in (text for line in lines for text in line.text.split("\n")):
+                for begin in range(0, len(text), _CRI_PART_CHARACTERS):
+                    end = begin + _CRI_PART_CHARACTERS
+                    flag = "P" if end < len(text) else "F"
+                    file.write(f"{now:%FT%T.%f}000Z stdout {flag} {text[begin:end]}\n")
+        return [replace(line, fields={"time": now, **line.fields}) for line in lines]
+
+    def rotate(self) -> None:
+        self._path.rename(f"{self._path}.20260102-120000")
+
+
+class SyslogPort:
+    def __init__(self, port: int) -> None:
+        self._address = ("127.0.0.1", port)
+        self.variables = {"SYSLOG_ADDRESS": f"127.0.0.1:{port}"}
+
+    def write(self, tag: str, host: str, count: int) -> list[Line]:
+        lines = syslog_messages(tag, SERVICE, host, count)
+        with self._connect() as connection:
+            connection.sendall("".join(f"{line.text}\n" for line in lines).encode())
+            # Syslog has no acknowledgements, but the shipper closes once it has read everything.
+            connection.shutdown(socket.SHUT_WR)
+            connection.recv(1)
+        return lines
+
+    def rotate(self) -> None:
+        pass
+
+    def _connect(self) -> socket.socket:
+        deadline_s = time.monotonic() + _CONNECT_TIMEOUT_S
+        while True:
+            try:
+                return socket.create_connection(self._address, _CONNECT_TIMEOUT_S)
+            except ConnectionRefusedError:
+                if time.monotonic() > deadline_s:
+                    raise
+                time.sleep(0.1)
