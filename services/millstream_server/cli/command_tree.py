@@ -12,6 +12,7 @@ import typer
 from typer.core import TyperCommand, TyperGroup
 
 from millstream_server.cli.help import format_help
+from millstream_server.cli.invocation.failures import EXIT_ERROR
 from millstream_server.cli.invocation.invocation import Access, with_common_options
 
 
@@ -25,6 +26,8 @@ class Command:
     access: Access
     # Other names that work, but that the help does not list.
     aliases: Sequence[str] = ()
+    # The exit code for every error, instead of the usual ones.
+    error_exit_code: int | None = None
 
 
 @dataclass(frozen=True)
@@ -40,6 +43,8 @@ class Group:
 # In the order of the help.
 COMMANDS: Sequence[Command | Group] = (
     Command("up", "up:up", Access.LOCAL),
+    Command("search", "search:search", Access.READ, error_exit_code=EXIT_ERROR),
+    Command("tail", "tail:tail", Access.READ, error_exit_code=EXIT_ERROR),
     Command("produce", "produce:produce", Access.WRITE, ("pub",)),
     Command("consume", "consume:consume", Access.WRITE, ("sub",)),
     Group(
@@ -195,5 +200,5 @@ def _build(entry: Command | Group, name: str) -> Any:
     function = getattr(import_module(f"millstream_server.cli.commands.{module}"), function_name)
     single = typer.Typer(add_completion=False)
     register = single.command(name, cls=_CommandWithHelp, hidden=hidden)
-    register(with_common_options(function, entry.access))
+    register(with_common_options(function, entry.access, entry.error_exit_code))
     return typer.main.get_command(single)

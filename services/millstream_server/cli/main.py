@@ -91,4 +91,8 @@ def _report_usage(error: Exception) -> int:
 
 
 def _print_error(message: str) -> None:
+    from millstream_server.cli.logs.rendering.terminal_text import visible
+
+    # A message can quote a record or a server.
+    message = "\n".join(map(visible, message.split("\n")))
     print(f"{PROGRAM}: {message}", file=sys.stderr, flush=True)

@@ -26,7 +26,7 @@ from millstream._search.results import SearchPage
 from millstream._search.state import SearchState
 from millstream.v1 import search_service_pb2 as pb
 
-_log = get_logger("millstream.search")
+_log = get_logger("millstream.reach")
 _PATH = "/millstream.v1.SearchService/Search"
 # A broker responds every 5 s, but at the start it may wait for about 12 s for a partition's leader.
 _SILENCE_S = 20.0

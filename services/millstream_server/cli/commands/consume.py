@@ -2,7 +2,6 @@
 
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import replace
 from time import monotonic
 from typing import Annotated, Any, Protocol
 
@@ -160,9 +159,7 @@ def consume(
     if until_ms is not None and until_ms > now_ms():
         raise UsageError(f"--until {until} is in the future: there are no later records to stop at")
     if invocation.dry_run:
-        # Also overrides -X and --config, which can name a group and enable commits.
-        properties = {**invocation.properties, "enable.auto.commit": "false"}
-        invocation = replace(invocation, properties=properties)
+        invocation = invocation.without_commits()
     writer = _Writer(invocation, form)
     if start.kind == "time":
         invocation.output.note(f"Reading from {format_timestamp(start.number)}.")

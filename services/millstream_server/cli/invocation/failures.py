@@ -17,6 +17,9 @@ EXIT_FAILED = 1
 EXIT_USAGE = 2
 EXIT_RPC = 64
 EXIT_INTERRUPTED = 130
+# The commands that search have the exit codes of grep.
+EXIT_NO_HITS = 1
+EXIT_ERROR = 2
 
 # Advice for the errors whose message from the server does not say what to do.
 _ADVICE = {

@@ -6,7 +6,7 @@ import os
 import sys
 import traceback
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -30,6 +30,7 @@ from millstream_server.runtime.text.time_formats import parse_duration_ms
 
 if TYPE_CHECKING:
     from millstream import Admin, Consumer, MillstreamError, Producer
+    from millstream._client.config import ClientConfig
 
 DEFAULT_BOOTSTRAP = "127.0.0.1:9092"
 DEFAULT_TIMEOUT_S = 15.0
@@ -85,6 +86,17 @@ class Invocation:
         from millstream import Consumer
 
         return Consumer.from_config({**self._request_limits(), **extra, **self.properties})
+
+    def client_config(self) -> "ClientConfig":
+        """Return the settings that every client has."""
+        from millstream._client.config import ClientConfig
+
+        return ClientConfig.resolve({**self._request_limits(), **self.properties})
+
+    def without_commits(self) -> "Invocation":
+        """Return an invocation whose consumers commit no offsets, even if -X or --config names a
+        group and enables commits."""
+        return replace(self, properties={**self.properties, "enable.auto.commit": "false"})
 
     def confirm(self, question: str) -> None:
         """Ask the user for confirmation, unless --yes is set. Raises CommandError if the user
@@ -187,19 +199,28 @@ _DEFAULTS: dict[str, Any] = {
 }
 
 
-def with_common_options(function: Callable[..., None], access: Access) -> Callable[..., None]:
+def with_common_options(
+    function: Callable[..., None], access: Access, error_exit_code: int | None = None
+) -> Callable[..., None]:
     """Wrap the function of a command for typer: add the common options to its signature, and pass
-    their values to it as an ``Invocation``."""
+    their values to it as an ``Invocation``. ``error_exit_code`` replaces the usual exit codes of
+    errors."""
     flags = _GENERAL_FLAGS
     if access is not Access.LOCAL:
         flags = {**_change_flags(access), **_CONNECTION_FLAGS, **flags}
     signature = inspect.signature(function, eval_str=True)
     own = list(signature.parameters.values())[1:]
+    if "format_" in signature.parameters:  # The command has formats of its own.
+        flags = {name: flag for name, flag in flags.items() if name != "format_"}
 
     def run(*arguments: Any, **values: Any) -> None:
         # Remove only the options added here: commands that run nodes have their own --config.
         common = {**_DEFAULTS, **{name: values.pop(name) for name in flags if name in values}}
-        _guarded(function, common, values)
+        try:
+            _guarded(function, common, values)
+        except CommandError as error:
+            error.exit_code = error_exit_code or error.exit_code
+            raise
 
     added = [
         inspect.Parameter(

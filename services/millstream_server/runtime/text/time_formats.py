@@ -34,13 +34,13 @@ def parse_duration_ms(text: str) -> int:
     return round(sum(float(number) * _MS[unit] for number, unit in parts))
 
 
-def parse_timestamp_ms(text: str, now_ms: int) -> int:
+def parse_timestamp_ms(text: str, now_ms: int, *, local: bool = False) -> int:
     """Milliseconds since 1970 of a time as people write it.
 
     Accepts ISO 8601 (``2026-01-31T12:00``, ``2026-01-31``), ``yesterday 14:00``, ``today``,
     ``14:00``, ``now``, a time before now (``-1h30m``), and Unix times in seconds or milliseconds.
-    Dates and times of day are UTC unless a zone follows: ``+01:00``, ``Europe/Berlin`` or
-    ``local``. Raises ValueError.
+    Dates and times of day are UTC, or local time with ``local``, unless a zone follows: ``+01:00``,
+    ``Europe/Berlin`` or ``local``. Raises ValueError.
     """
     stripped = text.strip()
     if stripped.lower() == "now":
@@ -51,26 +51,26 @@ def parse_timestamp_ms(text: str, now_ms: int) -> int:
     if stripped.startswith("-"):
         return now_ms - parse_duration_ms(stripped[1:])
     try:
-        return _calendar_ms(stripped, now_ms)
+        return _calendar_ms(stripped, now_ms, None if local else UTC)
     except (ValueError, OverflowError):
         raise ValueError(
             f"{text!r} is not a time: write for example 2026-01-31T12:00, yesterday 14:00, -1h for "
             "an hour ago, or milliseconds since 1970; a zone may follow, such as +01:00, "
-            "Europe/Berlin or local, and the default is UTC"
+            f"Europe/Berlin or local, and the default is {'local' if local else 'UTC'}"
         ) from None
 
 
-def parse_age_or_timestamp_ms(text: str, now_ms: int) -> int:
+def parse_age_or_timestamp_ms(text: str, now_ms: int, *, local: bool = False) -> int:
     """Like ``parse_timestamp_ms``, but a duration such as ``1h`` means that long before now."""
     with suppress(ValueError):
         text = f"-{parse_duration_ms(text)}ms"
-    return parse_timestamp_ms(text, now_ms)
+    return parse_timestamp_ms(text, now_ms, local=local)
 
 
-def _calendar_ms(text: str, now_ms: int) -> int:
-    """Parse a date or a time of day into milliseconds since 1970. Raises ValueError."""
+def _calendar_ms(text: str, now_ms: int, zone: tzinfo | None) -> int:
+    """Parse a date or a time of day into milliseconds since 1970. ``zone`` is the default zone, or
+    None for that of this computer. Raises ValueError."""
     words = text.split() or [""]
-    zone: tzinfo | None = UTC
     if len(words) > 1 and words[-1][0].isalpha():
         zone = _zone(words.pop())
     elif len(words) > 1 and words[-1][0] in "+-":

@@ -37,7 +37,7 @@ def test_help_fits_the_terminal_and_shows_no_python_types(help_of, columns):
         text = help_of(path, columns)
         assert text.startswith(f"Usage: millstream {path}")
         assert max(map(len, text.splitlines())) <= columns, path
-        assert not re.search(r"[<>{}…\x1b\xa0]|\bNone\b", text), path
+        assert not re.search(r"[<{}…\x1b\xa0]|>(?!=)|\bNone\b", text), path
 
 
 def test_every_parameter_has_a_description_and_a_placeholder_for_its_value():

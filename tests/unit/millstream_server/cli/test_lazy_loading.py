@@ -91,7 +91,11 @@ def test_a_node_imports_only_its_roles(role, tmp_path):
 
 @pytest.mark.parametrize(
     ("arguments", "module"),
-    [(("topic", "list"), "topic"), (("produce", "t", "-f", __file__), "produce")],
+    [
+        (("topic", "list"), "topic"),
+        (("produce", "t", "-f", __file__), "produce"),
+        (("search", "t"), "search"),
+    ],
 )
 def test_a_client_command_imports_no_other_command_and_no_server(arguments, module):
     # The invalid setting stops the command after it has imported its client.

@@ -1,0 +1,162 @@
+"""``millstream search``: finds or counts log lines."""
+
+from typing import Annotated
+
+import typer
+
+from millstream_server.cli.invocation.failures import EXIT_ERROR, EXIT_NO_HITS, Finished, UsageError
+from millstream_server.cli.invocation.invocation import Invocation
+from millstream_server.cli.invocation.wall_clock import now_ms
+from millstream_server.cli.logs.arguments import (
+    Query,
+    Topics,
+    format_of,
+    query_of,
+    time_of,
+    topics_of,
+)
+from millstream_server.cli.logs.rendering.notes import no_hits
+from millstream_server.cli.logs.screen import Screen
+from millstream_server.runtime.text.time_formats import parse_duration_ms
+
+_FORMATS = ("text", "wide", "jsonl", "parquet")
+# The limits on a terminal.
+_HITS_SHOWN = 200
+_GROUPS_SHOWN = 50
+
+
+def search(
+    invocation: Invocation,
+    topics: Topics,
+    query: Query = None,
+    since: Annotated[
+        str, typer.Option("--since", metavar="TIME", help="Search from this time on.")
+    ] = "",
+    until: Annotated[
+        str, typer.Option("--until", metavar="TIME", help="Search only before this time.")
+    ] = "",
+    last: Annotated[
+        int | None,
+        typer.Option("-n", "--last", metavar="N", help="Print only the newest N hits.", min=1),
+    ] = None,
+    first: Annotated[
+        int | None,
+        typer.Option("--first", metavar="N", help="Print only the oldest N hits.", min=1),
+    ] = None,
+    everything: Annotated[
+        bool,
+        typer.Option(
+            "--all",
+            help=f"On a terminal, print more than the newest {_HITS_SHOWN} hits or the top "
+            f"{_GROUPS_SHOWN} counts.",
+        ),
+    ] = False,
+    newest_first: Annotated[
+        bool, typer.Option("--newest-first", help="Print the newest hit first.")
+    ] = False,
+    context: Annotated[
+        int,
+        typer.Option(
+            "-C",
+            "--context",
+            metavar="N",
+            help="Also print the N records before and after each hit in its partition.",
+            min=0,
+        ),
+    ] = 0,
+    count: Annotated[
+        bool, typer.Option("-c", "--count", help="Print only the number of hits.")
+    ] = False,
+    count_by: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--count-by",
+            metavar="FIELDS",
+            help="Count the hits for each value of up to four fields, separated by commas.",
+        ),
+    ] = None,
+    every: Annotated[
+        str,
+        typer.Option(
+            "--every", metavar="DURATION", help="Count the hits in time buckets, such as `5m`."
+        ),
+    ] = "",
+    format_: Annotated[
+        str,
+        typer.Option(
+            "--format",
+            metavar="FORMAT",
+            help="`text` (the default on a terminal), `wide` (text with every field in full), "
+            "`jsonl` (the default in a pipe) or `parquet`.",
+        ),
+    ] = "",
+) -> None:
+    """Find or count log lines.
+
+    A query has words, `'"quoted phrases"'` and conditions such as `service=shop`, `status>=500`,
+    `level>=warning` and `path~regex`. A line must match all of them, unless you combine them with
+    `OR`, `NOT` and parentheses.
+
+    A TIME is an age such as `1h`, or a time such as `14:00`, `'yesterday 14:00'` or
+    `2026-01-31T12:00`. It is local time, like the output, unless a zone such as `UTC` follows.
+
+    The exit code is 0 if there are hits, and 1 if there are none. It is 2 after an error, or if a
+    partition could not be searched. For example:
+
+        millstream search 'logs.*' --since 1h 'service=shop level>=error'
+        millstream search 'logs.*' request_id=7f3a --context 5
+        millstream search 'logs.*' level=error --count-by service --every 1h
+    """
+    from millstream_server.cli.logs.session import open_session
+
+    screen, start_ms = Screen(invocation.output), now_ms()
+    form = format_of(format_, _FORMATS, is_terminal=screen.is_terminal)
+    since_ms, until_ms = time_of("--since", since, start_ms), time_of("--until", until, start_ms)
+    if since_ms is not None and until_ms is not None and since_ms >= until_ms:
+        raise UsageError(f"--since {since} must be earlier than --until {until}")
+    if sum(map(bool, (last, first, everything))) > 1:
+        raise UsageError("use only one of -n, --first and --all")
+    counts = count or count_by or every
+    if counts and (last or first or newest_first or context):
+        raise UsageError("counts cannot be combined with -n, --first, --newest-first or --context")
+    if form == "parquet" and (counts or context):
+        raise UsageError("--format parquet cannot be combined with counts or --context")
+    has_default_limit = screen.is_terminal and not (last or first or everything)
+    with open_session(invocation, screen, topics_of(topics), query_of(query)) as session:
+        if counts:
+            from millstream_server.cli.logs.counting import Grouping, print_counts
+
+            grouping = Grouping(
+                since_ms,
+                until_ms,
+                fields=[name.strip() for names in count_by or () for name in names.split(",")],
+                interval_ms=_interval_ms(every) if every else None,
+                rows_max=_GROUPS_SHOWN if has_default_limit else None,
+            )
+            print_counts(session, grouping, form, start_ms)
+        else:
+            from millstream_server.cli.logs.searching import Selection, print_hits
+
+            selection = Selection(
+                since_ms,
+                until_ms,
+                limit=_HITS_SHOWN if has_default_limit else last or first,
+                keeps_newest=not first,
+                is_default_limit=has_default_limit,
+                newest_first=newest_first,
+            )
+            print_hits(session, selection, form, context)
+    if not session.hits and screen.is_terminal:
+        screen.note(no_hits(session.topics, session.progress))
+    if session.is_incomplete or not session.hits:
+        raise Finished(EXIT_ERROR if session.is_incomplete else EXIT_NO_HITS)
+
+
+def _interval_ms(text: str) -> int:
+    try:
+        interval_ms = parse_duration_ms(text)
+    except ValueError as error:
+        raise UsageError(f"--every: {error}") from None
+    if not interval_ms:
+        raise UsageError("--every must be at least 1ms")
+    return interval_ms

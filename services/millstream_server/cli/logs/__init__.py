@@ -1,0 +1,1 @@
+"""The parts of `millstream search` and `millstream tail`."""

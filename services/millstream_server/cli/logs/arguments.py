@@ -1,0 +1,77 @@
+"""The arguments that ``search`` and ``tail`` share."""
+
+import os
+import re
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Annotated
+
+import typer
+
+from millstream_server.cli.invocation.failures import UsageError
+from millstream_server.cli.invocation.names import complete_topic
+from millstream_server.runtime.text.time_formats import parse_age_or_timestamp_ms
+
+Topics = Annotated[
+    str,
+    typer.Argument(
+        metavar="TOPICS",
+        help="Topic names or patterns such as `'logs.*'`, separated by commas.",
+        autocompletion=complete_topic,
+    ),
+]
+Query = Annotated[
+    list[str] | None,
+    typer.Argument(
+        metavar="QUERY",
+        help="The query. Several arguments are joined with spaces. Without a query, every record "
+        "matches.",
+    ),
+]
+
+# Other commands use these names for the same formats.
+_FORMAT_ALIASES = {"table": "text", "json": "jsonl"}
+_QUERY_SIGN = re.compile(r"[=<>~\"'()]|\S\s+\S")
+_NUMBER_WITHOUT_UNIT = re.compile(r"[1-9][0-9]{0,7}")
+
+
+def topics_of(argument: str) -> list[str]:
+    """Split the first argument into names and patterns. Raises UsageError."""
+    entries = [entry.strip() for entry in argument.split(",") if entry.strip()]
+    if not entries or any(map(_QUERY_SIGN.search, entries)):
+        raise UsageError(
+            f"{argument!r} is not a topic: the first argument names the topics, and the query "
+            "follows it; '*' selects all topics"
+        )
+    return entries
+
+
+def query_of(words: Sequence[str] | None) -> str:
+    """Join the words of the query. Raises UsageError if the shell has taken a comparison such as
+    ``level>=error`` for a redirection, which would silently change the query."""
+    with suppress(OSError):
+        name = os.path.basename(os.readlink("/proc/self/fd/1"))
+        if words and name.startswith("="):
+            raise UsageError(
+                f"the shell took >{name} for a redirection, and created the file {name!r}; "
+                "put the query in quotes"
+            )
+    return " ".join(words or ())
+
+
+def time_of(option: str, text: str, now_ms: int) -> int | None:
+    """Parse an age or a time, which is local unless it names a zone. Raises UsageError."""
+    if _NUMBER_WITHOUT_UNIT.fullmatch(text):
+        raise UsageError(f"{option} {text} needs a unit, such as {text}m for minutes")
+    try:
+        return parse_age_or_timestamp_ms(text, now_ms, local=True) if text else None
+    except ValueError as error:
+        raise UsageError(f"{option}: {error}") from None
+
+
+def format_of(text: str, known: Sequence[str], *, is_terminal: bool) -> str:
+    """Return the output format. Raises UsageError."""
+    form = _FORMAT_ALIASES.get(text, text) or ("text" if is_terminal else "jsonl")
+    if form not in known:
+        raise UsageError(f"--format {text} is unknown: use one of {', '.join(known)}")
+    return form

@@ -1,0 +1,1 @@
+"""Turns hits, counts and progress into text. No I/O."""

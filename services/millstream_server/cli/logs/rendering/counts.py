@@ -1,0 +1,236 @@
+"""Shows counts as a bar chart, or as JSON objects."""
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from typing import NamedTuple
+
+from millstream_server.cli.logs.rendering.levels import level_style
+from millstream_server.cli.logs.rendering.local_time import (
+    DAY_MS,
+    MINUTE_MS,
+    Buckets,
+    local,
+    zone_name,
+)
+from millstream_server.cli.logs.rendering.terminal_text import (
+    BOLD,
+    CYAN,
+    DIM,
+    NAME_COLORS,
+    PLAIN,
+    Span,
+    clipped,
+    color_of,
+    padded,
+    visible,
+    width_of,
+)
+
+_GAP = "  "
+_BAR_WIDTH_MIN = 10
+_BAR_WIDTH_MAX = 60
+_LABEL_WIDTH_MIN = 6
+_SERIES_MAX = 8
+_SERIES_WIDTH_MAX = 20
+# In a chart with more rows than this, a run of empty buckets becomes one row.
+_ROWS_MAX = 100
+_EMPTY_RUN_MAX = 3
+_EIGHTHS = " ▏▎▍▌▋▊▉"
+_MISSING = "(none)"
+
+
+class Count(NamedTuple):
+    """The number of hits with these values, in the bucket with this number."""
+
+    bucket: int | None
+    values: tuple[str, ...]
+    hits: int
+
+
+def in_buckets(
+    counted: Iterable[tuple[int | None, tuple[str, ...], int]], buckets: Buckets | None
+) -> list[Count]:
+    """Add up the brokers' (start of a step, values, hits). The result is sorted by bucket, and then
+    by descending hits."""
+    totals: Counter[tuple[int | None, tuple[str, ...]]] = Counter()
+    for start_ms, values, hits in counted:
+        bucket = None if buckets is None or start_ms is None else buckets.number_of(start_ms)
+        totals[bucket, values] += hits
+    counts = [Count(*group, hits) for group, hits in totals.items()]
+    return sorted(counts, key=lambda one: (one.bucket or 0, -one.hits, one.values))
+
+
+def count_object(count: Count, fields: Sequence[str], buckets: Buckets | None) -> dict[str, object]:
+    """Return a count as a JSON object. The value of a missing field is null."""
+    out: dict[str, object] = {}
+    if buckets is not None and count.bucket is not None:
+        start_ms = buckets.start_of(count.bucket)
+        moment = local(start_ms)
+        out.update(time=moment and moment.isoformat(), timestampMs=start_ms)
+    if fields:
+        out["by"] = {name: value or None for name, value in zip(fields, count.values, strict=True)}
+    return {**out, "count": count.hits}
+
+
+def chart_by_value(
+    counts: Sequence[Count], fields: Sequence[str], total: int, width: int
+) -> Iterator[list[Span]]:
+    """Yield a row with a bar for each count. ``total`` includes the counts that are not shown."""
+    titles = [visible(name) for name in fields]
+    labels = [[_label(value) for value in count.values] for count in counts]
+    widths = [max(map(width_of, column)) for column in zip(titles, *labels, strict=True)]
+    count_width = max(len("count"), len(f"{total:,}"))
+    fixed = len(_GAP) * (len(fields) + 2) + count_width + len("100%")
+    for _ in range(sum(widths) + fixed + _BAR_WIDTH_MIN - width):
+        widths[widths.index(max(widths))] -= max(widths) > _LABEL_WIDTH_MIN
+    bar_width = min(_BAR_WIDTH_MAX, width - fixed - sum(widths))
+    heading = [*map(padded, titles, widths), "count".rjust(count_width)]
+    yield [Span(_GAP.join(heading), BOLD)]
+    for count, texts in zip(counts, labels, strict=True):
+        style = _style_of(count.values)
+        share = f"{count.hits / total:.0%}" if count.hits * 100 >= total else "<1%"
+        yield [
+            Span(_GAP.join(map(padded, texts, widths)), PLAIN if any(count.values) else DIM),
+            Span(f"{_GAP}{count.hits:>{count_width},}"),
+            Span(f"{_GAP}{share:>4}{_GAP}", DIM),
+            *_bar([(count.hits, style)], counts[0].hits, bar_width),
+        ]
+    yield _total_row(sum(widths) + len(_GAP) * (len(fields) - 1), total, count_width)
+
+
+class _Series(NamedTuple):
+    """A column of the chart over time."""
+
+    title: str
+    style: str
+    hits: Counter[int]
+
+    @property
+    def width(self) -> int:
+        return max(width_of(self.title), len(f"{self.hits.total():,}"))
+
+    def cell(self, hits: int) -> Span:
+        text = padded(f"{hits:,}" if hits else "·", self.width, right=True)
+        return Span(_GAP + text, PLAIN if hits else DIM)
+
+
+def chart_over_time(
+    counts: Sequence[Count], buckets: Buckets, numbers: range, width: int
+) -> Iterator[list[Span]]:
+    """Yield a row for each bucket in ``numbers``. The most frequent values each get a column, and a
+    part of the bar in their color."""
+    total = _Series("count", CYAN, Counter())
+    for count in counts:
+        total.hits[count.bucket or 0] += count.hits
+    rows = list(_rows(numbers, sorted(total.hits)))
+    labels = _time_labels([row for row in rows if isinstance(row, int)], buckets)
+    first = local(buckets.start_of(numbers.start))
+    title = f"time ({zone_name(first)})" if first else "time"
+    label_width = max(map(len, [title, *labels.values()]))
+    room = width - label_width - total.width - 2 * len(_GAP)
+    series = _series(counts, room - max(_BAR_WIDTH_MIN, min(room // 3, _BAR_WIDTH_MAX)))
+    bar_width = min(_BAR_WIDTH_MAX, room - sum(one.width + len(_GAP) for one in series))
+    highest = max(total.hits.values())
+    yield [
+        Span(f"{title:<{label_width}}{_GAP}{total.title:>{total.width}}", BOLD),
+        *(Span(_GAP + padded(one.title, one.width, right=True), one.style) for one in series),
+    ]
+    for row in rows:
+        if isinstance(row, range):
+            yield [Span(f"… {row.stop - row.start:,} empty buckets".rjust(label_width), DIM)]
+            continue
+        parts = [(one.hits[row], one.style) for one in series or [total]]
+        yield [
+            Span(labels[row].rjust(label_width), PLAIN if total.hits[row] else DIM),
+            *(one.cell(one.hits[row]) for one in (total, *series)),
+            Span(_GAP),
+            *_bar(parts, highest, bar_width),
+        ]
+    yield [
+        *_total_row(label_width, total.hits.total(), total.width),
+        *(one.cell(one.hits.total()) for one in series),
+    ]
+
+
+def _total_row(label_width: int, total: int, count_width: int) -> list[Span]:
+    return [Span(f"{padded('total', label_width)}{_GAP}{total:>{count_width},}", BOLD)]
+
+
+def _rows(numbers: range, filled: Sequence[int]) -> Iterator[int | range]:
+    """Yield the number of each bucket, or a range for a long run of empty buckets."""
+    is_long = numbers.stop - numbers.start > _ROWS_MAX
+    start = numbers.start
+    for stop in (*filled, numbers.stop):
+        empty = range(start, stop)
+        yield from [empty] if is_long and stop - start > _EMPTY_RUN_MAX else empty
+        if stop < numbers.stop:
+            yield stop
+        start = stop + 1
+
+
+def _time_labels(numbers: Sequence[int], buckets: Buckets) -> dict[int, str]:
+    """Return a label for each bucket. It has the date and the time zone only where they change."""
+    labels = {}
+    date, zone = "", None
+    for number in numbers:
+        start_ms = buckets.start_of(number)
+        if (moment := local(start_ms)) is None:
+            labels[number] = str(start_ms)
+            continue
+        parts = [zone_name(moment)] if zone not in (None, zone_name(moment)) else []
+        zone = zone_name(moment)
+        if date != (date := f"{moment:%a %Y-%m-%d}"):
+            parts.append(date)
+        if buckets.interval_ms % 1000:
+            parts.append(f"{moment:%H:%M:%S.%f}"[:-3])
+        elif buckets.interval_ms % DAY_MS:
+            parts.append(
+                f"{moment:%H:%M:%S}" if buckets.interval_ms % MINUTE_MS else f"{moment:%H:%M}"
+            )
+        labels[number] = " ".join(parts)
+    return labels
+
+
+def _series(counts: Sequence[Count], room: int) -> list[_Series]:
+    """Return a column for as many values as fit into ``room``, and one for all other values."""
+    by_values: dict[tuple[str, ...], Counter[int]] = {}
+    for count in counts:
+        if count.values:
+            by_values.setdefault(count.values, Counter())[count.bucket or 0] = count.hits
+    ranked = sorted(by_values, key=lambda values: (-by_values[values].total(), values))
+    title_width = max(_LABEL_WIDTH_MIN, min(room // 2, _SERIES_WIDTH_MAX))
+    named: list[_Series] = []
+    for values in ranked[:_SERIES_MAX]:
+        taken = {one.style for one in named}
+        style = next(one for one in (_style_of(values), *NAME_COLORS) if one not in taken)
+        title = clipped("/".join(map(_label, values)), title_width)
+        named.append(_Series(title, style, by_values[values]))
+    other = _Series("(other)", DIM, Counter())
+    for values in ranked[_SERIES_MAX:]:
+        other.hits.update(by_values[values])
+    while True:
+        series = [*named, other] if other.hits else named
+        if len(named) <= 1 or sum(one.width + len(_GAP) for one in series) <= room:
+            return series
+        other.hits.update(named.pop().hits)
+
+
+def _label(value: str) -> str:
+    return visible(value) or _MISSING
+
+
+def _style_of(values: Sequence[str]) -> str:
+    return level_style(values[0]) or color_of(values[0])
+
+
+def _bar(parts: Sequence[tuple[int, str]], highest: int, width: int) -> Iterator[Span]:
+    """Yield a bar that consists of (hits, style) parts. Any hit makes the bar visible."""
+    parts = [part for part in parts if part[0]]
+    hits = drawn = 0
+    for index, (part_hits, style) in enumerate(parts if width > 0 else (), 1):
+        hits += part_hits
+        eighths = max(1, round(8 * width * hits / highest))
+        # Only the end of the bar can fill a part of a column.
+        end = _EIGHTHS[eighths % 8].strip() if index == len(parts) else ""
+        yield Span("█" * (eighths // 8 - drawn) + end, style)
+        drawn = eighths // 8

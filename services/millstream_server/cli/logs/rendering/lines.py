@@ -1,0 +1,298 @@
+"""Shows records as log lines: time, level, service, message, other fields and tracebacks."""
+
+import json
+import re
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from millstream_server.cli.logs.rendering.highlights import Highlights
+from millstream_server.cli.logs.rendering.levels import level_style, short_level
+from millstream_server.cli.logs.rendering.local_time import local, zone_name
+from millstream_server.cli.logs.rendering.terminal_text import (
+    BOLD,
+    DIM,
+    PLAIN,
+    UNDERLINE,
+    Span,
+    clipped,
+    color_of,
+    total_width,
+    visible,
+    width_of,
+    words,
+    wrapped,
+)
+from millstream_server.runtime.text.time_formats import format_timestamp
+
+if TYPE_CHECKING:
+    from millstream import CoreFields, SearchHit
+
+Row = list[Span]
+
+_LEVEL_WIDTH_MIN = 5
+_LEVEL_WIDTH_MAX = 8
+_SERVICE_WIDTH_MIN = 8
+_SERVICE_WIDTH_MAX = 24
+# With less room for the message, the further rows of a record begin near the left edge.
+_MESSAGE_WIDTH_MIN = 60
+_NARROW_INDENT = 4
+# The limits above which the short form omits text that does not match.
+_MESSAGE_LENGTH_MAX = 1000
+_VALUE_LENGTH_MAX = 120
+_BINARY_LENGTH_MAX = 24
+_FIELDS_MAX = 30
+_BLOCK_EDGE_LINES = 20
+_DEPTH_MAX = 4
+# A line's own time is shown if it differs from the record's timestamp by more than this.
+_SAME_TIME_MS = 1000
+# The objects whose fields a query finds by their bare names.
+_NESTED = ("attributes", "extra")
+# Fields that every line of some senders has. Only the wide form shows them, unless they match.
+_ROUTINE = frozenset({"severity_number", "observed_time", "trace_flags", "scope_version"})
+_LINE_BREAK = re.compile(r"\r?\n")
+_NOT_TEXT = re.compile(r"[\x00-\x08\x0e-\x1a\udc80-\udcff]")
+_NEEDS_QUOTES = re.compile(r'[\s"]|^$')
+
+
+class _Parsed(NamedTuple):
+    record: "SearchHit"
+    core: "CoreFields"
+    level: str
+    service: str
+
+
+class LineLayout:
+    """Lays out records in aligned columns, which widen as longer names appear.
+
+    A heading shows the date and the time zone whenever they change. The wide form shows every field
+    and shortens nothing.
+    """
+
+    def __init__(self, *, wide: bool) -> None:
+        self._wide = wide
+        self._heading = ""
+        self._level_width = self._service_width = 0
+
+    def rows(self, records: Sequence["SearchHit"], width: int) -> Iterator[Row]:
+        """Yield the rows of hits."""
+        for one in self._measured(records, width):
+            yield from self._rows(one, [], width)
+
+    def group_rows(
+        self, groups: Sequence[Sequence[tuple["SearchHit", bool]]], width: int
+    ) -> Iterator[Row]:
+        """Yield the rows of groups of (record, whether it is a hit). A separator before each group
+        names its partition. Hits are marked, and the other records are dimmed."""
+        parsed = iter(self._measured([record for group in groups for record, _ in group], width))
+        for group in groups:
+            first = group[0][0]
+            yield from self._heading_rows(first.timestamp_ms, width)
+            yield [Span(f"-- {visible(first.topic)}:{first.partition}", DIM)]
+            for _, is_hit in group:
+                for row in self._rows(next(parsed), [Span("> " if is_hit else "  ", BOLD)], width):
+                    yield row if is_hit else [Span(span.text, DIM) for span in row]
+
+    def _measured(self, records: Sequence["SearchHit"], width: int) -> list[_Parsed]:
+        parsed = []
+        service_width_max = max(_SERVICE_WIDTH_MIN, min(_SERVICE_WIDTH_MAX, width // 5))
+        for record in records:
+            core = record.core_fields()
+            level = clipped(visible(short_level(core.level or "")), _LEVEL_WIDTH_MAX)
+            service = clipped(visible(core.service or record.topic), service_width_max)
+            if level:
+                self._level_width = max(self._level_width, _LEVEL_WIDTH_MIN, width_of(level))
+            self._service_width = max(self._service_width, width_of(service))
+            parsed.append(_Parsed(record, core, level, service))
+        return parsed
+
+    def _heading_rows(self, timestamp_ms: int, width: int) -> Iterator[Row]:
+        moment = local(timestamp_ms)
+        heading = f"{moment:%a %Y-%m-%d} {zone_name(moment)}" if moment else "invalid time"
+        if heading != self._heading:
+            self._heading = heading
+            yield [Span(f"── {heading} ".ljust(min(width, _MESSAGE_WIDTH_MIN), "─"), DIM)]
+
+    def _rows(self, one: _Parsed, marker: Row, width: int) -> Iterator[Row]:
+        yield from self._heading_rows(one.record.timestamp_ms, width)
+        moment = local(one.record.timestamp_ms)
+        clock = f"{moment:%H:%M:%S.%f}"[:-3] if moment else str(one.record.timestamp_ms)
+        shows_service = one.service == one.core.service or not one.core.service
+        body = _Body(one.record, one.core, wide=self._wide, shows_service=shows_service)
+        columns = [*marker, Span(f"{clock} ", DIM)]
+        if self._level_width:
+            style = level_style(one.core.level or "")
+            style = f"{BOLD};{style}" if style else BOLD
+            is_match = one.level in map(short_level, one.record.matches)
+            columns += _column(one.level, self._level_width, style, is_match)
+        name = one.core.service or one.record.topic
+        is_match = body.highlights.has(name)
+        columns += _column(one.service, self._service_width, color_of(name), is_match)
+        indent = total_width(columns)
+        if width - indent < _MESSAGE_WIDTH_MIN:
+            indent = total_width(marker) + _NARROW_INDENT
+        rows = wrapped(columns, [*words(body.message), *body.fields], indent, width)
+        for detail in body.details:
+            if total_width(rows[-1]) + total_width(detail) > width:
+                break
+            rows[-1] += detail
+        yield from rows
+        margin = Span(" " * (total_width(marker) + _NARROW_INDENT - 2) + "│ ", DIM)
+        yield from ([margin, *line] for line in body.blocks)
+
+
+def _column(text: str, width: int, style: str, is_match: bool) -> Row:
+    """A match in a column is only underlined, because it is usually the same in every row."""
+    padding = " " * (width + 1 - width_of(text))
+    return [Span(text, f"{UNDERLINE};{style}" if is_match else style), Span(padding)]
+
+
+class _Body:
+    """The parts of a record that follow the columns."""
+
+    def __init__(
+        self, record: "SearchHit", core: "CoreFields", *, wide: bool, shows_service: bool
+    ) -> None:
+        self._wide = wide
+        own = list(_flattened(core.other))
+        if core.time and abs(core.time.timestamp() * 1000 - record.timestamp_ms) > _SAME_TIME_MS:
+            own.append(("time", format_timestamp(round(core.time.timestamp() * 1000))))
+        is_plain = record.value is None or core.message == record.text
+        origin = {
+            "service": None if shows_service else core.service,
+            "host": core.host,
+            "logger": core.logger,
+            "trace_id": core.trace_id,
+            "pid": core.pid,
+            "span_id": core.span_id,
+        }
+        details = [
+            (name, str(value))
+            for name, value in origin.items()
+            if value is not None and not (is_plain and f"{name}=" in record.text)
+        ]
+        hidden = [(name, value) for name, value in own if name in _ROUTINE]
+        own = [(name, value) for name, value in own if name not in _ROUTINE]
+        in_columns = [core.level or "", short_level(core.level or ""), core.service or ""]
+        envelope = [("key", record.key), *record.headers]
+        known = {*in_columns, *(value for _, value in details)}
+        hidden += [
+            (name, _decoded(value))
+            for name, value in envelope
+            if value is not None and (wide or _decoded(value) not in known)
+        ]
+        if wide:
+            hidden.append(("@record", f"{record.topic}:{record.partition}@{record.offset}"))
+        values = [value for _, value in (*own, *details, *hidden)]
+        self.highlights = Highlights(record.matches, [*in_columns, *values])
+
+        #: The first line of the message.
+        self.message: Row = []
+        #: The lines below the record: the rest of the message, and tracebacks.
+        self.blocks: list[Row] = []
+        #: The fields that are always shown, and those that are shown if the last row has room.
+        self.fields: list[Row] = []
+        self.details: list[Row] = []
+        self._add_message(record, _decoded(record.value or b"") if is_plain else core.message or "")
+        self._add_own_fields(own)
+        for name, value in details:
+            # The trace of an exception is the next thing that a reader searches for.
+            is_lead = name == "trace_id" and core.exception
+            is_needed = wide or is_lead or name == "service" or self.highlights.has(value)
+            (self.fields if is_needed else self.details).append(self._field(name, value))
+        self.fields += [self._field(*one) for one in hidden if wide or self.highlights.has(one[1])]
+        if self.message and (first := self.fields or self.details):
+            first[0][0] = Span("  ", DIM)
+        if core.exception:
+            self._add_block(_lines(core.exception))
+
+    def _limit(self, length: int) -> int | None:
+        return None if self._wide else length
+
+    def _add_message(self, record: "SearchHit", text: str) -> None:
+        if not record.value:
+            self.message = [Span("(null)" if record.value is None else "(empty)", DIM)]
+        elif _is_binary(record.value):
+            limit = self._limit(_BINARY_LENGTH_MAX)
+            self.message = [
+                Span(f"(binary, {len(record.value):,} bytes) ", DIM),
+                *self.highlights.spans(_decoded(record.value), PLAIN, limit, is_message=True),
+            ]
+        else:
+            first, *rest = _lines(text)
+            limit = self._limit(_MESSAGE_LENGTH_MAX)
+            self.message = self.highlights.spans(first, PLAIN, limit, is_message=True)
+            self._add_block(rest)
+
+    def _add_own_fields(self, fields: Sequence[tuple[str, str]]) -> None:
+        omitted = 0
+        for index, (name, value) in enumerate(fields):
+            if not self._wide and index >= _FIELDS_MAX and not self.highlights.has(value):
+                omitted += 1
+            elif len(lines := _lines(value)) > 1:
+                self.blocks.append([Span(f"{clipped(visible(name), _VALUE_LENGTH_MAX)}:", DIM)])
+                self._add_block(lines)
+            else:
+                self.fields.append(self._field(name, value))
+        if omitted:
+            self.fields.append([Span(" ", DIM), Span(f"…[+{omitted:,} fields]", DIM)])
+
+    def _field(self, name: str, value: str) -> Row:
+        """Return ``name=value``, after the space that separates it from the text before it."""
+        quote = '"' if _NEEDS_QUOTES.search(value) and value[:1] not in ("[", "{") else ""
+        label = visible(name) if self._wide else clipped(visible(name), _VALUE_LENGTH_MAX)
+        return [
+            Span(" ", DIM),
+            Span(f"{label}={quote}", DIM),
+            *self.highlights.spans(value, DIM, self._limit(_VALUE_LENGTH_MAX)),
+            Span(quote, DIM),
+        ]
+
+    def _add_block(self, lines: Sequence[str]) -> None:
+        """Add lines below the record. The middle of a long block is omitted, except for matches."""
+        is_long = not self._wide and len(lines) > 3 * _BLOCK_EDGE_LINES
+        middle = range(_BLOCK_EDGE_LINES, len(lines) - _BLOCK_EDGE_LINES) if is_long else ()
+        omitted, matches_left = 0, _BLOCK_EDGE_LINES
+        for index, line in enumerate(lines):
+            if index in middle:
+                if not (matches_left and self.highlights.has(line)):
+                    omitted += 1
+                    continue
+                matches_left -= 1
+            if omitted:
+                self.blocks.append([Span(f"…[+{omitted:,} lines]", DIM)])
+                omitted = 0
+            limit = self._limit(_MESSAGE_LENGTH_MAX)
+            self.blocks.append(self.highlights.spans(line.expandtabs(4), PLAIN, limit))
+
+
+def _flattened(
+    fields: dict[str, Any], prefix: str = "", depth: int = 0
+) -> Iterator[tuple[str, str]]:
+    """Yield each value as text, under the name that a query uses for it."""
+    for name, value in fields.items():
+        if isinstance(value, dict) and value and depth < _DEPTH_MAX:
+            path = "" if not depth and name in _NESTED else f"{prefix}{name}."
+            yield from _flattened(value, path, depth + 1)
+        else:
+            yield prefix + name, value if isinstance(value, str) else _as_json(value)
+
+
+def _as_json(value: object) -> str:
+    try:
+        return json.dumps(value, ensure_ascii=False, separators=(",", ":"))
+    except RecursionError:
+        return "(nested too deeply)"
+
+
+def _lines(text: str) -> list[str]:
+    return _LINE_BREAK.split(text.strip("\r\n"))
+
+
+def _is_binary(data: bytes) -> bool:
+    """True unless the data looks like text, which may have a few bytes in another encoding."""
+    start = data[:_MESSAGE_LENGTH_MAX]
+    return 4 * len(_NOT_TEXT.findall(_decoded(start))) > len(start)
+
+
+def _decoded(data: bytes) -> str:
+    return data.decode("utf-8", "surrogateescape")

@@ -1,0 +1,79 @@
+"""Describes the progress, the scope and the errors of a search in words."""
+
+import re
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from millstream_server.cli.logs.rendering.local_time import describe_time
+from millstream_server.cli.logs.rendering.terminal_text import (
+    CYAN,
+    DIM,
+    Span,
+    clipped,
+    visible,
+    width_of,
+)
+
+if TYPE_CHECKING:
+    from millstream import SearchProgress
+
+_BAR_WIDTH_MAX = 30
+_COLUMN = re.compile(r"column \d+: ")
+
+
+def counted(number: int, noun: str) -> str:
+    """Return a number and a noun, such as ``1 hit`` or ``2,000 hits``."""
+    return f"{number:,} {noun}{'' if number == 1 else 's'}"
+
+
+def progress_row(progress: "SearchProgress", hits: int, width: int) -> list[Span]:
+    """Return a progress bar that is narrower than ``width``, so that it can be redrawn in place."""
+    total = progress.bytes_searched + progress.bytes_remaining
+    share = progress.bytes_searched / total if total else 0.0
+    parts = [f"{int(100 * share):3}%", f"{_size(progress.bytes_searched)} of {_size(total)}"]
+    if hits:
+        parts.append(counted(hits, "hit"))
+    bar_width = min(_BAR_WIDTH_MAX, width // 4)
+    filled = int(share * bar_width)
+    return [
+        Span("━" * filled, CYAN),
+        Span("─" * (bar_width - filled), DIM),
+        Span(clipped(f" {'  '.join(parts)}", max(1, width - bar_width - 1))),
+    ]
+
+
+def no_hits(topics: Sequence[str], progress: "SearchProgress") -> str:
+    """Return a sentence that says what a search without hits has covered."""
+    since, until = progress.since_ms, progress.until_ms
+    times = "at any time"
+    if since is not None and until is not None:
+        times = f"from {describe_time(since)} to {describe_time(until)}"
+    elif since is not None:
+        times = f"since {describe_time(since)}"
+    elif until is not None:
+        times = f"before {describe_time(until)}"
+    partitions = counted(progress.partitions_total, "partition")
+    if progress.failures:
+        partitions = f"{progress.partitions_total - len(progress.failures):,} of {partitions}"
+    size = _size(progress.bytes_searched)
+    return f"No hits in {', '.join(topics)} {times} (searched {size} in {partitions})."
+
+
+def syntax_error(message: str, query: str, position: int, width: int) -> str:
+    """Return the error, the query, and a caret under the position. Of a query that is wider than
+    ``width``, the part around the position is shown."""
+    before, after = visible(query[:position]), visible(query[position:])
+    room = max(10, width - 3)
+    if width_of(before + after) > room:
+        before = clipped(before[::-1], max(room // 2, room - width_of(after)))[::-1]
+        after = clipped(after, room - width_of(before))
+    problem = visible(_COLUMN.sub("", message, count=1))
+    return f"{problem}\n  {before}{after}\n  {' ' * width_of(before)}^"
+
+
+def _size(size_bytes: int) -> str:
+    size, unit = float(size_bytes), "bytes"
+    for larger in ("kB", "MB", "GB", "TB"):
+        if size >= 1000:
+            size, unit = size / 1000, larger
+    return f"{size:.0f} {unit}" if unit == "bytes" or size >= 100 else f"{size:.1f} {unit}"

@@ -1,0 +1,130 @@
+"""Makes untrusted text safe for a terminal, and measures, styles and wraps it."""
+
+import re
+import zlib
+from collections.abc import Iterable, Iterator, Sequence
+from typing import NamedTuple
+
+# Parameters of the terminal's SGR sequence.
+PLAIN = ""
+BOLD = "1"
+DIM = "2"
+UNDERLINE = "4"
+RED = "31"
+GREEN = "32"
+YELLOW = "33"
+BLUE = "34"
+CYAN = "36"
+MATCH = "30;43"
+# These are readable on dark and light backgrounds. Red and yellow are left to the levels.
+NAME_COLORS = tuple(f"38;5;{n}" for n in (170, 33, 105, 37, 137, 173, 135, 74, 71))
+
+#: The C0 and C1 controls, the characters that reorder text or are invisible, and surrogates.
+UNSAFE = re.compile(
+    r"[\x00-\x1f\x7f-\x9f\xad\u061c\u180e\u200b\u200e\u200f\u2028-\u202e\u2060-\u206f"
+    r"\ud800-\udfff\ufeff\ufff9-\ufffb]"
+)
+_NAMED = {"\t": r"\t", "\n": r"\n", "\r": r"\r"}
+# The error handler "surrogateescape" decodes invalid bytes to these code points.
+_INVALID_BYTES = range(0xDC80, 0xDD00)
+_WORD = re.compile(r"[^ ]+| +")
+
+
+class Span(NamedTuple):
+    """Text that is safe to print, and its style."""
+
+    text: str
+    style: str = PLAIN
+
+
+def visible(text: str) -> str:
+    r"""Replace every character that could control a terminal with an escape such as ``\x1b``."""
+    return UNSAFE.sub(_escape, text)
+
+
+def _escape(found: re.Match[str]) -> str:
+    code = ord(found[0])
+    if code < 0x80 or code in _INVALID_BYTES:
+        return _NAMED.get(found[0]) or f"\\x{code & 0xFF:02x}"
+    return f"\\u{code:04x}"
+
+
+def width_of(text: str) -> int:
+    """Return the number of terminal columns that a safe text occupies."""
+    if text.isascii():
+        return len(text)
+    from rich.cells import cell_len
+
+    return cell_len(text)
+
+
+def total_width(spans: Iterable[Span]) -> int:
+    """Return the number of terminal columns that the spans occupy."""
+    return sum(width_of(span.text) for span in spans)
+
+
+def clipped(text: str, width: int) -> str:
+    """Shorten a safe text to at most ``width`` columns, and mark the cut with an ellipsis."""
+    if width_of(text) <= width:
+        return text
+    text = text[:width]
+    while text and width_of(text) >= width:
+        text = text[:-1]
+    return f"{text}…"
+
+
+def padded(text: str, width: int, *, right: bool = False) -> str:
+    """Shorten or pad a safe text to exactly ``width`` columns."""
+    text = clipped(text, width)
+    padding = " " * (width - width_of(text))
+    return padding + text if right else text + padding
+
+
+def color_of(name: str) -> str:
+    """Return the color of a service or another name. It is the same in every run."""
+    return NAME_COLORS[zlib.crc32(name.encode("utf-8", "replace")) % len(NAME_COLORS)]
+
+
+def painted(spans: Iterable[Span], color: bool) -> str:
+    """Join spans into one line, with escape sequences for their styles if ``color`` is set."""
+    runs: list[Span] = []
+    for span in spans:
+        if runs and runs[-1].style == span.style:
+            runs[-1] = Span(runs[-1].text + span.text, span.style)
+        elif span.text:
+            runs.append(span)
+    texts = (f"\x1b[{style}m{text}\x1b[0m" if color and style else text for text, style in runs)
+    return "".join(texts).rstrip(" ")
+
+
+def words(spans: Iterable[Span]) -> Iterator[list[Span]]:
+    """Split spans into words. Each word begins with the spaces that precede it."""
+    word: list[Span] = []
+    for text, style in spans:
+        for piece in _WORD.findall(text):
+            if piece[0] == " " and word and word[-1].text[0] != " ":
+                yield word
+                word = []
+            word.append(Span(piece, style))
+    if word:
+        yield word
+
+
+def wrapped(
+    first: Sequence[Span], pieces: Iterable[Sequence[Span]], indent: int, width: int
+) -> list[list[Span]]:
+    """Append pieces to ``first``, and continue on indented rows where they exceed ``width``.
+
+    A piece that is wider than a row is split at its spaces. A word is never split, so that it can
+    be copied in one piece after the terminal has wrapped it.
+    """
+    rows = [list(first)]
+    used = total_width(first)
+    for piece in pieces:
+        for part in [piece] if total_width(piece) <= width - indent else words(piece):
+            if used + total_width(part) > width and used > indent:
+                rows.append([Span(" " * indent)])
+                used, part = indent, part if part[0].text.strip() else part[1:]
+            rows[-1] += part
+            used += total_width(part)
+    return rows

@@ -1,0 +1,140 @@
+"""Runs the search of one command, and reports its progress and its failures."""
+
+import logging
+from collections.abc import Iterator, Sequence
+from contextlib import closing, contextmanager
+from dataclasses import fields
+from typing import Any
+
+import millstream
+from millstream import QuerySyntaxError, SearchCount, SearchHit, SearchPage, SearchProgress
+from millstream_server.cli.invocation.failures import EXIT_ERROR, EXIT_OK, Finished, UsageError
+from millstream_server.cli.invocation.invocation import Invocation
+from millstream_server.cli.logs.rendering.notes import syntax_error
+from millstream_server.cli.logs.screen import Screen
+
+# The errors for records that are gone, instead of a partition that may come back.
+_LOSSES = frozenset({"OFFSET_OUT_OF_RANGE", "LOG_TRUNCATED", "CORRUPT_BATCH", "UNKNOWN_TOPIC"})
+
+
+class Session:
+    """The topics and the query of a command, and the progress of its search."""
+
+    def __init__(
+        self, invocation: Invocation, screen: Screen, topics: Sequence[str], query: str
+    ) -> None:
+        self.invocation = invocation
+        self.screen = screen
+        self.topics = topics
+        self.query = query
+        self.progress = SearchProgress()
+        #: The number of hits that have been received or counted.
+        self.hits = 0
+        #: True once any result is known to be missing.
+        self.is_incomplete = False
+        # The error of each partition that has been reported.
+        self._failing: dict[tuple[str, int], str] = {}
+
+    def pages(self, **options: Any) -> Iterator[SearchPage]:
+        """Yield the pages of ``millstream.search`` with these options."""
+        search = millstream.search(self.topics, self.query, **options, **self._settings())
+        with closing(search.pages()) as pages:
+            for page in pages:
+                self.hits += len(page.hits)
+                self._on_progress(page.progress)
+                yield page
+
+    def hit_lists(self, **options: Any) -> Iterator[list[SearchHit]]:
+        """Like ``pages``, but yield only the hits."""
+        return (page.hits for page in self.pages(**options) if page.hits)
+
+    def counts(self, **options: Any) -> list[SearchCount]:
+        """Return the result of ``millstream.search_counts`` with these options."""
+        counts = millstream.search_counts(
+            self.topics, self.query, on_progress=self._on_progress, **options, **self._settings()
+        )
+        self.hits = sum(one.count for one in counts)
+        return counts
+
+    def report_failures(self) -> None:
+        """Name each partition that could not be searched, unless it has been named already."""
+        for one in self.progress.failures:
+            place = one.topic, one.partition
+            if place not in self._failing:
+                will_resume = self.progress.following and one.error not in _LOSSES
+                state = "is unavailable" if will_resume else "could not be searched completely"
+                self.report_missing(f"{one.topic}:{one.partition} {state}: {one.message}")
+            self._failing[place] = one.error
+
+    def report_recoveries(self) -> None:
+        """Name each partition that was reported, and that is being searched again."""
+        failing = {(one.topic, one.partition) for one in self.progress.failures}
+        for topic, partition in sorted(self._failing.keys() - failing):
+            if self._failing.pop((topic, partition)) not in _LOSSES:
+                self.screen.warn(f"{topic}:{partition} is available again")
+
+    def report_missing(self, text: str) -> None:
+        """Warn that a part of the result is missing."""
+        self.is_incomplete = True
+        self.screen.warn(text)
+
+    def _on_progress(self, progress: SearchProgress) -> None:
+        self.progress = progress
+        self.screen.check_reader()
+        if progress.following:
+            self.screen.erase_progress()
+        else:
+            self.screen.show_progress(progress, self.hits)
+
+    def _settings(self) -> dict[str, Any]:
+        config = self.invocation.client_config()
+        settings = {field.name: getattr(config, field.name) for field in fields(config)}
+        return {"allow_partial": True, **settings}
+
+
+@contextmanager
+def open_session(
+    invocation: Invocation, screen: Screen, topics: Sequence[str], query: str
+) -> Iterator[Session]:
+    """Provide a session, and clean up the terminal however the command stops."""
+    session = Session(invocation, screen, topics, query)
+    with _showing_outages(invocation, screen):
+        try:
+            yield session
+        except QuerySyntaxError as error:
+            text = syntax_error(error.message, query, error.position, screen.error_width)
+            raise UsageError(text) from None
+        except BrokenPipeError:
+            screen.discard_output()
+            raise Finished(EXIT_ERROR if session.progress.failures else EXIT_OK) from None
+        except OSError:
+            screen.discard_output()
+            raise
+        finally:
+            screen.erase_progress()
+            session.report_failures()
+
+
+class _Warnings(logging.Handler):
+    def __init__(self, screen: Screen) -> None:
+        super().__init__()
+        self._screen = screen
+
+    def emit(self, record: logging.LogRecord) -> None:
+        self._screen.warn(record.getMessage())
+
+
+@contextmanager
+def _showing_outages(invocation: Invocation, screen: Screen) -> Iterator[None]:
+    """Show when the SDK loses the cluster and when it reaches it again, so that a quiet search is
+    not mistaken for a quiet log. With ``-v``, the SDK's whole log is shown anyway."""
+    logger, handler = logging.getLogger("millstream.reach"), _Warnings(screen)
+    level = logger.level
+    if not invocation.output.verbosity:
+        logger.setLevel(logging.INFO)
+        logger.addHandler(handler)
+    try:
+        yield
+    finally:
+        logger.removeHandler(handler)
+        logger.setLevel(level)
