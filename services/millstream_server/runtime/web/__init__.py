@@ -2,6 +2,6 @@
 
     http1, or the transport's HTTP/2 → front → call → the table of calls
 
-A call uses ``rpc_translation`` for gRPC-Web and Connect, and the package ``otlp`` for OTLP.
+A call uses ``rpc_translation`` for gRPC-Web and Connect, and ``otlp_endpoint`` for OTLP.
 ``cors``, ``protocols``, ``statuses`` and ``json_messages`` decide and encode, without I/O.
 """

@@ -20,7 +20,7 @@ from millstream_server.runtime.web import cors
 from millstream_server.runtime.web.call import WebCall
 from millstream_server.runtime.web.converter import Converter
 from millstream_server.runtime.web.http1 import Http1Connection
-from millstream_server.runtime.web.otlp.endpoint import OtlpEndpoint, is_otlp
+from millstream_server.runtime.web.otlp_endpoint import OtlpEndpoint, is_otlp
 from millstream_server.runtime.web.protocols import WebProtocol
 from millstream_server.runtime.web.response import JSON, Response, respond_whole
 from millstream_server.runtime.web.rpc_translation import RpcTranslation

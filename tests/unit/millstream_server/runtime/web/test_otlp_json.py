@@ -11,10 +11,9 @@ from opentelemetry.proto.collector.logs.v1.logs_service_pb2 import ExportLogsSer
 from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord
 
 from millstream_protocol.errors import Reason, ServiceError
-from millstream_server.runtime.web.json_messages import JSON_BYTES_MAX
-from millstream_server.runtime.web.otlp import json_export
-from millstream_server.runtime.web.otlp.json_export import JsonExport
-from millstream_server.runtime.web.otlp.json_spans import JsonCursor
+from millstream_server.runtime.web.otlp_json import export as json_export
+from millstream_server.runtime.web.otlp_json.export import PARSED_BYTES_MAX, JsonExport
+from millstream_server.runtime.web.otlp_json.spans import JsonCursor
 
 GOOD = b'{"body": {"stringValue": "good"}}'
 TEXT = st.text('a"\\[]{},é😀\n', max_size=8)
@@ -127,15 +126,15 @@ def test_unusual_strings_are_kept(text: bytes, converted: bytes) -> None:
         (b'{"flags": tru}', "Expecting value"),
         (b"5", "each LogRecord must be an object"),
         pytest.param(b"[" * 20_000 + b"]" * 20_000, "nested too deeply", id="deep"),
-        pytest.param(GOOD.replace(b"good", b"x" * JSON_BYTES_MAX), "at most", id="large"),
+        pytest.param(GOOD.replace(b"good", b"x" * PARSED_BYTES_MAX), "the limit is", id="large"),
     ],
 )
 def test_an_invalid_record_is_rejected_alone(record: bytes, problem: str) -> None:
     export = JsonExport(body(GOOD, record, GOOD))
     assert len(records_of(export)) == 2
-    partial = json.loads(export.response(b""))["partialSuccess"]
-    assert partial["rejectedLogRecords"] == "1"
-    assert problem in partial["errorMessage"]
+    partial = export.response(b"").partial_success
+    assert partial.rejected_log_records == 1
+    assert problem in partial.error_message
 
 
 def test_an_export_fails_if_an_invalid_scope_leaves_no_record() -> None:
@@ -146,7 +145,7 @@ def test_an_export_fails_if_an_invalid_scope_leaves_no_record() -> None:
 @pytest.mark.parametrize("text", [b"{}", b' {"resourceLogs": null} ', b'{"resourceLogs":[],"a":1}'])
 def test_an_export_may_be_empty(text: bytes) -> None:
     export = JsonExport(text)
-    assert (export.take_request(), export.response(b"")) == (b"", b"{}")
+    assert (export.take_request(), export.response(b"").ListFields()) == (b"", [])
 
 
 def test_a_document_that_is_truncated_or_no_export_is_rejected() -> None:

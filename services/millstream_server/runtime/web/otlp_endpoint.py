@@ -16,7 +16,7 @@ from millstream_server.runtime.rpc.otlp import EXPORT_BYTES_MAX, LOGS_METHOD, LO
 from millstream_server.runtime.rpc.refused_peers import OnRefused
 from millstream_server.runtime.web.call import WebCall
 from millstream_server.runtime.web.converter import Converter
-from millstream_server.runtime.web.otlp import responses
+from millstream_server.runtime.web.otlp_responses import as_json, http_status_of, retry_fields
 from millstream_server.runtime.web.response import JSON, respond_whole
 from millstream_server.runtime.web.statuses import Status
 
@@ -111,11 +111,11 @@ class _Reply:
         """Send an error. A permanent one is also reported, except UNIMPLEMENTED, which
         ``UnservedExports`` has reported."""
         proto = status.proto
-        retry_fields = responses.retry_fields(http_status, proto)
-        if not retry_fields and status.code is not grpc.StatusCode.UNIMPLEMENTED:
+        retry = retry_fields(http_status, proto)
+        if not retry and status.code is not grpc.StatusCode.UNIMPLEMENTED:
             self._note(status.message)
-        body = responses.as_json(proto) if self.is_json else proto.SerializeToString()
-        self.send(http_status, body, retry_fields)
+        body = as_json(proto) if self.is_json else proto.SerializeToString()
+        self.send(http_status, body, retry)
 
 
 class _Export:
@@ -149,10 +149,10 @@ class _Export:
         if not self._reply.is_json:
             return body
         # A node without the broker role does not load OpenTelemetry's messages at its start.
-        from millstream_server.runtime.web.otlp.json_export import JsonExport
+        from millstream_server.runtime.web.otlp_json.export import JsonExport
 
         export = await self._converter.request(JsonExport, body)
-        self._encode = export.response
+        self._encode = lambda data: as_json(export.response(data))
         return export.take_request()
 
     async def _unpacked(self, decompress: Decompress, body: bytes) -> bytes:
@@ -181,7 +181,7 @@ class _Export:
         if status.code is grpc.StatusCode.OK:
             self._reply.send(200, self._encode(self._response), [])
         else:
-            self._reply.fail(responses.http_status_of(status), status)
+            self._reply.fail(http_status_of(status), status)
 
 
 def _path(request: Request) -> str:

@@ -1,4 +1,4 @@
-"""Converts a logs export from OTLP/JSON to Protobuf, and its response back. Does no I/O.
+"""Converts a logs export from OTLP/JSON to Protobuf. Does no I/O.
 
 As with Protobuf, an invalid record does not fail the export: it is left out, and the response
 counts it in the partial success. An invalid resource or scope does the same for all its records.
@@ -11,11 +11,11 @@ from opentelemetry.proto.collector.logs.v1 import logs_service_pb2 as otlp
 
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.rpc.otlp import EXPORT_RECORDS_MAX
-from millstream_server.runtime.web.json_messages import JSON_BYTES_MAX
-from millstream_server.runtime.web.otlp.json_spans import JsonCursor
-from millstream_server.runtime.web.otlp.json_to_wire import delimited, message_bytes
-from millstream_server.runtime.web.otlp.responses import as_json
+from millstream_server.runtime.web.otlp_json.spans import JsonCursor
+from millstream_server.runtime.web.otlp_json.to_wire import delimited, message_bytes
 
+# The limit of one record, resource or scope, which is parsed in one step.
+PARSED_BYTES_MAX = 4 * 1024 * 1024
 # The repeated fields that lead from the request to a log record.
 _NESTING = ("resource_logs", "scope_logs", "log_records")
 _SHARED = ("resource", "scope")
@@ -49,13 +49,13 @@ class JsonExport:
         request, self._request = self._request, b""
         return request
 
-    def response(self, data: bytes) -> bytes:
-        """Convert the serialised response to JSON, and add the records that were left out."""
+    def response(self, data: bytes) -> otlp.ExportLogsServiceResponse:
+        """Parse the serialised response, and add the records that were left out."""
         response = otlp.ExportLogsServiceResponse.FromString(data)
         if self._rejected:
             response.partial_success.rejected_log_records += self._rejected
             response.partial_success.error_message = self._first_problem
-        return as_json(response)
+        return response
 
     def _group(self, cursor: JsonCursor, descriptor: Any) -> tuple[bytearray, int]:
         """Convert the request, a `ResourceLogs` or a `ScopeLogs`, and count its valid records."""
@@ -103,8 +103,8 @@ class JsonExport:
     def _add_message(self, text: memoryview, field: Any, out: bytearray) -> bool:
         """Convert a record, a resource or a scope. Returns False if it is invalid."""
         try:
-            if len(text) > JSON_BYTES_MAX:
-                raise ValueError(f"it has {len(text)} bytes, at most {JSON_BYTES_MAX} are accepted")
+            if len(text) > PARSED_BYTES_MAX:
+                raise ValueError(f"it has {len(text)} bytes, and the limit is {PARSED_BYTES_MAX}")
             document = _parse(str(text, "utf-8", "surrogateescape"))
             if document is not None:
                 out += delimited(field.number, message_bytes(field.message_type, document))
