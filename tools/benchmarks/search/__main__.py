@@ -5,6 +5,7 @@ per producer latency). The run needs grep, jq and temporary disk space of 2.3 ti
 fails if a search returns the wrong number of hits, but not if it misses a target.
 """
 
+import asyncio
 import math
 import os
 import shlex
@@ -110,7 +111,8 @@ class Bench:
         """Compare a producer's latency during full scans with its usual latency."""
         queries = {"scan for a literal": RARE_LITERAL, "scan that parses all": _PARSING_QUERY}
         address, p99_ms = self._node.address, {}
-        found = producer_latencies_s(address, self._topic("live"), "large", queries, seconds)
+        live = self._topic("live")
+        found = asyncio.run(producer_latencies_s(address, live, "large", queries, seconds))
         for name, latencies_s in found.items():
             percentiles_ms = [1000 * one for one in statistics.quantiles(latencies_s, n=100)]
             p99_ms[name] = percentiles_ms[98]

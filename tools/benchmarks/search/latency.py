@@ -1,5 +1,6 @@
 """Measures a producer's latency with and without a continuous scan, in alternating phases."""
 
+import asyncio
 import threading
 import time
 from collections.abc import Iterator, Mapping
@@ -9,40 +10,42 @@ from contextlib import closing, contextmanager
 import millstream
 
 IDLE = "no search"
-_RATE = 250
+_RATE = 500
 _ROUNDS = 5
 _VALUE = b"x" * 280
 
 
-def producer_latencies_s(
+async def producer_latencies_s(
     address: str, topic: str, scanned: str, queries: Mapping[str, str], seconds: float
 ) -> dict[str, list[float]]:
     """Return the times to acknowledgment for IDLE and for each named query of the topic
     ``scanned``. The phases of each kind take ``seconds`` in total."""
     found: dict[str, list[float]] = {name: [] for name in (IDLE, *queries)}
     count = round(seconds / _ROUNDS * _RATE)
-    with millstream.Producer(bootstrap_servers=address, linger_ms=0) as producer:
-        _send_paced(producer, topic, _RATE // 5)
+    async with millstream.AsyncProducer(bootstrap_servers=address, linger_ms=0) as producer:
+        await _send_paced(producer, topic, _RATE // 5)
         for _ in range(_ROUNDS):
-            found[IDLE] += _send_paced(producer, topic, count)
+            found[IDLE] += await _send_paced(producer, topic, count)
             for name, query in queries.items():
                 with _scanning(address, scanned, query):
-                    found[name] += _send_paced(producer, topic, count)
+                    found[name] += await _send_paced(producer, topic, count)
     return found
 
 
-def _send_paced(producer: millstream.Producer, topic: str, count: int) -> list[float]:
-    latencies_s = []
+async def _send_paced(producer: millstream.AsyncProducer, topic: str, count: int) -> list[float]:
+    """Send each record when it is due, without waiting for earlier ones."""
+
+    async def timed() -> float:
+        sent_s = time.perf_counter()
+        await producer.send_and_wait(topic, _VALUE)
+        return time.perf_counter() - sent_s
+
+    sends = []
     begin_s = time.perf_counter()
     for number in range(count):
-        # A record that is delayed by a slow acknowledgment counts from the time when it was due.
-        from_s = begin_s + number / _RATE
-        if (wait_s := from_s - time.perf_counter()) > 0:
-            time.sleep(wait_s)
-            from_s = time.perf_counter()
-        producer.send_and_wait(topic, _VALUE)
-        latencies_s.append(time.perf_counter() - from_s)
-    return latencies_s
+        await asyncio.sleep(begin_s + number / _RATE - time.perf_counter())
+        sends.append(asyncio.create_task(timed()))
+    return await asyncio.gather(*sends)
 
 
 @contextmanager
