@@ -111,6 +111,10 @@ bench: setup ## Measure throughput, CPU and latency, compared with a minimal ser
 bench-peers: setup ## Compare performance with Kafka, RabbitMQ, NATS and Redis: RECORDS REPEAT SECONDS READS ONLY PROGRAMS
 	@$(BIN)/python -m tools.benchmarks.peers
 
+.PHONY: bench-search
+bench-search: setup ## Measure searches against grep and jq, and their effect on producers: MEGABYTES REPEAT SECONDS
+	@$(BIN)/python -m tools.benchmarks.search
+
 .PHONY: bench-transport
 bench-transport: setup ## Measure the cost of a streamed message in grpcio and in Millstream's transport: REPEAT
 	@$(BIN)/python -m tools.benchmarks.transport
