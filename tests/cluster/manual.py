@@ -30,6 +30,7 @@ _FILE = re.compile(rf"`([\w.-]+\.(?:{'|'.join(SETTINGS)}))`")
 _CHANGING = re.compile(
     r'(?<="timestampMs": ")\d+|(?<="topicId": ")[^"]+|(?<=\(id )[^)]+|\d{4}-\d\d-\d\dT[\d:.]+Z'
     r"|(?<=Cluster )[0-9a-f-]{36}"
+    r'|(?<="host": ")[^"]+|(?<="pid": )\d+'
 )
 
 

@@ -123,6 +123,7 @@ def test_tls_by_the_page_for_deploying(terminal: Terminal) -> None:
 
 def test_no_other_page_has_commands_to_run() -> None:
     run = {ROOT / page for page in (*WITH_ONE_NODE, "docs/operations.md")}
+    run.add(ROOT / "docs/logging-recipes.md")  # by test_logging_recipes.py
     for page in set(PAGES) - run:
         for example in examples(page):
             elsewhere = example.heading == "TLS" or example.language in SETTINGS

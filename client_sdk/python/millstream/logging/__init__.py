@@ -9,7 +9,8 @@
 
 A log call never waits for the cluster. The handler formats the record and adds the line to a
 queue, which is in memory or, with ``spool``, on the disk. The shipper's thread takes lines from
-the queue and delivers them. To use structlog, let it log to the standard library.
+the queue and delivers them. To use structlog, let it log to the standard library. To use loguru,
+pass the handler to ``logger.add``.
 """
 
 from millstream.logging.handler import MillstreamHandler

@@ -19,7 +19,9 @@ from millstream.logging.line import Line
 from millstream.logging.process_exit import process_exit
 from millstream.logging.shipper import Shipper, ShipperConfig
 from millstream.logging.shortening import shorten
-from millstream.logging.trouble import Trouble, write_to_stderr
+from millstream.logging.trouble import Trouble, is_writing_to_stderr, write_to_stderr
+from millstream.logging.uncaught import send_uncaught_exceptions
+from millstream.logging.uvicorn_shutdown import is_last_line
 
 # A line that is too large shrinks to this size, so that a burst of them does not fill the memory.
 _SHORTENED_BYTES = 128 * 1024
@@ -30,6 +32,9 @@ _SAME_WAIT_S = 0.5
 
 class MillstreamHandler(logging.Handler):
     """Sends log records to a topic, as JSON unless another formatter is set.
+
+    ``service`` names the program in every line; ``JsonFormatter`` describes the default. With
+    ``uncaught_exceptions``, the handler also sends exceptions that stop the program or a thread.
 
     ``key`` chooses the partition, and lines with the same key stay in order. The default is the
     host name. ``memory_bytes`` limits the lines in memory. Lines that do not fit are counted, and
@@ -44,6 +49,8 @@ class MillstreamHandler(logging.Handler):
         topic: str = "logs",
         level: int | str = logging.NOTSET,
         *,
+        service: str | None = None,
+        uncaught_exceptions: bool = False,
         key: str | None = None,
         memory_bytes: int = 16 * 1024 * 1024,
         spool: str | os.PathLike[str] | None = None,
@@ -56,6 +63,7 @@ class MillstreamHandler(logging.Handler):
         self._config = ShipperConfig(
             destination=Destination(topic, producer.bootstrap_servers),
             key=(socket.gethostname() if key is None else key).encode(),
+            formatter=JsonFormatter(service=service),
             producer_options=options,
             linger_s=producer.linger_ms / 1000,
             memory_bytes=memory_bytes,
@@ -76,9 +84,11 @@ class MillstreamHandler(logging.Handler):
         self._failed_at_exit = False
         self._late_lines = LateLines(self._config.new_spool(Trouble()))
         super().__init__(level)
-        self.setFormatter(JsonFormatter())
+        self.setFormatter(self._config.formatter)
         watch_forks(self)
-        process_exit.watch_uvicorn()
+        process_exit.watch_frameworks()
+        if uncaught_exceptions:
+            send_uncaught_exceptions(self._config.destination, self)
 
     def handle(self, record: logging.LogRecord) -> Any:
         """Filter and emit a record without the handler's lock.
@@ -103,8 +113,9 @@ class MillstreamHandler(logging.Handler):
             while shipper is None or not shipper.put(line):
                 shipper = self._replace_shipper(shipper)
             process_exit.watch_worker()
-            process_exit.watch_uvicorn()
-            if self._was_closed and process_exit.has_begun:
+            process_exit.watch_frameworks()
+            was_closed_at_exit = self._was_closed and process_exit.has_begun
+            if was_closed_at_exit or process_exit.has_closed_for_good or is_last_line(record):
                 self._close_shipper()  # nothing else will deliver this line
         except Exception:  # noqa: BLE001 - as in every handler
             self.handleError(record)
@@ -127,7 +138,7 @@ class MillstreamHandler(logging.Handler):
         retried until the process exits, and a later record starts the threads again.
         """
         self._close_shipper()
-        process_exit.watch_uvicorn()  # uvicorn calls dictConfig before it starts
+        process_exit.watch_frameworks()  # uvicorn calls dictConfig before it starts
         super().close()
 
     def on_exit(self, *, shutdown_follows: bool) -> None:
@@ -150,7 +161,7 @@ class MillstreamHandler(logging.Handler):
         try:
             value = self.format(record).encode("utf-8", "backslashreplace")
         except Exception:  # noqa: BLE001 - the application's formatter has failed
-            value = JsonFormatter().format(record).encode()
+            value = self._config.formatter.format(record).encode()
             self.handleError(record)
         if len(value) > self._line_bytes_max:
             value = shorten(value, min(self._line_bytes_max, _SHORTENED_BYTES))
@@ -200,6 +211,8 @@ class MillstreamHandler(logging.Handler):
 
 def _is_caused_by_shipping(record: logging.LogRecord, shipper: Shipper | None) -> bool:
     """True for the shipper's own records. Shipping them could cause more of them without end."""
+    if is_writing_to_stderr():
+        return True  # the application redirects stderr to a logger, as Celery does
     if not str(record.name).startswith(("millstream", "asyncio", "hpack")):
         return False
     if record.name == "asyncio" and record.levelno >= logging.ERROR:

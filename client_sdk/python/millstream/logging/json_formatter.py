@@ -2,10 +2,21 @@
 
 import json
 import logging
+import os
+import socket
 from collections.abc import Iterator
 from datetime import UTC, datetime
+from functools import lru_cache
 from typing import Any
 
+from millstream.logging.fields.loguru_event import LoguruEvent, restore_loguru_event
+from millstream.logging.fields.service import find_service
+from millstream.logging.fields.structlog_event import (
+    WRAPPER_ATTRIBUTES,
+    requested_exception,
+    wrapped_event,
+)
+from millstream.logging.fields.trace import trace_fields
 from millstream.logging.strict_json import as_text, encode, field_name, unused_name
 
 # The attributes of every record. All others were passed as ``extra``.
@@ -16,47 +27,89 @@ _RESERVED = ("time", "level", "logger")
 class JsonFormatter(logging.Formatter):
     """Formats a record as one line of strictly valid JSON, whatever values it contains.
 
-    The fields are ``time``, ``level``, ``logger``, ``message``, the fields passed as ``extra``,
-    ``exception`` and ``stack``. If the message is a JSON object, as structlog renders it, its
-    fields replace ``message``. A field whose name is already taken moves into the object ``extra``.
+    The core fields are ``time``, ``level``, ``logger``, ``message``, ``exception``, ``service``,
+    ``host``, ``pid``, ``trace_id`` and ``span_id``. The fields passed as ``extra``, those bound in
+    structlog or loguru, and the fields of a message that is a JSON object are added. Of two
+    fields with the same name, one moves into the object ``extra``.
+
+    ``service`` defaults to ``OTEL_SERVICE_NAME``, then to ``service.name`` in
+    ``OTEL_RESOURCE_ATTRIBUTES``, and then to the name of the program.
     """
+
+    # Empty in a subclass that does not call ``__init__``.
+    _origin: tuple[tuple[str, str], ...] = ()
+
+    def __init__(self, *args: Any, service: str | None = None, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        self._origin = (("service", find_service(service)), ("host", socket.gethostname()))
 
     def format(self, record: logging.LogRecord) -> str:
         """Return the record as a JSON object."""
-        moment = datetime.fromtimestamp(record.created, UTC)
+        loguru = restore_loguru_event(record)
+        seconds, milliseconds = divmod(int(record.created * 1000), 1000)
         line: dict[str, Any] = {
-            "time": moment.isoformat(timespec="milliseconds").replace("+00:00", "Z"),
-            "level": record.levelname,
+            "time": f"{_second(seconds)}.{milliseconds:03}Z",
+            "level": str(record.levelname).upper(),
             "logger": record.name,
         }
         displaced: dict[str, Any] = {}
-        for name, value in self._fields(record):
+        for name, value in self._fields(record, loguru):
             if name not in line:
                 line[name] = value
             elif name not in _RESERVED:
                 displaced[unused_name(name, displaced)], line[name] = line[name], value
             elif not _is_same_text(value, line[name]):
                 displaced[unused_name(name, displaced)] = value
+        pid = record.process or os.getpid()
+        for name, value in (*self._origin, ("pid", pid), *trace_fields().items()):
+            if name not in line:
+                line[name] = value
+            elif type(line[name]) is not type(value) or line[name] != value:
+                displaced[unused_name(name, displaced)] = value
+        if loguru is not None:
+            for name, value in loguru.bound.items():  # they also remain in loguru's ``extra``
+                line.setdefault(name, value)
         if displaced:
             line[unused_name("extra", line)] = displaced
         return encode(line)
 
-    def _fields(self, record: logging.LogRecord) -> Iterator[tuple[str, Any]]:
+    def _fields(
+        self, record: logging.LogRecord, loguru: LoguruEvent | None
+    ) -> Iterator[tuple[str, Any]]:
         """Yield the other fields. Of two fields with the same name, the later one keeps it."""
-        yield from _message(record).items()
+        ignored = _STANDARD
+        exc_info: Any = record.exc_info
+        if loguru is not None:
+            fields = {"message": loguru.message, **_object(record.getMessage().rstrip())}
+        elif (event := wrapped_event(record)) is not None:
+            fields = _with_message({field_name(name): value for name, value in event.items()})
+            ignored |= WRAPPER_ATTRIBUTES
+            exc_info = requested_exception(fields.pop("exc_info", None)) or exc_info
+        else:
+            fields = _message(record)
+            if not exc_info and "exc_info" in fields and "exception" not in fields:
+                exc_info = requested_exception(fields["exc_info"])
+        yield from fields.items()
         for name, value in tuple(vars(record).items()):
-            if name not in _STANDARD:
+            if name not in ignored:
                 yield field_name(name), value
-        if record.exc_info:
+        if loguru is not None and loguru.traceback:
+            yield "exception", loguru.traceback
+        elif exc_info:
             try:
-                exception = self.formatException(record.exc_info)
+                exception = self.formatException(exc_info)
             except Exception:  # noqa: BLE001 - the application can pass any tuple
-                exception = as_text(record.exc_info)
+                exception = as_text(exc_info)
             yield "exception", exception
         elif record.exc_text:
             yield "exception", record.exc_text
         if record.stack_info:
             yield "stack", self.formatStack(record.stack_info)
+
+
+@lru_cache(maxsize=4)
+def _second(seconds: int) -> str:
+    return datetime.fromtimestamp(seconds, UTC).isoformat().removesuffix("+00:00")
 
 
 def _message(record: logging.LogRecord) -> dict[str, Any]:
@@ -68,12 +121,26 @@ def _message(record: logging.LogRecord) -> dict[str, Any]:
             "args": record.args,
             "format_error": f"{type(error).__name__}: {as_text(error)}",
         }
+    fields = _object(text)
+    return _with_message(fields) if fields else {"message": text}
+
+
+def _object(text: str) -> dict[str, Any]:
+    """Return the fields of a text that is a JSON object, or else no fields."""
     if text.startswith("{") and text.endswith("}"):
         try:
             return dict(json.loads(text))
         except (ValueError, RecursionError):
             pass
-    return {"message": text}
+    return {}
+
+
+def _with_message(fields: dict[str, Any]) -> dict[str, Any]:
+    """Add ``message`` to an event that has its text under another name."""
+    for name in ("event", "msg"):
+        if name in fields:
+            return {"message": as_text(fields[name]), **fields}
+    return fields
 
 
 def _is_same_text(value: object, own: object) -> bool:

@@ -3,6 +3,7 @@
 - ``dictConfig`` and ``fileConfig`` make ``logging.shutdown`` forget all existing handlers.
 - A forked ``multiprocessing`` worker exits with ``os._exit``, which runs no ``atexit`` function.
 - ``multiprocessing`` stops daemon workers with SIGTERM, as at the end of ``with Pool()``.
+- A process of Celery's prefork pool also exits with ``os._exit``.
 - uvicorn kills its own process with SIGTERM after a graceful shutdown.
 """
 
@@ -37,10 +38,13 @@ class ProcessExit:
 
     def __init__(self) -> None:
         self.has_begun = False
+        #: True once nothing will close the handlers again, not even ``logging.shutdown``.
+        self.has_closed_for_good = False
         # Strong references: a handler that was removed without a close may still have lines.
         self._handlers: dict[ExitAware, None] = {}
         self._watched_worker_pid = 0
         self._watches_uvicorn = False
+        self._watches_celery = False
         self._sigterm: _Sigterm | None = None
         atexit.register(self._at_exit)
         watch_forks(self)
@@ -56,10 +60,15 @@ class ProcessExit:
         """Stop watching a handler that has no more lines."""
         self._handlers.pop(handler, None)
 
-    def watch_uvicorn(self) -> None:
-        """If uvicorn is loaded, deliver the lines when its server has shut down."""
+    def watch_frameworks(self) -> None:
+        """If uvicorn or Celery is loaded, deliver the lines before it stops a process."""
         if not self._watches_uvicorn and call_after_shutdown(self._deliver):
             self._watches_uvicorn = True
+        if not self._watches_celery:
+            shutdown = getattr(sys.modules.get("celery.signals"), "worker_process_shutdown", None)
+            if shutdown is not None:
+                self._watches_celery = True
+                shutdown.connect(self._celery_process_exits, weak=False)
 
     def watch_worker(self) -> None:
         """If this process is a ``multiprocessing`` worker, prepare for its exit."""
@@ -81,11 +90,12 @@ class ProcessExit:
     def close_handlers(self, *, shutdown_follows: bool = False) -> None:
         """Deliver the lines of all handlers."""
         self.has_begun = True
+        self.has_closed_for_good |= not shutdown_follows
         self._deliver(shutdown_follows=shutdown_follows)
 
     def on_fork(self) -> None:
         """Reset the state in a forked child, which has no lines yet and is not exiting."""
-        self.has_begun = False
+        self.has_begun = self.has_closed_for_good = False
         self._handlers = {}
         sigterm, self._sigterm = self._sigterm, None
         if sigterm is not None:
@@ -98,6 +108,9 @@ class ProcessExit:
 
     def _at_exit(self) -> None:
         self.close_handlers(shutdown_follows=True)
+
+    def _celery_process_exits(self, **_: object) -> None:
+        self.close_handlers()
 
     def _became_worker(self) -> None:
         if self._handlers:

@@ -15,7 +15,6 @@ from millstream._client.clock import Real
 from millstream._errors import UnavailableError
 from millstream.logging.delivery import BLOCK_S, Delivery
 from millstream.logging.destination import Destination
-from millstream.logging.json_formatter import JsonFormatter
 from millstream.logging.line import Line
 from millstream.logging.line_queue import LineQueue
 from millstream.logging.spool import Spool
@@ -35,6 +34,8 @@ class ShipperConfig:
 
     destination: Destination
     key: bytes
+    #: Formats the lines that the shipper adds itself.
+    formatter: logging.Formatter
     producer_options: Mapping[str, Any]
     linger_s: float
     memory_bytes: int
@@ -302,7 +303,7 @@ class Shipper:
         self._rejected_before_notice = self._delivery.rejected
         text = f"{self._announcing} log lines are missing here"
         record = logging.LogRecord("millstream.logging", logging.WARNING, "", 0, text, None, None)
-        value = JsonFormatter().format(record).encode()
+        value = self._config.formatter.format(record).encode()
         return Line(value, self._config.key, int(record.created * 1000))
 
     def _is_stalled(self) -> bool:

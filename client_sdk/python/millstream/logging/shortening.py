@@ -8,7 +8,22 @@ from millstream.logging.strict_json import encode, unused_name
 
 _MARK = "[...shortened...]"
 # These fields remain when other fields have to be left out.
-_ESSENTIAL = frozenset({"time", "level", "logger", "message", "event", "exception", "stack"})
+_ESSENTIAL = frozenset(
+    [
+        "time",
+        "level",
+        "logger",
+        "message",
+        "event",
+        "exception",
+        "stack",
+        "service",
+        "host",
+        "pid",
+        "trace_id",
+        "span_id",
+    ]
+)
 # A string of this length is never shortened, so the time and the level stay intact.
 _CHARACTERS_MIN = 48
 _CHARACTERS_PER_ITEM = 64

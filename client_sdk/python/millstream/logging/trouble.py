@@ -2,6 +2,7 @@
 
 import logging
 import sys
+import threading
 from collections.abc import Iterator
 from contextlib import suppress
 
@@ -10,6 +11,13 @@ from millstream._loggers import get_logger
 
 _log = get_logger("millstream.logging")
 _REPEAT_S = 60.0
+
+
+class _ThreadState(threading.local):
+    is_writing = False
+
+
+_thread = _ThreadState()
 
 
 class Trouble:
@@ -50,9 +58,18 @@ class Trouble:
 
 def write_to_stderr(text: str) -> None:
     """Write one line. A daemon's stderr may be closed or None."""
-    with suppress(OSError, ValueError, AttributeError, RuntimeError):
-        sys.stderr.write(f"millstream.logging: {text}\n")
-        sys.stderr.flush()
+    _thread.is_writing = True
+    try:
+        with suppress(OSError, ValueError, AttributeError, RuntimeError):
+            sys.stderr.write(f"millstream.logging: {text}\n")
+            sys.stderr.flush()
+    finally:
+        _thread.is_writing = False
+
+
+def is_writing_to_stderr() -> bool:
+    """True if the caller is inside ``write_to_stderr``."""
+    return _thread.is_writing
 
 
 def _handlers() -> Iterator[logging.Handler]:

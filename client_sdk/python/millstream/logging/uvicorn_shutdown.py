@@ -10,9 +10,15 @@ a lifespan hook would have to be added by every application. This module therefo
 
 import functools
 import inspect
+import logging
 import sys
 from collections.abc import Callable
 from typing import Any
+
+
+def is_last_line(record: logging.LogRecord) -> bool:
+    """True for the line that uvicorn logs between the shutdown and the signal."""
+    return record.name == "uvicorn.error" and record.msg == "Finished server process [%d]"
 
 
 def call_after_shutdown(function: Callable[[], None]) -> bool:

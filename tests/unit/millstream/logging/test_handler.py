@@ -3,6 +3,7 @@
 import json
 import logging
 import os
+import socket
 import subprocess
 import sys
 import time
@@ -48,7 +49,7 @@ def _read(cluster: Cluster, count: int) -> list[dict[str, Any]]:
 def test_lines_arrive_in_order_with_all_that_belongs_to_them(
     cluster: Cluster, logger: logging.Logger
 ) -> None:
-    handler = MillstreamHandler(bootstrap_servers=cluster.bootstrap_servers)
+    handler = MillstreamHandler(service="shop", bootstrap_servers=cluster.bootstrap_servers)
     logger.addHandler(handler)
     for number in range(500):
         logger.info("line %d", number, extra={"number": number})
@@ -61,6 +62,7 @@ def test_lines_arrive_in_order_with_all_that_belongs_to_them(
     assert [line["number"] for line in lines[:500]] == list(range(500))
     assert lines[7] | {"time": 0} == {
         "time": 0, "level": "INFO", "logger": "app", "message": "line 7", "number": 7,
+        "service": "shop", "host": socket.gethostname(), "pid": os.getpid(),
     }  # fmt: skip
     assert lines[500]["message"] == "it failed"
     assert "LookupError: nothing there" in lines[500]["exception"]

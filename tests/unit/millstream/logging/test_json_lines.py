@@ -4,6 +4,8 @@ import datetime
 import enum
 import json
 import logging
+import os
+import socket
 import sys
 
 import pytest
@@ -47,7 +49,7 @@ def _format(message="paid", *args, exc_info=None, extra=None):
     logger = logging.Logger("shop")
     record = logger.makeRecord("shop", logging.ERROR, "", 0, message, args, exc_info, extra=extra)
     record.created = 0.5
-    return JsonFormatter().format(record)
+    return JsonFormatter(service="shop").format(record)
 
 
 def _cycle():
@@ -56,13 +58,14 @@ def _cycle():
     return value
 
 
-HEAD = {"time": "1970-01-01T00:00:00.500Z", "level": "ERROR", "logger": "shop"}
+ORIGIN = {"service": "shop", "host": socket.gethostname(), "pid": os.getpid()}
+HEAD = {"time": "1970-01-01T00:00:00.500Z", "level": "ERROR", "logger": "shop", **ORIGIN}
 
 
-def test_an_ordinary_line_has_the_layout_of_version_0_2():
+def test_an_ordinary_line_begins_with_the_layout_of_version_0_2():
     assert _format("é %d", 5, extra={"a": {1: (None, 1.5)}, "day": datetime.date(2026, 1, 2)}) == (
         '{"time": "1970-01-01T00:00:00.500Z", "level": "ERROR", "logger": "shop",'
-        ' "message": "é 5", "a": {"1": [null, 1.5]}, "day": "2026-01-02"}'
+        ' "message": "é 5", "a": {"1": [null, 1.5]}, "day": "2026-01-02", ' + json.dumps(ORIGIN)[1:]
     )
 
 
@@ -118,7 +121,16 @@ def test_fields_of_the_application_never_replace_time_level_and_logger():
     assert line == {**HEAD, "user": 2, "load": "NaN", "extra": displaced}
     line = _parse(_format(extra={"level": 7, "extra": "own"}))
     assert line == {**HEAD, "message": "paid", "extra": "own", "extra_": {"level": 7}}
-    assert _parse(_format('{"event": "paid", "level": "error"}')) == {**HEAD, "event": "paid"}
+    line = _parse(_format('{"event": "paid", "level": "error"}'))
+    assert line == {**HEAD, "message": "paid", "event": "paid"}
+
+
+def test_the_applications_service_host_and_pid_keep_their_names():
+    own = {"service": "payments", "host": "db-1", "pid": "p-17"}
+    assert _parse(_format(extra=own)) == {**HEAD, "message": "paid", **own, "extra": ORIGIN}
+    assert _parse(_format(extra=ORIGIN)) == {**HEAD, "message": "paid"}
+    line = _parse(_format('{"host": "first"}', extra={"host": "second"}))
+    assert (line["host"], line["extra"]) == ("second", {"host": "first", "host_": ORIGIN["host"]})
 
 
 def test_a_field_named_exception_is_kept_beside_the_traceback():
@@ -147,6 +159,7 @@ def test_shortening_a_line_with_too_many_fields_keeps_the_exception():
     text = _format(exc_info=(KeyError, KeyError("order"), None), extra=extra)
     line = _parse(shorten(text.encode(), 2_000))
     assert (line["field0"], line["exception"]) == (0, "KeyError: 'order'")
+    assert line.items() >= HEAD.items()
     assert line["[...shortened...]"].endswith("more fields")
 
 

@@ -50,12 +50,15 @@ class Program:
         return subprocess.CompletedProcess(process.args, 0, output, errors)
 
     def messages(self):
+        return [line["message"] for line in self.lines()]
+
+    def lines(self):
         with Producer(bootstrap_servers=self._address) as producer:
             producer.send_and_wait(self._topic, b"end")
         options = {"bootstrap_servers": self._address, "auto_offset_reset": "earliest"}
         with Consumer(self._topic, **options) as consumer:
             values = iter(lambda: consumer.poll(30).value, b"end")
-            return [json.loads(value)["message"] for value in values]
+            return [json.loads(value) for value in values]
 
 
 @pytest.fixture(scope="module")
@@ -421,3 +424,72 @@ def test_spooled_lines_survive_kill_9(tmp_path, connected):
         program.run(_END, spool=True)
         assert not any(tmp_path.glob("spool/*"))
         assert program.messages() == [str(n) for n in range(-500 if connected else 0, 500)]
+
+
+def test_a_forked_child_logs_its_own_pid_and_nothing_imports_opentelemetry(program):
+    code = """
+        if os.fork():
+            os.wait()
+        logging.info("%d", os.getpid())
+        assert "opentelemetry" not in sys.modules
+        assert sys.excepthook is sys.__excepthook__
+    """
+    program.run(code)
+    child, parent = program.lines()
+    assert int(child["message"]) == child["pid"] != parent["pid"] == int(parent["message"])
+    assert child["service"] == parent["service"] == "program"
+
+
+_UNCAUGHT = """
+for _ in range(2):  # as when a program repeats dictConfig
+    MillstreamHandler(topic, bootstrap_servers=address, uncaught_exceptions=True, flush_timeout=30)
+
+def run_thread(function):
+    thread = threading.Thread(target=function, name="poller")
+    thread.start()
+    thread.join()
+"""
+
+
+def test_uncaught_exceptions_are_sent_once_and_still_printed(program):
+    code = "run_thread(sys.exit)\nrun_thread(lambda: 1 / 0)\n{}['order']"
+    with program.start(_UNCAUGHT + code) as process:
+        _, errors = process.communicate(timeout=120)
+    assert process.returncode == 1
+    assert errors.count("Traceback") == 2
+    thread, main = program.lines()
+    assert thread["level"] == "ERROR"
+    assert thread["message"] == "uncaught ZeroDivisionError in thread poller"
+    assert (main["level"], main["message"]) == ("CRITICAL", "uncaught KeyError")
+    assert main["exception"].startswith("Traceback")
+    assert main["exception"].endswith("KeyError: 'order'")
+
+
+@pytest.mark.parametrize(
+    ("module", "code"), [("sys", "1 / 0"), ("threading", "run_thread(lambda: 1 / 0)")]
+)
+def test_an_uncaught_exception_is_delivered_before_the_previous_hook_exits(program, module, code):
+    hook = f"{module}.excepthook = lambda *_: os._exit(7)"
+    with program.start(hook + _UNCAUGHT + code) as process:
+        process.communicate(timeout=120)
+    assert process.returncode == 7
+    assert ["ZeroDivisionError" in line["exception"] for line in program.lines()] == [True]
+
+
+def test_ctrl_c_is_not_sent_as_an_uncaught_exception(program):
+    with program.start(_UNCAUGHT + "raise KeyboardInterrupt") as process:
+        assert "KeyboardInterrupt" in process.communicate(timeout=120)[1]
+    assert program.lines() == []
+
+
+def test_the_handlers_own_reports_are_not_shipped_if_stderr_is_redirected_to_a_logger(program):
+    code = """
+        import types
+        from millstream.logging.trouble import write_to_stderr
+
+        sys.stderr = types.SimpleNamespace(write=logging.warning, flush=int)
+        write_to_stderr("cannot deliver")
+        sys.stderr.write("from the application")
+    """
+    program.run(code)
+    assert program.messages() == ["from the application"]
