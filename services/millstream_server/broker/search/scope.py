@@ -3,8 +3,6 @@
 from collections.abc import Sequence
 from typing import Any
 
-import re2  # type: ignore[import-untyped]
-
 from millstream_metadata.image import Image, TopicState
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.text.topic_patterns import is_pattern, regular_expression
@@ -55,6 +53,8 @@ def _matches(pattern: Any, topic: TopicState) -> bool:
 
 
 def _compile(pattern: str) -> Any:
+    import re2  # type: ignore[import-untyped]  # on first use, since it slows the start
+
     try:
         return re2.compile(regular_expression(pattern).encode())
     except ValueError as error:

@@ -4,8 +4,6 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Protocol
 
-import re2  # type: ignore[import-untyped]
-
 from millstream._search.schema import LEVELS
 from millstream_server.broker.search.query.folding import fold
 from millstream_server.broker.search.query.levels import rank_of
@@ -150,6 +148,8 @@ class MatchesPattern(_FieldTerm):
 
     def __init__(self, field: Field, pattern: str) -> None:
         """Raises ValueError if RE2 rejects the pattern."""
+        import re2  # type: ignore[import-untyped]  # on first use, since it slows the start
+
         super().__init__(field)
         options = re2.Options()
         options.log_errors = False
