@@ -310,16 +310,29 @@ def test_gunicorn_with_django_delivers_every_line_of_the_master_and_the_workers(
     assert (lines[-1]["message"], lines[-1]["pid"]) == ("Shutting down: Master", process.pid)
 
 
-def test_celerys_prefork_processes_deliver_their_last_lines(project):
+@pytest.fixture
+def celery_command(project):
     project.add({"celeryconfig.py": CELERY_CONFIG})
     (project.folder / "queue").mkdir()
-    # With this option, each pool process exits right after it has logged.
-    with project.running(f"{project.follow('Celery')} --max-tasks-per-child 1") as process:
+    return project.follow("Celery")
+
+
+def test_celerys_prefork_processes_deliver_their_last_lines_at_shutdown(project, celery_command):
+    with project.running(celery_command) as process:
         project.wait_until(lambda: project.console().count("succeeded in") == 2)
         project.wait_until(lambda: "raised unexpected" in project.console())
         process.terminate()
     lines = project.lines("tasks")
     assert_has_the_orders(lines, "celery.app.trace")
-    assert process.pid not in {line["pid"] for line in lines if line["logger"] == "orders"}
     assert [line["pid"] for line in lines if line["message"].endswith("ready.")] == [process.pid]
-    assert messages(lines, "root").count("goodbye") == project.console().count("goodbye") >= 2
+    children = {line["pid"] for line in lines if line["message"] == "goodbye"} - {process.pid}
+    assert len(children) == 2
+    assert {line["pid"] for line in lines if line["logger"] == "orders"} <= children
+
+
+def test_a_celery_process_that_is_replaced_delivers_its_last_lines(project, celery_command):
+    with project.running(f"{celery_command} --max-tasks-per-child 1") as process:
+        project.wait_until(lambda: "raised unexpected" in project.console())
+        project.wait_until(lambda: len(project.search("message=goodbye")) == 3)
+        process.terminate()
+    assert_has_the_orders(project.lines("tasks"), "celery.app.trace")
