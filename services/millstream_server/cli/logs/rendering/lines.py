@@ -2,7 +2,7 @@
 
 import json
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from millstream_server.cli.logs.rendering.highlights import Highlights
@@ -39,7 +39,7 @@ _NARROW_INDENT = 4
 # The limits above which the short form omits text that does not match.
 _MESSAGE_LENGTH_MAX = 1000
 _VALUE_LENGTH_MAX = 120
-_BINARY_LENGTH_MAX = 24
+_BINARY_LENGTH_MAX = 8
 _FIELDS_MAX = 30
 _BLOCK_EDGE_LINES = 20
 _DEPTH_MAX = 4
@@ -130,14 +130,27 @@ class LineLayout:
         indent = total_width(columns)
         if width - indent < _MESSAGE_WIDTH_MIN:
             indent = total_width(marker) + _NARROW_INDENT
-        rows = wrapped(columns, [*words(body.message), *body.fields], indent, width)
+        rows = wrapped(
+            columns,
+            [*_pieces(body.message, width - total_width(columns)), *body.fields],
+            indent,
+            width,
+        )
+        room = width - total_width(rows[-1])
         for detail in body.details:
-            if total_width(rows[-1]) + total_width(detail) > width:
+            if (room := room - total_width(detail)) < 0:
                 break
             rows[-1] += detail
         yield from rows
         margin = Span(" " * (total_width(marker) + _NARROW_INDENT - 2) + "│ ", DIM)
-        yield from ([margin, *line] for line in body.blocks)
+        for line in body.blocks:
+            rows = wrapped([], [line], _NARROW_INDENT, width - total_width([margin]))
+            yield from ([margin, *row] for row in rows)
+
+
+def _pieces(message: Row, room: int) -> Iterable[Row]:
+    """Split a message into words, unless it fits into the rest of its first row."""
+    return [message] if total_width(message) <= room else words(message)
 
 
 def _column(text: str, width: int, style: str, is_match: bool) -> Row:
@@ -200,8 +213,8 @@ class _Body:
             is_needed = wide or is_lead or name == "service" or self.highlights.has(value)
             (self.fields if is_needed else self.details).append(self._field(name, value))
         self.fields += [self._field(*one) for one in hidden if wide or self.highlights.has(one[1])]
-        if self.message and (first := self.fields or self.details):
-            first[0][0] = Span("  ", DIM)
+        if first := self.fields or self.details:
+            first[0][0] = Span("  " if self.message else "", DIM)
         if core.exception:
             self._add_block(_lines(core.exception))
 
@@ -238,7 +251,9 @@ class _Body:
 
     def _field(self, name: str, value: str) -> Row:
         """Return ``name=value``, after the space that separates it from the text before it."""
-        quote = '"' if _NEEDS_QUOTES.search(value) and value[:1] not in ("[", "{") else ""
+        quote = ""
+        if _NEEDS_QUOTES.search(value) and not value.startswith(("[", "{")):
+            quote = "'" if '"' in value else '"'
         label = visible(name) if self._wide else clipped(visible(name), _VALUE_LENGTH_MAX)
         return [
             Span(" ", DIM),

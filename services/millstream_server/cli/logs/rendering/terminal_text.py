@@ -60,7 +60,7 @@ def width_of(text: str) -> int:
 
 def total_width(spans: Iterable[Span]) -> int:
     """Return the number of terminal columns that the spans occupy."""
-    return sum(width_of(span.text) for span in spans)
+    return width_of("".join([span.text for span in spans]))
 
 
 def clipped(text: str, width: int) -> str:

@@ -141,9 +141,12 @@ def test_any_record_becomes_safe_text_and_one_line_of_json(value, match, width):
 @pytest.mark.parametrize("width", [40, 60, 100])
 def test_rows_are_wrapped_at_spaces_and_lose_nothing(width):
     message = " ".join(["注文", "failed"] * 20)
-    rows = shown(hit({"level": "INFO", "message": message, "note": "a b"}), width=width)
+    line = {"level": "INFO", "message": message, "note": "a b", "exception": message}
+    rows = shown(hit(line), width=width)
     assert max(map(width_of, rows)) <= width
-    assert " ".join(" ".join(rows).split()).endswith(f'{message} note="a b"')
+    assert " ".join(" ".join(rows).replace("│", "").split()).endswith(
+        f'{message} note="a b" {message}'
+    )
 
 
 def test_long_values_are_shortened_except_for_their_matches():
