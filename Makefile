@@ -89,6 +89,10 @@ test-paused: setup ## Find tests that need a fast machine, by pausing them repea
 reference: setup ## Generate the reference pages in docs/ from the code
 	@$(BIN)/python -m tools.generators.reference
 
+.PHONY: picture
+picture: setup ## Record docs/search.svg, the README's picture of a terminal
+	@$(BIN)/python -m tools.generators.picture
+
 .PHONY: dashboards
 dashboards: setup ## Generate the Grafana dashboards from code
 	@$(BIN)/python deploy/grafana/generate.py deploy/grafana

@@ -22,6 +22,7 @@ NOT_RUN = {
     "docker ": "needs a Docker daemon and a registry of images",
     "kubectl ": "needs a Kubernetes cluster; test_kubernetes.py plays one",
     "make ": "takes minutes to hours; the targets are checked below",
+    "millstream tail ": "runs until it is stopped; test_search_commands.py stops it",
     "millstream format --config node": "test_late_metadata_node.py does, for each node",
     "millstream serve --config node-1.toml": "as above",
     "millstream serve --config node.toml": "as above",
@@ -62,7 +63,7 @@ UP = Example(
     "",
     "console",
     "millstream up\n",
-    next(one.output for one in examples(ROOT / "README.md") if one.code == "millstream up\n"),
+    examples(ROOT / "docs/command-line.md")[0].output,
 )
 
 
