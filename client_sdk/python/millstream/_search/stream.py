@@ -75,6 +75,8 @@ class SearchStream:
                 has_warned = True
                 _log.warning("no broker can serve the search, retrying: %s", error.message)
             await asyncio.sleep(delay_ms / 1000)
+        if has_warned:
+            _log.info("the search has resumed")
         if response is None:
             self.state.check_complete()
             return None

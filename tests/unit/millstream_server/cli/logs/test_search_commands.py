@@ -170,6 +170,26 @@ def test_context_is_merged_clipped_to_the_log_and_marked(piped, on_terminal):
     ]
 
 
+def test_context_begins_at_the_log_start_offset(address, piped):
+    with Admin(bootstrap_servers=address) as admin:
+        admin.create_topics([NewTopic("trimmed", partitions=1)])
+        with Producer(bootstrap_servers=address) as producer:
+            for n in range(5):
+                producer.send("trimmed", json.dumps({"n": n}))
+        admin.delete_records({millstream.TopicPartition("trimmed", 0): 2})
+    assert numbers(piped("trimmed", "n=3", "-C", "9", "--newest-first")[1]) == [4, 3, 2]
+
+
+def test_hits_are_printed_even_if_their_context_cannot_be_read(piped, monkeypatch):
+    def fail(*arguments):
+        raise millstream.LeaderNotAvailableError("no leader")
+
+    monkeypatch.setattr(millstream.Consumer, "end_offsets", fail)
+    code, out, err = piped("logs.a", "level=error", "-C", "1")
+    assert (code, numbers(out)) == (2, [0, 100, 200])
+    assert err == "millstream: the context in logs.a:0 could not be read: no leader\n"
+
+
 def test_counts_are_json_lines_in_a_pipe_and_a_chart_on_a_terminal(piped, on_terminal):
     assert piped("logs.*", "level=error", "--count") == (0, b"3\n", "")
     assert piped("logs.*", "nothing", "--count") == (1, b"0\n", "")
