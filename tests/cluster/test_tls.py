@@ -13,7 +13,7 @@ from typing import Any
 import grpc
 import pytest
 
-from millstream import Admin, Consumer, NewTopic, Producer
+from millstream import Admin, Consumer, NewTopic, Producer, search
 from millstream_protocol.v1 import controller_service_pb2 as controller
 from millstream_protocol.v1 import controller_service_pb2_grpc as controller_grpc
 from millstream_protocol.v1 import raft_pb2 as raft
@@ -67,6 +67,18 @@ def produce_and_consume(target: QuorumTarget, values: Sequence[bytes], group: st
 def create_topic(target: QuorumTarget, name: str) -> None:
     with Admin.from_config(target.client_properties()) as admin:
         admin.create_topics([NewTopic(name, partitions=1, replication_factor=BROKERS)])
+
+
+def test_a_search_reaches_the_partitions_of_every_broker(target: QuorumTarget) -> None:
+    properties = target.client_properties()
+    with Admin.from_config(properties) as admin:
+        admin.create_topics([NewTopic("searched", partitions=BROKERS, replication_factor=1)])
+    with Producer.from_config(properties) as producer:
+        for number in range(BROKERS):
+            producer.send("searched", b"hit", partition=number)
+    settings = {name.replace(".", "_"): value for name, value in properties.items()}
+    hits = search("searched", "hit", **settings)
+    assert sorted(hit.partition for hit in hits) == list(range(BROKERS))
 
 
 def test_clients_produce_consume_and_commit_on_replicated_partitions(target: QuorumTarget) -> None:

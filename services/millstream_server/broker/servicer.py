@@ -26,6 +26,7 @@ from millstream_server.broker.produce.produce_stream import ProduceStream
 from millstream_server.broker.produce.publishing import Publishing
 from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.search.partition_search import PartitionSearch
+from millstream_server.broker.search.scope import ENTRIES_MAX
 from millstream_server.broker.search.searching import Searching
 from millstream_server.runtime.rpc.access import (
     ANY_TOPIC,
@@ -173,6 +174,8 @@ def _one_topic(request: pb.PublishRequest | pb.SubscribeRequest) -> list[Resourc
 
 
 def _searched_topics(request: search_pb.SearchRequest) -> list[Resource]:
+    if len(request.topics) > ENTRIES_MAX:  # The search rejects this without reading the entries.
+        return [ANY_TOPIC]
     return [ANY_TOPIC] if any(map(is_pattern, request.topics)) else topics(request.topics)
 
 

@@ -1,7 +1,10 @@
 """Calls the leader of a partition for a search, on this broker or on another."""
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any, TypeVar
+
+import grpc
 
 from millstream.transport.client_tasks import start_subtask
 from millstream_protocol.errors import Reason, ServiceError
@@ -12,7 +15,10 @@ from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.search.partition_search import PartitionSearch
 from millstream_server.broker.search.position import PartitionRange
 from millstream_server.runtime.rpc.callers import Caller
-from millstream_server.runtime.rpc.forwarding import forward
+from millstream_server.runtime.rpc.errors import error_of
+from millstream_server.runtime.rpc.forwarding import call_options
+
+_Response = TypeVar("_Response")
 
 # After any other error, a new leader or a second attempt may succeed.
 _FINAL = frozenset({Reason.LOG_TRUNCATED, Reason.UNSUPPORTED, Reason.PERMISSION_DENIED})
@@ -95,7 +101,7 @@ class Leaders:
             return await self._local.search_span(request, self._caller)
         method = self._peers.search_stub(self._routing.image, leader).SearchSpan
         timeout_s = self._context.config.forward_timeout_ms / 1000
-        call = forward(method, request, self._caller, timeout_s)
+        call = self._forward(leader, method, request, timeout_s)
         return await unless_fenced(call, leader, lambda: self._routing.image)
 
     async def _ranges_at(
@@ -109,12 +115,26 @@ class Leaders:
                 response = await self._local.get_log_ranges(request, self._caller)
             else:
                 method = self._peers.search_stub(self._routing.image, leader).GetLogRanges
-                response = await forward(method, request, self._caller, _RANGES_TIMEOUT_S)
+                response = await self._forward(leader, method, request, _RANGES_TIMEOUT_S)
         except ServiceError as error:
-            if error.reason is Reason.UNSUPPORTED:
-                error = ServiceError(error.reason, f"node {leader} must be upgraded for searches")
             return dict.fromkeys(ranges, _failed(error))
         return dict(zip(ranges, response.ranges, strict=True))
+
+    async def _forward(
+        self,
+        leader: int,
+        method: Callable[..., Awaitable[_Response]],
+        request: Any,
+        timeout_s: float,
+    ) -> _Response:
+        """Call a leader. Raises ServiceError, which is UNSUPPORTED if the leader is too old."""
+        try:
+            return await method(request, **call_options(self._caller, timeout_s))
+        except grpc.RpcError as error:
+            if error.code() is grpc.StatusCode.UNIMPLEMENTED:
+                message = f"node {leader} must be upgraded before its partitions can be searched"
+                raise ServiceError(Reason.UNSUPPORTED, message) from None
+            raise error_of(error) from None
 
     def _leader(self, partition: PartitionRange) -> int:
         topic = self._routing.image.topics.get(partition.topic_id)

@@ -1,5 +1,6 @@
 """`PartitionSearchService`: the steps of a search that run on the leader of a partition."""
 
+import copy
 import os
 
 from millstream_protocol.errors import Reason, ServiceError
@@ -45,7 +46,9 @@ class PartitionSearch:
         if end > self._reader.end_offset(replica) and end > self._reader.latest_offset(replica):
             raise ServiceError(Reason.LOG_TRUNCATED, f"the log no longer reaches offset {end}")
         deleted = range(request.start_offset, min(end, replica.start_offset))
-        request.start_offset += len(deleted)
+        if deleted:  # A local caller retries with the same request, so it must not change.
+            request = copy.copy(request)
+            request.start_offset = deleted.stop
         response = pb.SearchSpanResponse()
         if request.start_offset < end:
             bytes_max = self._context.config.search_span_bytes

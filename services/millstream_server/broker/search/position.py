@@ -2,16 +2,18 @@
 
 import zlib
 from collections.abc import Iterable
-from itertools import groupby
+from itertools import groupby, pairwise
 
 from google.protobuf.message import DecodeError
 
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream_metadata.image import TopicState
+from millstream_metadata.topic_name import NAME_CHARACTERS_MAX
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 
 _PARTITIONS_MAX = 100_000
+_TOPIC_ID_BYTES = 16
 _AFTER_ALL_OFFSETS = (1 << 63) - 1
 
 
@@ -134,6 +136,12 @@ class Position:
             raise _invalid("this is not the cursor of a search") from None
         if sum(len(topic.partitions) + 1 for topic in cursor.topics) > _PARTITIONS_MAX:
             raise _invalid(f"it has more than {_PARTITIONS_MAX} partitions")
+        topics = [(topic.name, topic.topic_id) for topic in cursor.topics]
+        if any(one >= following for one, following in pairwise(topics)) or any(
+            len(name) > NAME_CHARACTERS_MAX or len(topic_id) > _TOPIC_ID_BYTES
+            for name, topic_id in topics
+        ):
+            raise _invalid("this is not the cursor of a search")
         if cursor.request_checksum != _checksum(request):
             raise _invalid("it belongs to a search with other topics, another query or order")
         if cursor.following and not request.follow:

@@ -77,7 +77,7 @@ class Search:
         unfinished = [one for one in self._position.ranges if not one.is_done]
         for one, found in (await self._leaders.log_ranges(unfinished, wait=True)).items():
             if found.error:
-                one.fail(_error_in(found), self._now_ms())
+                one.fail(_error_in(found), self._now_ms() - _SHORT_FAILURE_MS)
             if found.error and (one.end_offset is not None or not found.end_offset):
                 continue
             if one.failure is not None:  # Search the visible records, though there may be more.

@@ -21,6 +21,8 @@ from millstream_server.runtime.rpc.callers import Caller
 _RETRY_AFTER_MS = 1000
 # Without a quorum, a search begins after this time with the topics that the broker knows.
 _REFRESH_S = 1.0
+# Every response lists a failure for each partition of the cursor that does not exist.
+_MISSING_PARTITIONS_MAX = 5000
 
 
 class Searching:
@@ -73,6 +75,11 @@ class Searching:
         if not request.cursor:
             scope.check(image, with_patterns=not request.follow)
             position.add(scope.topics(image))
+        missing = sum(image.partition(one.topic_id, one.number) is None for one in position.ranges)
+        if missing > _MISSING_PARTITIONS_MAX:
+            raise ServiceError(
+                Reason.INVALID_REQUEST, f"cursor: it has {missing} partitions that do not exist"
+            )
         for one in position.ranges:
             topic = image.topics.get(one.topic_id)
             if topic is not None and not (topic.name == one.topic and scope.includes(topic)):

@@ -10,6 +10,7 @@ from millstream_server.storage.model.errors import OffsetOutOfRangeError
 from millstream_server.storage.segment.index_file import CorruptIndexError
 from millstream_server.storage.segment.scan import CorruptSegmentError, walk_headers
 from millstream_server.storage.segment.segment import Segment
+from millstream_server.storage.segment.time_index import NO_TIMESTAMP_MS
 
 # Each piece costs a search of the time index, so a large span is divided in several steps.
 _PIECES_MAX = 16
@@ -103,7 +104,10 @@ class SpanFinder:
                 )
         return offset, None
 
-    def _newest_ms(self, segment: Segment) -> int:
+    def _newest_ms(self, segment: Segment) -> int | None:
+        # ``load_times`` finds no index if compaction replaces the segment at that moment.
+        if segment.append_timestamp_ms == NO_TIMESTAMP_MS:
+            return None
         return self._by_type(segment.max_timestamp_ms, segment.append_timestamp_ms)
 
     def _by_type(self, producer_ms: int, append_ms: int) -> int:

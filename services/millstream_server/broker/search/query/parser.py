@@ -37,6 +37,8 @@ _TERMS_MAX = 200
 _DEPTH_MAX = 32
 _PATTERNS_MAX = 8
 _PATTERN_LENGTH_MAX = 1000
+# RE2 takes up to a millisecond to parse each of these, and does so on the broker's event loop.
+_UNICODE_CLASSES_MAX = 32
 
 _SPACE = re.compile(r"\s*")
 _KEYWORD = re.compile(r"(AND|OR|NOT)(?=[\s()\"']|$)")
@@ -72,6 +74,7 @@ class _Parser:
         self._at = 0
         self._terms = 0
         self._patterns = 0
+        self._unicode_classes = 0
 
     def parse(self) -> Term:
         query = self._any_of(0)
@@ -175,6 +178,11 @@ class _Parser:
                 f"a query has at most {_PATTERNS_MAX} regular expressions, each of at most "
                 f"{_PATTERN_LENGTH_MAX} characters",
                 start,
+            )
+        self._unicode_classes += pattern.replace("\\\\", "").lower().count("\\p")
+        if self._unicode_classes > _UNICODE_CLASSES_MAX:
+            raise QueryError(
+                f"a query has at most {_UNICODE_CLASSES_MAX} Unicode classes such as \\pL", start
             )
         try:
             return MatchesPattern(field, pattern)

@@ -3,6 +3,7 @@
 from collections import Counter
 from operator import itemgetter
 
+from millstream.v1 import errors_pb2
 from millstream.v1 import search_service_pb2 as search_pb
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.broker.fetch.decoding import plain_record
@@ -13,6 +14,8 @@ from millstream_server.storage.batches.kafka_records import Fields
 
 _TEXT_LENGTH_MAX = 200
 _MATCHES_MAX = 16
+# A message has at most 16 MiB, and also holds other hits and a cursor.
+_HIT_MIB_MAX = 15
 
 
 class Hits:
@@ -23,6 +26,7 @@ class Hits:
         self._highlighted = query if request.highlight else None
         self._hits: list[tuple[tuple[int, int], search_pb.SearchHit]] = []
         self._size_bytes = 0
+        self._too_large_offset: int | None = None
         #: True if ``add`` needs the parsed line even when there is no query.
         self.needs_lines = False
         self.is_full = False
@@ -39,8 +43,11 @@ class Hits:
         if self._highlighted is not None and line is not None:
             texts = dict.fromkeys(map(_shortened, self._highlighted.matched_texts(line)))
             hit.matches.extend(list(filter(None, texts))[:_MATCHES_MAX])
+        if (size_bytes := hit.ByteSize()) > _HIT_MIB_MAX << 20:
+            self._too_large_offset = offset
+            return
         self._hits.append(((sort_ms, offset), hit))
-        self._size_bytes += hit.ByteSize()
+        self._size_bytes += size_bytes
         self.is_full = len(self._hits) >= request.hits_max or self._size_bytes >= request.bytes_max
 
     def write(self, response: pb.SearchSpanResponse) -> None:
@@ -48,6 +55,12 @@ class Hits:
         self._hits.sort(key=itemgetter(0), reverse=self._request.newest_first)
         response.hits.extend(hit for _, hit in self._hits)
         response.hit_times_ms.extend(time_ms for (time_ms, _), _ in self._hits)
+        if self._too_large_offset is not None:
+            response.error = errors_pb2.ERROR_REASON_REQUEST_TOO_LARGE
+            response.message = (
+                f"the hit at offset {self._too_large_offset} was omitted, because it is larger "
+                f"than {_HIT_MIB_MAX} MiB"
+            )
 
 
 class Counts:

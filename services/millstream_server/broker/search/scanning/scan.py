@@ -12,7 +12,7 @@ from millstream.record import BatchHeader, CorruptBatchError
 from millstream.v1 import errors_pb2
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.broker.search.query.line import Line
-from millstream_server.broker.search.query.parser import parse_query
+from millstream_server.broker.search.query.parser import QueryError, parse_query
 from millstream_server.broker.search.query.terms import Term
 from millstream_server.broker.search.scanning.candidates import candidates
 from millstream_server.broker.search.scanning.frames import Frames
@@ -39,14 +39,20 @@ def scan(
     is_late: Callable[[], bool],
 ) -> pb.SearchSpanResponse:
     """Scan framed batches. ``log_append_time`` is the topic's original timestamp type. Raises
-    CorruptBatchError if the data is corrupt or does not cover the span, and QueryError."""
+    CorruptBatchError if the data is corrupt or does not cover the span."""
     frames = Frames(data)
     if not frames.ends or not (
         frames.header(0).base_offset <= request.start_offset < frames.header(0).next_offset
         and request.end_offset <= frames.header(len(frames.ends) - 1).next_offset
     ):
         raise CorruptBatchError("the batches do not have the expected offsets")
-    return _Scan(frames, request, log_append_time, is_late).run()
+    try:
+        return _Scan(frames, request, log_append_time, is_late).run()
+    except QueryError as error:  # The broker that accepted the query may have another version.
+        return pb.SearchSpanResponse(
+            error=errors_pb2.ERROR_REASON_INVALID_REQUEST,
+            message=f"the leader cannot parse the query: {error}",
+        )
 
 
 @lru_cache(maxsize=16)

@@ -133,3 +133,10 @@ def test_a_mistake_is_reported_with_its_position(text, position, problem):
         parse_query(text)
     assert problem in str(raised.value)
     assert raised.value.position == position
+
+
+def test_the_unicode_classes_of_all_regular_expressions_are_limited():
+    half = "a~" + r"\pL\P{Greek}" * 8
+    assert parse_query(f"{half} {half}") is not None
+    with pytest.raises(QueryError, match="at most 32 Unicode classes"):
+        parse_query(rf"{half} {half}\pN")

@@ -148,3 +148,19 @@ def test_a_batch_that_cannot_be_decoded_is_reported_and_the_others_are_searched(
     assert response.error == errors_pb2.ERROR_REASON_CORRUPT_BATCH
     assert "offset 0 cannot be decoded" in response.message
     assert len(response.hits) == parse_header(log.batches[1]).record_count
+
+
+def test_a_hit_that_fits_into_no_response_is_reported_and_the_others_are_returned():
+    values = (b"before", b"x" * (16 * 1024 * 1024 - 1000), b"after")
+    records = [(offset, NOW_MS, None, value, []) for offset, value in enumerate(values)]
+    data = framed(stored_batch(records, codec=CODEC_NUMBERS["zstd"]))
+    request = pb.SearchSpanRequest(end_offset=3, **ALL)
+    response = scan(data, request, log_append_time=False, is_late=lambda: False)
+    assert [hit.record.offset for hit in response.hits] == [0, 2]
+    assert response.error == errors_pb2.ERROR_REASON_REQUEST_TOO_LARGE
+    assert "offset 1" in response.message
+
+
+def test_a_query_that_the_leader_cannot_parse_is_reported():
+    response = StoredLog(Random(1), batches=1).scan(query="(a")
+    assert response.error == errors_pb2.ERROR_REASON_INVALID_REQUEST

@@ -4,6 +4,7 @@ import os
 import signal
 from pathlib import Path
 from random import Random
+from types import SimpleNamespace
 
 import grpc
 import pytest
@@ -12,7 +13,11 @@ from millstream.v1 import broker_service_pb2 as broker_pb
 from millstream.v1 import errors_pb2
 from millstream.v1 import search_service_pb2 as pb
 from millstream.v1 import search_service_pb2_grpc as pb_grpc
+from millstream_protocol.v1 import partition_search_service_pb2 as leader_pb
+from millstream_protocol.v1 import partition_search_service_pb2_grpc as leader_grpc
 from millstream_server.runtime.rpc.errors import error_of
+from millstream_server.storage.segment.segment import Segment
+from millstream_server.storage.segment.time_index import NO_TIMESTAMP_MS
 from tests.fakes.broker_node import with_config
 from tests.fakes.kafka_batches import NOW_MS
 from tests.fakes.search_reference import random_query, random_records, record_of
@@ -291,3 +296,67 @@ async def test_invalid_requests_name_the_mistake(node):
         (["logs"], {"cursor": last.cursor, "query": "a"}, "another query"),
     ):
         assert message in (await error_from(node, topics, **fields)).message
+
+
+async def test_deleted_records_are_reported_even_if_the_scan_is_retried(node):
+    await node.lead("logs", **KEPT)
+    await publish(node, lines(b"a", b"b", b"c"))
+    _, last = await search(node, limit=0)
+    deletion = {"topic": "logs", "before_offset": 1}
+    await node.stub.DeleteRecords(broker_pb.DeleteRecordsRequest(deletions=[deletion]))
+    await search(node)
+    [worker] = workers()
+    os.kill(worker, signal.SIGKILL)
+    hits, last = await search(node, cursor=last.cursor)
+    assert values_of(hits) == [b"b", b"c"]
+    assert ["were deleted" in one.message for one in last.progress.failures] == [True]
+
+
+async def test_a_failure_of_the_stored_search_is_still_listed_when_following_begins(node):
+    await node.lead("logs", **KEPT)
+    node.metadata.change_partition("logs", 0, leader_id=None, leader_epoch=2)
+    responses = call(node, follow=True)
+    while not (progress := (await responses.read()).progress).following:
+        pass
+    responses.cancel()
+    assert len(progress.failures) == 1
+
+
+async def test_a_leader_without_the_search_service_is_reported_as_too_old(
+    start_broker, monkeypatch
+):
+    first, _ = [await start_broker(number, config=SMALL) for number in (1, 2)]
+    first.metadata.create_topic("logs", [2], {})
+
+    def stub_of_unknown_methods(channel):
+        method = channel.unary_unary("/unknown.Service/Method", lambda _: b"", bytes)
+        return SimpleNamespace(GetLogRanges=method, SearchSpan=method)
+
+    monkeypatch.setattr(leader_grpc, "PartitionSearchServiceStub", stub_of_unknown_methods)
+    [failure] = (await search(first))[1].progress.failures
+    assert failure.error == errors_pb2.ERROR_REASON_UNSUPPORTED
+    assert "node 2 must be upgraded" in failure.message
+
+
+async def test_a_cursor_that_no_search_wrote_is_rejected(node):
+    await node.lead("logs")
+    _, last = await search(node)
+    [known] = leader_pb.SearchCursor.FromString(last.cursor).topics
+    for topic, message in (
+        ({"name": "z" * 1000, "partitions": [{}]}, "not the cursor of a search"),
+        ({"name": "logs", "topic_id": known.topic_id, "partitions": [{}]}, "not the cursor"),
+        ({"name": "z", "partitions": [{}] * 5001}, "partitions that do not exist"),
+    ):
+        cursor = leader_pb.SearchCursor.FromString(last.cursor)
+        cursor.topics.add(**topic)
+        assert message in (await error_from(node, cursor=cursor.SerializeToString())).message
+
+
+async def test_a_segment_whose_timestamps_cannot_be_loaded_is_scanned(node, monkeypatch):
+    await node.lead("logs", **KEPT)
+    await publish(node, lines(*[b"x" * 1000] * 200))
+    # This is the state after compaction has removed the index that was just rebuilt.
+    monkeypatch.setattr(Segment, "load_times", lambda *_: None)
+    oldest = node.replica("logs").log.files.segments.all[0]
+    oldest.max_timestamp_ms = oldest.append_timestamp_ms = NO_TIMESTAMP_MS
+    assert len((await search(node, since=str(NOW_MS)))[0]) == 200
