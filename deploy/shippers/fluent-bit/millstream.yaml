@@ -21,6 +21,9 @@ multiline_parsers:
         next_state: more
 
 parsers:
+  - name: without_line_feed
+    format: regex
+    regex: '\A(?<log>(?m:.*)[^\n])\n+\z'
   - name: json_line
     format: json
     # This parser must leave the field "time" to the two parsers that check its format.
@@ -30,13 +33,10 @@ parsers:
     regex: '\A(?!\{).{0,64}?\b(?<level>TRACE|DEBUG|INFO|NOTICE|WARN|WARNING|ERROR|CRITICAL|FATAL)\b'
   - name: python_traceback
     format: regex
-    regex: '\A(?<exception>Traceback \(most recent call last\):\n(?:[ \t].*\n)+(?<message>\S.*)(?m:.*?))\n*\z'
+    regex: '\A(?<exception>Traceback \(most recent call last\):\n(?:[ \t].*\n)+(?<message>\S.*)(?m:.*))'
   - name: stack_trace
     format: regex
-    regex: '\A(?<exception>(?<message>.*)(?=(?m:.*?)\n[ \t]+at )(?m:.*?))\n*\z'
-  - name: text
-    format: regex
-    regex: '\A(?<message>(?m:.*?))\n*\z'
+    regex: '\A(?=(?m:.*?)\n[ \t]+at )(?<exception>(?<message>.*)(?m:.*))'
   - name: time_with_fraction
     format: regex
     regex: '\A(?<time>\d{4}-\d\d-\d\dT[\d:]+\.\d+(?:Z|[+-]\d\d:\d\d))\z'
@@ -50,8 +50,9 @@ parsers:
 
 pipeline:
   filters:
+    - {name: parser, match: '*', key_name: log, parser: without_line_feed, reserve_data: true}
     - {name: parser, match: '*', key_name: log, parser: text_level, reserve_data: true, preserve_key: true}
-    - {name: parser, match: '*', key_name: log, parser: [json_line, python_traceback, stack_trace, text], reserve_data: true, preserve_key: true}
+    - {name: parser, match: '*', key_name: log, parser: [json_line, python_traceback, stack_trace], reserve_data: true, preserve_key: true}
     - {name: parser, match: '*', key_name: time, parser: [time_with_fraction, time_in_seconds], reserve_data: true}
     - {name: modify, match: '*', condition: key_exists exception, add: level ERROR}
     - name: modify
