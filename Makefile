@@ -74,7 +74,7 @@ kafka-suites: setup ## Run the test suites of Kafka's clients: AIOKAFKA CONFLUEN
 	@$(BIN)/python -m tools.kafka_suites
 
 .PHONY: shippers
-shippers: setup ## Run Fluent Bit, rsyslog and the OpenTelemetry Collector with the files in deploy/shippers: ONLY RECORDS
+shippers: setup ## Run Fluent Bit, rsyslog and the OpenTelemetry Collector with the files in deploy/shippers: ONLY
 	@$(BIN)/python -m tools.shippers
 
 .PHONY: test-unit

@@ -4,10 +4,8 @@ All shippers run at the same time. Each gets lines in four phases: while the nod
 log file is rotated, after the node is killed, and after its own restart during that outage. The
 node then starts again, and Search must find every line with the expected fields.
 
-The programs come from PATH, and the recipes of a missing program are skipped. Variables:
-
-- ONLY: the recipes to run, as names or prefixes with commas between them. None of them is skipped.
-- RECORDS: the number of ordinary lines in each phase.
+The programs come from PATH, and the recipes of a missing program are skipped. ONLY selects recipes
+by their names or prefixes, with commas between them. A missing program is then an error.
 """
 
 import json
@@ -27,12 +25,12 @@ from typing import Any
 import millstream
 from millstream_server.local_cluster import ReservedPorts
 from tools.embedded_node import EmbeddedNode
-from tools.figures import integer, print_result, progress
+from tools.figures import print_result, progress
 from tools.shippers.recipes import RECIPES
 from tools.shippers.shipper import Search, Shipper
 
 _TOPICS = ["otlp-logs", "syslog"]
-_ARRIVAL_TIMEOUT_S = 90.0
+_ARRIVAL_TIMEOUT_S = 60.0
 # Long enough for each shipper to read its lines and to fail to send them several times.
 _OUTAGE_S = 10.0
 _PROBLEMS_SHOWN = 12
@@ -46,13 +44,16 @@ def _search(address: str, query: str) -> list[dict[str, Any]]:
 def _write(shippers: Sequence[Shipper], phase: str) -> None:
     progress(f"== {phase}")
     for shipper in shippers:
-        shipper.write(phase, integer("RECORDS", 1200))
+        shipper.write(phase)
 
 
 def _wait_for_lines(shippers: Sequence[Shipper], search: Search) -> None:
     deadline_s = time.monotonic() + _ARRIVAL_TIMEOUT_S
     for shipper in shippers:
-        while not shipper.is_finished(search) and time.monotonic() < deadline_s:
+        while not shipper.is_finished(search):
+            if time.monotonic() > deadline_s:
+                progress(f"lines of {shipper.name} have not arrived")
+                break
             time.sleep(1)
 
 

@@ -68,7 +68,8 @@ def program_output(tag: str, service: str, host: str, count: int) -> list[Line]:
     )
     second = _past(0)
     structlog = {"event": f"{tag} event", "level": "debug", "time": f"{second:%FT%TZ}"}
-    odd = {"msg": f"{tag} odd", "time": "noon", "trace_id": "7"}
+    odd = {"msg": f"{tag} odd", "time": "noon", "trace_id": "7", "log": "own"}
+    kept = {f"attributes.{name}": odd[name] for name in ("time", "trace_id", "log")}
     nameless = json.dumps({"tag": tag})
     return [
         text(f"{tag} has no level", None),
@@ -78,7 +79,7 @@ def program_output(tag: str, service: str, host: str, count: int) -> list[Line]:
         _json_line(f"{tag} {_AWKWARD}", host, "error", exception=traceback, **_TRACE),
         stack_trace(traceback, raised),
         text(json.dumps(structlog), "DEBUG", message=structlog["event"], time=second),
-        text(json.dumps(odd), None, message=odd["msg"], **{"attributes.time": "noon"}),
+        text(json.dumps(odd), None, message=odd["msg"], **kept),
         text(nameless, None),
         text(f'{{"level": "ERROR", "message": "{tag} is cut o', None),
         text(f"INFO {tag} is long: {'x' * 100_000}", "INFO"),

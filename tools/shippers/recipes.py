@@ -25,6 +25,9 @@ Prepare = Callable[[Path, int], tuple[list[str], Source]]
 class Recipe:
     program: str
     prepare: Prepare
+    # The ordinary lines in each phase. The default exceeds Fluent Bit's default batch size, and
+    # the part of rsyslog's queue that stays in memory.
+    count: int = 1500
 
 
 def _collector_arguments(receiver: str, *changes: object) -> list[str]:
@@ -54,7 +57,9 @@ def _collector_http(
 def _collector_grpc(compression: str, folder: Path, _port: int) -> tuple[list[str], Source]:
     exporter = yaml.safe_load(_EXPORTER.read_text())["exporters"]["otlp_http"]
     change = {
-        "exporters": {"otlp_grpc": {**exporter, "compression": compression}},
+        "exporters": {
+            "otlp_grpc": {**exporter, "compression": compression, "tls": {"insecure": True}}
+        },
         "service": {"pipelines": {"logs/files": {"exporters": ["otlp_grpc"]}}},
     }
     return _collector_arguments("files.yaml", change), LogFile(folder)
@@ -86,13 +91,15 @@ RECIPES = {
     "collector-syslog": Recipe(COLLECTOR, _collector_syslog),
     **{
         f"collector-http-{encoding}-{compression}": Recipe(
-            COLLECTOR, partial(_collector_http, encoding, compression)
+            COLLECTOR, partial(_collector_http, encoding, compression), count=100
         )
         for encoding in ("proto", "json")
         for compression in _HTTP_COMPRESSIONS
     },
     **{
-        f"collector-grpc-{compression}": Recipe(COLLECTOR, partial(_collector_grpc, compression))
+        f"collector-grpc-{compression}": Recipe(
+            COLLECTOR, partial(_collector_grpc, compression), count=100
+        )
         for compression in _GRPC_COMPRESSIONS
     },
 }

@@ -27,6 +27,7 @@ class Shipper:
         """``program`` is the path of the recipe's program, and ``port`` is free for it to use."""
         self.name = name
         self.lines: list[Line] = []
+        self._count = recipe.count
         (folder / "state").mkdir(parents=True)
         arguments, self.source = recipe.prepare(folder, port)
         self._command = [program, *arguments]
@@ -70,9 +71,9 @@ class Shipper:
             self._process.kill()
             self._process.wait()
 
-    def write(self, phase: str, count: int) -> None:
+    def write(self, phase: str) -> None:
         try:
-            self.lines += self.source.write(f"{self._mark}{phase}", self._host, count)
+            self.lines += self.source.write(f"{self._mark}{phase}", self._host, self._count)
         except OSError as error:
             self._failures.append(f"the shipper did not accept the lines of {phase}: {error}")
 

@@ -23,7 +23,7 @@ multiline_parsers:
 parsers:
   - name: without_line_feed
     format: regex
-    regex: '\A(?<log>(?m:.*)[^\n])\n+\z'
+    regex: '\A(?<raw_line>(?m:.*)[^\n])\n+\z'
   - name: json_line
     format: json
     # This parser must leave the field "time" to the two parsers that check its format.
@@ -50,9 +50,11 @@ parsers:
 
 pipeline:
   filters:
-    - {name: parser, match: '*', key_name: log, parser: without_line_feed, reserve_data: true}
-    - {name: parser, match: '*', key_name: log, parser: text_level, reserve_data: true, preserve_key: true}
-    - {name: parser, match: '*', key_name: log, parser: [json_line, python_traceback, stack_trace], reserve_data: true, preserve_key: true}
+    # A JSON line may have a field of its own named "log".
+    - {name: modify, match: '*', rename: log raw_line}
+    - {name: parser, match: '*', key_name: raw_line, parser: without_line_feed, reserve_data: true}
+    - {name: parser, match: '*', key_name: raw_line, parser: text_level, reserve_data: true, preserve_key: true}
+    - {name: parser, match: '*', key_name: raw_line, parser: [json_line, python_traceback, stack_trace], reserve_data: true, preserve_key: true}
     - {name: parser, match: '*', key_name: time, parser: [time_with_fraction, time_in_seconds], reserve_data: true}
     - {name: modify, match: '*', condition: key_exists exception, add: level ERROR}
     - name: modify
@@ -61,14 +63,14 @@ pipeline:
       rename:
         - msg message
         - event message
-        - log message
+        - raw_line message
         - service service.name
         - default_service service.name
         - host host.name
         - pid process.pid
         - exception exception.stacktrace
       add: host.name ${HOSTNAME}
-      remove: [log, default_service]
+      remove: [raw_line, default_service]
 
   outputs:
     - name: opentelemetry
