@@ -57,7 +57,7 @@ def program_output(tag: str, service: str, host: str, count: int) -> list[Line]:
     def stack_trace(content: str, message: str) -> Line:
         return text(content, "ERROR", message=message, exception=content)
 
-    raised, thrown = f"cart.DeclinedError: {tag} declined", f"12:00:01 ERROR {tag} failed"
+    raised, thrown = f"cart.Card.DoesNotExist: {tag} is unknown", f"12:00:01 ERROR {tag} failed"
     traceback = (
         'Traceback (most recent call last):\n  File "cart.py", line 7, in pay\n'
         f"    charge(card)\n    ^^^^^^^^^^^^\n{raised}"

@@ -55,6 +55,8 @@ class PodFiles:
 
     def write(self, tag: str, host: str, count: int) -> list[Line]:
         lines = program_output(tag, SERVICE, host, count)
+        message = f"{tag} interrupts a traceback from the other stream"
+        other = Line(message, {"message": message, "service": SERVICE, "host": host})
         now = datetime.now(UTC).replace(microsecond=456_000)
         with self._path.open("a", encoding="utf-8") as file:
             for text in (text for line in lines for text in line.text.split("\n")):
@@ -62,7 +64,9 @@ class PodFiles:
                     end = begin + _CRI_PART_CHARACTERS
                     flag = "P" if end < len(text) else "F"
                     file.write(f"{now:%FT%T.%f}000Z stdout {flag} {text[begin:end]}\n")
-        return [replace(line, fields={"time": now, **line.fields}) for line in lines]
+                if text.startswith("Traceback"):
+                    file.write(f"{now:%FT%T.%f}000Z stderr F {other.text}\n")
+        return [replace(line, fields={"time": now, **line.fields}) for line in (*lines, other)]
 
     def rotate(self) -> None:
         self._path.rename(f"{self._path}.20260102-120000")

@@ -6,18 +6,22 @@ service:
   # By default, the pause between retries grows to more than half an hour.
   scheduler.base: 1
   scheduler.cap: 10
+  # A broker rejects records of more than 1 MiB by default.
+  multiline_buffer_limit: 512k
 
 multiline_parsers:
   # Joins the lines of a stack trace. A JSON line is always complete.
   - name: stack_trace
     type: regex
     flush_timeout: 2000
+    # A pod's stdout and stderr share one file.
+    key_group: stream
     rules:
       - state: start_state
         regex: '/^[^{]/'
         next_state: more
       - state: more
-        regex: '/^(\s|$|Caused by:|During handling of|The above exception|[\w.$]*(Error|Exception|Interrupt|Exit)(:|$))/'
+        regex: '/^(\s|$|Caused by:|During handling of|The above exception|([\w.$]*(Error|Exception|Interrupt|Exit)|(\w+\.)+[A-Z]\w*)(:|$))/'
         next_state: more
 
 parsers:
@@ -36,7 +40,7 @@ parsers:
     regex: '\A(?<exception>Traceback \(most recent call last\):\n(?:[ \t].*\n)+(?<message>\S.*)(?m:.*))'
   - name: stack_trace
     format: regex
-    regex: '\A(?=(?m:.*?)\n[ \t]+at )(?<exception>(?<message>.*)(?m:.*))'
+    regex: '\A(?=(?m:.*?)\n[ \t]+(?:at |File "))(?<exception>(?<message>.*)(?m:.*))'
   - name: time_with_fraction
     format: regex
     regex: '\A(?<time>\d{4}-\d\d-\d\dT[\d:]+\.\d+(?:Z|[+-]\d\d:\d\d))\z'

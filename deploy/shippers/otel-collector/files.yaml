@@ -9,6 +9,8 @@ receivers:
     include_file_name: false
     include_file_path: true
     preserve_leading_whitespaces: true
+    # A broker rejects records of more than 1 MiB by default.
+    max_log_size: 512KiB
     resource:
       host.name: ${env:HOSTNAME}
     retry_on_failure:
@@ -21,19 +23,24 @@ receivers:
         value: EXPR(split(last(split(attributes["log.file.path"], "/")), ".")[0])
       - type: container
         if: attributes["log.file.path"] matches "/[^/_]+_[^/_]+_[0-9a-f-]+/[^/]+/[0-9]+[.]log$"
+        max_log_size: 512KiB
       - id: container_name
         type: copy
         if: resource["k8s.container.name"] != nil
         from: resource["k8s.container.name"]
         to: resource["service.name"]
 
-      # Join the lines of a stack trace. A JSON line is always complete.
+      # Join the lines of a stack trace. A JSON line is always complete. A pod's stdout and stderr share one file.
+      - {id: stream, type: add, field: attributes.stream, value: 'EXPR(attributes["log.file.path"] + string(attributes["log.iostream"]))'}
       - type: recombine
         if: not (body startsWith "{")
         combine_field: body
-        is_first_entry: not (body matches `^(\s|$|Caused by:|During handling of|The above exception|[\w.$]*(Error|Exception|Interrupt|Exit)(:|$))`)
+        is_first_entry: not (body matches `^(\s|$|Caused by:|During handling of|The above exception|([\w.$]*(Error|Exception|Interrupt|Exit)|(\w+\.)+[A-Z]\w*)(:|$))`)
+        source_identifier: attributes.stream
         force_flush_period: 2s
         max_log_size: 256KiB
+      - {id: no_stream, type: remove, field: attributes.stream}
+      - {id: no_line_feed, type: add, if: body endsWith "\n", field: body, value: 'EXPR(trimSuffix(body, "\n"))'}
 
       # Find the fields of a line. A line that does not parse is sent as text.
       - type: json_parser
@@ -52,7 +59,7 @@ receivers:
         on_error: send_quiet
       - id: stack_trace
         type: regex_parser
-        if: body matches `\n[ \t]+at `
+        if: attributes.exception == nil and body matches `\n[ \t]+(at |File ")`
         regex: '^(?P<exception>(?P<message>.*)(?s:.*))'
       - id: exception_level
         type: add
