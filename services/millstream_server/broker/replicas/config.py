@@ -92,7 +92,7 @@ class BrokerConfig(Struct, frozen=True):
     # The number of processes that scan for searches, and of searches that run at once.
     search_workers: int = 2
     searches_max: int = 32
-    # The most stored bytes that a worker scans in one task. This amortises the cost of a task.
+    # The most stored bytes that a worker scans in one task of a search for the newest hits.
     search_span_bytes: int = 4 * _MIB
     # Memory for the hits of one search that wait for their turn, or for its counts.
     search_memory_bytes: int = 16 * _MIB

@@ -11,6 +11,10 @@ from millstream_server.broker.search.scanning.workers import Workers
 from millstream_server.runtime.rpc.callers import Caller
 from millstream_server.storage.log.spans import FileRange, Span
 
+# Unless the newest hits come first, a search scans its whole range anyway. Larger spans then mean
+# less work for the broker's event loop.
+_FULL_SCAN_FACTOR = 4
+
 
 class PartitionSearch:
     """Searches the partitions that this broker leads."""
@@ -52,6 +56,8 @@ class PartitionSearch:
         response = pb.SearchSpanResponse()
         if request.start_offset < end:
             bytes_max = self._context.config.search_span_bytes
+            if not request.newest_first:
+                bytes_max *= _FULL_SCAN_FACTOR
             found = await self._reader.locate(replica, request.start_offset, end, bytes_max)
             if isinstance(found, FileRange):
                 response = await self._scan(replica, request, found)

@@ -10,9 +10,13 @@ The flag is bit 31 of ``base_sequence``, which no sequence number uses. A new at
 rejected by brokers and clients of older versions.
 """
 
+from typing import TYPE_CHECKING
+
 from millstream.record import BatchHeader, build_batch, parse_header
 from millstream.record.batch import SEQUENCE_MODULUS
-from millstream_server.storage.model.appends import IncomingBatch
+
+if TYPE_CHECKING:  # Search workers import this module, and must start quickly.
+    from millstream_server.storage.model.appends import IncomingBatch
 
 RETYPED = SEQUENCE_MODULUS
 
@@ -27,7 +31,7 @@ def has_append_time(header: BatchHeader, original_log_append_time: bool) -> bool
     return is_retyped(header) != original_log_append_time
 
 
-def retyped(batch: IncomingBatch) -> IncomingBatch:
+def retyped(batch: "IncomingBatch") -> "IncomingBatch":
     """Return a validated batch from a producer with the retyped flag set."""
     data, header = batch
     flagged = build_batch(
@@ -40,4 +44,4 @@ def retyped(batch: IncomingBatch) -> IncomingBatch:
         producer_epoch=header.producer_epoch,
         base_sequence=header.base_sequence | RETYPED,
     )
-    return IncomingBatch(flagged, parse_header(flagged))
+    return batch._replace(data=flagged, header=parse_header(flagged))

@@ -5,6 +5,7 @@ needs, at fixed positions (see ``millstream.record.batch``).
 """
 
 import struct
+from bisect import bisect_left
 
 import google_crc32c
 
@@ -59,6 +60,20 @@ class Frames:
     def batch(self, index: int) -> bytes:
         """Return a batch without its frame."""
         return self.data[self._starts[index] : self.ends[index]]
+
+    def groups(self, size_bytes: int) -> list[range]:
+        """Divide the indexes into ranges whose batches have about this size."""
+        ends, groups, first = self.ends, [], 0
+        while first < len(ends):
+            last = bisect_left(ends, self._starts[first] + size_bytes, hi=len(ends) - 1)
+            groups.append(range(first, last + 1))
+            first = last + 1
+        return groups
+
+    def part(self, indexes: range) -> tuple[bytes, list[int]]:
+        """Return the data of some batches, and the position after each batch in that data."""
+        start, ends = self._starts[indexes.start], self.ends[indexes.start : indexes.stop]
+        return self.data[start : ends[-1]], [end - start for end in ends]
 
     def size_bytes(self, first: int, last: int) -> int:
         """Return the size of the frames from ``first`` to ``last``, inclusive."""

@@ -26,8 +26,10 @@ from millstream_server.broker.search.scanning.results import Counts, Hits
 from millstream_server.storage.batches.payloads import times_of, uncompressed
 from millstream_server.storage.batches.timestamp_types import has_append_time
 
-# The rest of a span with many hits is divided, so that later scans read little more than they need.
+# The rest of a span is divided, so that later scans read little more than they need.
 _REST_PIECES = 4
+# Each search for needles passes over its data several times, so that data should fit in the cache.
+_GROUP_BYTES = 512 * 1024
 _FAR_MS = 1 << 64
 
 
@@ -106,14 +108,19 @@ class _Scan:
 
     def _batches(self) -> Iterator[tuple[int, Needles | None]]:
         """Yield the batches that may have hits, with the needles for the uncompressed ones."""
-        frames, needles = self._frames, None
-        indexes: Sequence[int] = range(len(frames.ends))
-        if self._query is not None and len(frames.compressed) < len(frames.ends):
-            lowered = lower_case(frames.data)
-            if (needles := self._prefilter.rarest_in(lowered)) is not None:
-                indexes = sorted(items_with(needles, lowered, frames.ends).union(frames.compressed))
-        for index in reversed(indexes) if self._backwards else indexes:
-            yield index, needles
+        frames, direction = self._frames, -1 if self._backwards else 1
+        compressed = set(frames.compressed)
+        for group in frames.groups(_GROUP_BYTES)[::direction]:
+            indexes: Sequence[int] = group
+            needles = None
+            if self._query is not None and not compressed.issuperset(group):
+                data, ends = frames.part(group)
+                lowered = lower_case(data)
+                if (needles := self._prefilter.rarest_in(lowered)) is not None:
+                    found = {group[one] for one in items_with(needles, lowered, ends)}
+                    indexes = sorted(found | compressed.intersection(group))
+            for index in indexes[::direction]:
+                yield index, needles
 
     def _scan_batch(self, index: int, header: BatchHeader, needles: Needles | None) -> int | None:
         """Scan a batch. If the scan must stop within it, return the offset at which the scanned
@@ -176,7 +183,7 @@ class _Scan:
         else:
             start, end, batches = stop, request.end_offset, range(index, len(frames.ends))
         has_bounds = self._results.is_full and not request.HasField("count")
-        count = min(len(batches), _REST_PIECES if has_bounds else 1)
+        count = min(len(batches), _REST_PIECES)
         for low, high in pairwise(len(batches) * one // count for one in range(count + 1)):
             piece = batches[low:high]
             span = pb.RemainingSpan(

@@ -6,7 +6,6 @@ Its stdin is a socket to the broker. The worker exits when the broker closes tha
 import contextlib
 import socket
 import time
-from pathlib import Path
 
 from millstream.record import CorruptBatchError
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
@@ -42,8 +41,9 @@ def run_task(task: pb.ScanTask) -> pb.ScanResult:
 
 def main() -> None:
     """Serve the broker until it closes the socket."""
-    with contextlib.suppress(OSError):  # If memory runs out, the kernel spares the broker.
-        Path("/proc/self/oom_score_adj").write_text("1000")
+    # If memory runs out, the kernel spares the broker.
+    with contextlib.suppress(OSError), open("/proc/self/oom_score_adj", "w") as score:
+        score.write("1000")
     keep_big_blocks_on_the_heap()
     collect_garbage_rarely()
     broker = socket.socket(fileno=0)

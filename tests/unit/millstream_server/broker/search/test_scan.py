@@ -10,6 +10,7 @@ from millstream.v1 import errors_pb2
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.broker.search.merge import Merge
 from millstream_server.broker.search.position import PartitionRange
+from millstream_server.broker.search.scanning import scan as scanning
 from millstream_server.broker.search.scanning.scan import scan
 from millstream_server.storage.batches.compacted_batches import placed_like
 from tests.fakes.kafka_batches import NOW_MS
@@ -19,6 +20,12 @@ from tests.fakes.stored_batches import framed, stored_batch, stored_kafka_batch
 KINDS = ("columnar", "kafka", "compacted")
 CODECS = tuple(CODEC_NUMBERS.values())
 ALL = {"hits_max": 1 << 30, "bytes_max": 1 << 30}
+
+
+@pytest.fixture(autouse=True)
+def _small_groups(monkeypatch):
+    """The short logs of these tests must consist of several groups of batches."""
+    monkeypatch.setattr(scanning, "_GROUP_BYTES", 2000)
 
 
 class StoredLog:
