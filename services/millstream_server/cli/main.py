@@ -68,11 +68,11 @@ def main(arguments: Sequence[str] | None = None) -> int:
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return EXIT_OK
     except Exception as error:  # noqa: BLE001 - typer's parser errors have no public base class
-        return _report_usage(error)
+        return _report_usage(error, given)
     return code if isinstance(code, int) else EXIT_OK
 
 
-def _report_usage(error: Exception) -> int:
+def _report_usage(error: Exception, given: Sequence[str]) -> int:
     """Print a parser error or an unexpected error, and return the exit code."""
     if isinstance(error, typer.Abort):
         return EXIT_INTERRUPTED
@@ -86,6 +86,10 @@ def _report_usage(error: Exception) -> int:
         return EXIT_USAGE
     path = PROGRAM if context is None else context.command_path
     message = " ".join(describe().split()).rstrip(".?")
+    if type(error).__name__ == "NoSuchOption" and path.split()[-1] in ("search", "tail"):
+        from millstream_server.cli.logs.arguments import exclusion_advice
+
+        message = exclusion_advice(getattr(error, "option_name", ""), given) or message
     _print_error(f"{message[:1].lower()}{message[1:]}; see `{path} --help`")
     return int(getattr(error, "exit_code", EXIT_FAILED))
 

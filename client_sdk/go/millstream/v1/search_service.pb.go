@@ -440,16 +440,21 @@ type SearchProgress struct {
 	// All hits that sort before this timestamp have been returned, milliseconds since 1970 UTC. Unset: not known.
 	ReachedMs *int64 `protobuf:"varint,5,opt,name=reached_ms,json=reachedMs,proto3,oneof" json:"reached_ms,omitempty"`
 	// The partitions that could not be searched completely. While `following`, a partition is listed until it can be read again, and
-	// the search then continues where it stopped.
+	// the search then continues where it stopped. A `permanent` failure is then listed only briefly, and as an entry of its own.
 	Failures []*SearchFailure `protobuf:"bytes,6,rep,name=failures,proto3" json:"failures,omitempty"`
-	// The search of the stored records has ended, and the hits of this response and of all later ones are new records.
+	// The search of the stored records has ended, and the hits of this response and of all later ones are new records. Without a
+	// limit, they also include the stored hits of a partition that was unavailable until then.
 	Following bool `protobuf:"varint,7,opt,name=following,proto3" json:"following,omitempty"`
 	// The search stopped at `SearchRequest.limit`, and there may be more hits.
 	LimitReached bool `protobuf:"varint,8,opt,name=limit_reached,json=limitReached,proto3" json:"limit_reached,omitempty"`
 	// `SearchRequest.since` as milliseconds since 1970 UTC.
 	SinceMs *int64 `protobuf:"varint,9,opt,name=since_ms,json=sinceMs,proto3,oneof" json:"since_ms,omitempty"`
 	// `SearchRequest.until` as milliseconds since 1970 UTC.
-	UntilMs       *int64 `protobuf:"varint,10,opt,name=until_ms,json=untilMs,proto3,oneof" json:"until_ms,omitempty"`
+	UntilMs *int64 `protobuf:"varint,10,opt,name=until_ms,json=untilMs,proto3,oneof" json:"until_ms,omitempty"`
+	// Sentences for people about parts of the query that are valid, but probably do not mean what was intended, such as `service:shop`.
+	Hints []string `protobuf:"bytes,11,rep,name=hints,proto3" json:"hints,omitempty"`
+	// The `hints` about negated terms. Such a mistake causes too many hits instead of too few.
+	NegatedHints  []string `protobuf:"bytes,12,rep,name=negated_hints,json=negatedHints,proto3" json:"negated_hints,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -554,6 +559,20 @@ func (x *SearchProgress) GetUntilMs() int64 {
 	return 0
 }
 
+func (x *SearchProgress) GetHints() []string {
+	if x != nil {
+		return x.Hints
+	}
+	return nil
+}
+
+func (x *SearchProgress) GetNegatedHints() []string {
+	if x != nil {
+		return x.NegatedHints
+	}
+	return nil
+}
+
 // A partition whose hits may be missing.
 type SearchFailure struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -564,7 +583,9 @@ type SearchFailure struct {
 	// The reason.
 	Error ErrorReason `protobuf:"varint,3,opt,name=error,proto3,enum=millstream.v1.ErrorReason" json:"error,omitempty"`
 	// An explanation for people.
-	Message       string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
+	Message string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
+	// The search will not return the missing hits, even if it follows new records and the partition can be read.
+	Permanent     bool `protobuf:"varint,5,opt,name=permanent,proto3" json:"permanent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -627,6 +648,13 @@ func (x *SearchFailure) GetMessage() string {
 	return ""
 }
 
+func (x *SearchFailure) GetPermanent() bool {
+	if x != nil {
+		return x.Permanent
+	}
+	return false
+}
+
 var File_millstream_v1_search_service_proto protoreflect.FileDescriptor
 
 const file_millstream_v1_search_service_proto_rawDesc = "" +
@@ -664,7 +692,7 @@ const file_millstream_v1_search_service_proto_rawDesc = "" +
 	"\x06values\x18\x01 \x03(\tR\x06values\x12+\n" +
 	"\x0fbucket_start_ms\x18\x02 \x01(\x03H\x00R\rbucketStartMs\x88\x01\x01\x12\x14\n" +
 	"\x05count\x18\x03 \x01(\x04R\x05countB\x12\n" +
-	"\x10_bucket_start_ms\"\xbe\x03\n" +
+	"\x10_bucket_start_ms\"\xf9\x03\n" +
 	"\x0eSearchProgress\x12)\n" +
 	"\x10partitions_total\x18\x01 \x01(\rR\x0fpartitionsTotal\x12'\n" +
 	"\x0fpartitions_done\x18\x02 \x01(\rR\x0epartitionsDone\x12%\n" +
@@ -677,15 +705,18 @@ const file_millstream_v1_search_service_proto_rawDesc = "" +
 	"\rlimit_reached\x18\b \x01(\bR\flimitReached\x12\x1e\n" +
 	"\bsince_ms\x18\t \x01(\x03H\x01R\asinceMs\x88\x01\x01\x12\x1e\n" +
 	"\buntil_ms\x18\n" +
-	" \x01(\x03H\x02R\auntilMs\x88\x01\x01B\r\n" +
+	" \x01(\x03H\x02R\auntilMs\x88\x01\x01\x12\x14\n" +
+	"\x05hints\x18\v \x03(\tR\x05hints\x12#\n" +
+	"\rnegated_hints\x18\f \x03(\tR\fnegatedHintsB\r\n" +
 	"\v_reached_msB\v\n" +
 	"\t_since_msB\v\n" +
-	"\t_until_ms\"\x8f\x01\n" +
+	"\t_until_ms\"\xad\x01\n" +
 	"\rSearchFailure\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x120\n" +
 	"\x05error\x18\x03 \x01(\x0e2\x1a.millstream.v1.ErrorReasonR\x05error\x12\x18\n" +
-	"\amessage\x18\x04 \x01(\tR\amessage2]\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\x12\x1c\n" +
+	"\tpermanent\x18\x05 \x01(\bR\tpermanent2]\n" +
 	"\rSearchService\x12L\n" +
 	"\x06Search\x12\x1c.millstream.v1.SearchRequest\x1a\x1d.millstream.v1.SearchResponse\"\x03\x90\x02\x010\x01BG\n" +
 	"\x11dev.millstream.v1P\x01Z0millstream.dev/sdk/go/millstream/v1;millstreamv1b\x06proto3"

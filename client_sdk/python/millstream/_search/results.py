@@ -51,6 +51,8 @@ class SearchFailure:
     # The name of the reason, as in `MillstreamError.code`.
     error: str
     message: str
+    # The search will not return the missing hits, even if it follows new records.
+    permanent: bool = False
 
     def __str__(self) -> str:
         return f"{self.topic}-{self.partition}: {self.message or self.error}"
@@ -77,6 +79,10 @@ class SearchProgress:
     # The time range, as the broker resolved it.
     since_ms: int | None = None
     until_ms: int | None = None
+    # Sentences about parts of the query that probably do not mean what was intended.
+    hints: tuple[str, ...] = ()
+    # The hints about negated terms. Such a mistake causes too many hits instead of too few.
+    negated_hints: tuple[str, ...] = ()
 
 
 class SearchPage(NamedTuple):
@@ -122,13 +128,15 @@ def progress_from_proto(progress: pb.SearchProgress) -> SearchProgress:
         progress.bytes_remaining,
         _optional(progress, "reached_ms"),
         tuple(
-            SearchFailure(one.topic, one.partition, code_of(one.error), one.message)
+            SearchFailure(one.topic, one.partition, code_of(one.error), one.message, one.permanent)
             for one in progress.failures
         ),
         progress.following,
         progress.limit_reached,
         _optional(progress, "since_ms"),
         _optional(progress, "until_ms"),
+        tuple(progress.hints),
+        tuple(progress.negated_hints),
     )
 
 

@@ -58,20 +58,22 @@ class SearchState:
             request.limit -= len(response.hits)
         self.counts += map(count_from_proto, response.counts)
         if request.follow:
-            known = {_place(one) for one in self._progress.failures}
-            if new := tuple(one for one in progress.failures if _place(one) not in known):
+            known = set(map(_identity, self._progress.failures))
+            if new := tuple(one for one in progress.failures if _identity(one) not in known):
                 _log.warning("%s", _describe(new))
         self._progress = progress
         return SearchPage([hit_from_proto(hit) for hit in response.hits], progress)
 
     def _joined(self, progress: SearchProgress) -> SearchProgress:
         """Add the bytes and failures of earlier calls, which a cursor does not hold."""
-        earlier = () if progress.following else self._earlier.failures
-        failures = {_place(one): one for one in (*earlier, *progress.failures)}
+        failures = progress.failures
+        if not progress.following:
+            latest = {_place(one): one for one in (*self._earlier.failures, *failures)}
+            failures = tuple(latest.values())
         return replace(
             progress,
             bytes_searched=self._earlier.bytes_searched + progress.bytes_searched,
-            failures=tuple(failures.values()),
+            failures=failures,
         )
 
     def check_complete(self) -> None:
@@ -87,9 +89,14 @@ def _place(failure: SearchFailure) -> TopicPartition:
     return TopicPartition(failure.topic, failure.partition)
 
 
+def _identity(failure: SearchFailure) -> tuple[TopicPartition, bool]:
+    return _place(failure), failure.permanent
+
+
 def _describe(failures: tuple[SearchFailure, ...]) -> str:
     named = [str(one) for one in failures[:_FAILURES_NAMED_MAX]]
     if len(failures) > len(named):
         named.append(f"and {len(failures) - len(named)} more")
-    partitions = "1 partition" if len(failures) == 1 else f"{len(failures)} partitions"
+    count = len(set(map(_place, failures)))
+    partitions = "1 partition" if count == 1 else f"{count} partitions"
     return f"{partitions} could not be searched completely: {'; '.join(named)}"

@@ -248,6 +248,8 @@ class SearchProgress(_message.Message):
     LIMIT_REACHED_FIELD_NUMBER: _builtins.int
     SINCE_MS_FIELD_NUMBER: _builtins.int
     UNTIL_MS_FIELD_NUMBER: _builtins.int
+    HINTS_FIELD_NUMBER: _builtins.int
+    NEGATED_HINTS_FIELD_NUMBER: _builtins.int
     partitions_total: _builtins.int
     """The number of partitions in the scope of the search."""
     partitions_done: _builtins.int
@@ -259,7 +261,9 @@ class SearchProgress(_message.Message):
     reached_ms: _builtins.int
     """All hits that sort before this timestamp have been returned, milliseconds since 1970 UTC. Unset: not known."""
     following: _builtins.bool
-    """The search of the stored records has ended, and the hits of this response and of all later ones are new records."""
+    """The search of the stored records has ended, and the hits of this response and of all later ones are new records. Without a
+    limit, they also include the stored hits of a partition that was unavailable until then.
+    """
     limit_reached: _builtins.bool
     """The search stopped at `SearchRequest.limit`, and there may be more hits."""
     since_ms: _builtins.int
@@ -269,8 +273,16 @@ class SearchProgress(_message.Message):
     @_builtins.property
     def failures(self) -> _containers.RepeatedCompositeFieldContainer[Global___SearchFailure]:
         """The partitions that could not be searched completely. While `following`, a partition is listed until it can be read again, and
-        the search then continues where it stopped.
+        the search then continues where it stopped. A `permanent` failure is then listed only briefly, and as an entry of its own.
         """
+
+    @_builtins.property
+    def hints(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Sentences for people about parts of the query that are valid, but probably do not mean what was intended, such as `service:shop`."""
+
+    @_builtins.property
+    def negated_hints(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The `hints` about negated terms. Such a mistake causes too many hits instead of too few."""
 
     def __init__(
         self,
@@ -285,10 +297,12 @@ class SearchProgress(_message.Message):
         limit_reached: _builtins.bool = ...,
         since_ms: _builtins.int | None = ...,
         until_ms: _builtins.int | None = ...,
+        hints: _abc.Iterable[_builtins.str] | None = ...,
+        negated_hints: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_reached_ms", b"_reached_ms", "_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "reached_ms", b"reached_ms", "since_ms", b"since_ms", "until_ms", b"until_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_reached_ms", b"_reached_ms", "_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "bytes_remaining", b"bytes_remaining", "bytes_searched", b"bytes_searched", "failures", b"failures", "following", b"following", "limit_reached", b"limit_reached", "partitions_done", b"partitions_done", "partitions_total", b"partitions_total", "reached_ms", b"reached_ms", "since_ms", b"since_ms", "until_ms", b"until_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_reached_ms", b"_reached_ms", "_since_ms", b"_since_ms", "_until_ms", b"_until_ms", "bytes_remaining", b"bytes_remaining", "bytes_searched", b"bytes_searched", "failures", b"failures", "following", b"following", "hints", b"hints", "limit_reached", b"limit_reached", "negated_hints", b"negated_hints", "partitions_done", b"partitions_done", "partitions_total", b"partitions_total", "reached_ms", b"reached_ms", "since_ms", b"since_ms", "until_ms", b"until_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__reached_ms: _TypeAlias = _typing.Literal["reached_ms"]  # noqa: Y015
     _WhichOneofArgType__reached_ms: _TypeAlias = _typing.Literal["_reached_ms", b"_reached_ms"]  # noqa: Y015
@@ -315,6 +329,7 @@ class SearchFailure(_message.Message):
     PARTITION_FIELD_NUMBER: _builtins.int
     ERROR_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
+    PERMANENT_FIELD_NUMBER: _builtins.int
     topic: _builtins.str
     """Name of the topic."""
     partition: _builtins.int
@@ -323,6 +338,8 @@ class SearchFailure(_message.Message):
     """The reason."""
     message: _builtins.str
     """An explanation for people."""
+    permanent: _builtins.bool
+    """The search will not return the missing hits, even if it follows new records and the partition can be read."""
     def __init__(
         self,
         *,
@@ -330,10 +347,11 @@ class SearchFailure(_message.Message):
         partition: _builtins.int = ...,
         error: _errors_pb2.ErrorReason.ValueType = ...,
         message: _builtins.str = ...,
+        permanent: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "message", b"message", "partition", b"partition", "topic", b"topic"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "message", b"message", "partition", b"partition", "permanent", b"permanent", "topic", b"topic"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

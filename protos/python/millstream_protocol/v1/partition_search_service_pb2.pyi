@@ -501,10 +501,16 @@ class CursorPartition(_message.Message):
     START_OFFSET_FIELD_NUMBER: _builtins.int
     END_OFFSET_FIELD_NUMBER: _builtins.int
     AFTER_FIELD_NUMBER: _builtins.int
+    STORED_FIELD_NUMBER: _builtins.int
+    UNAVAILABLE_FIELD_NUMBER: _builtins.int
     start_offset: _builtins.int
     """The first offset of the range that is being searched. It equals `end_offset` when the range is done."""
     end_offset: _builtins.int
     """The offset after that range. Unset: the leader has not been reached yet."""
+    stored: _builtins.bool
+    """The search follows new records, but this range is the rest of its stored records."""
+    unavailable: _builtins.bool
+    """The search follows new records, and has reported that this partition is unavailable."""
     @_builtins.property
     def after(self) -> Global___HitPosition:
         """The hits of the range up to this position have been returned."""
@@ -515,10 +521,12 @@ class CursorPartition(_message.Message):
         start_offset: _builtins.int = ...,
         end_offset: _builtins.int | None = ...,
         after: Global___HitPosition | None = ...,
+        stored: _builtins.bool = ...,
+        unavailable: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_end_offset", b"_end_offset", "after", b"after", "end_offset", b"end_offset"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_end_offset", b"_end_offset", "after", b"after", "end_offset", b"end_offset", "start_offset", b"start_offset"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_end_offset", b"_end_offset", "after", b"after", "end_offset", b"end_offset", "start_offset", b"start_offset", "stored", b"stored", "unavailable", b"unavailable"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__end_offset: _TypeAlias = _typing.Literal["end_offset"]  # noqa: Y015
     _WhichOneofArgType__end_offset: _TypeAlias = _typing.Literal["_end_offset", b"_end_offset"]  # noqa: Y015

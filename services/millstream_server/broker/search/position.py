@@ -15,6 +15,8 @@ from millstream_protocol.v1 import partition_search_service_pb2 as pb
 _PARTITIONS_MAX = 100_000
 _TOPIC_ID_BYTES = 16
 _AFTER_ALL_OFFSETS = (1 << 63) - 1
+# While following, a shorter failure is not reported.
+_SHORT_FAILURE_MS = 2000
 
 
 class PartitionRange:
@@ -30,9 +32,13 @@ class PartitionRange:
         self.size_bytes = 0
         #: The timestamp and offset of the last hit that was returned from this range.
         self.after: tuple[int, int] | None = None
-        #: Why the range cannot be searched at present, and since when on the monotonic clock.
+        #: The search follows new records, but this range is the rest of its stored records.
+        self.is_stored = False
+        #: Why the range cannot be searched at present.
         self.failure: ServiceError | None = None
-        self.failing_since_ms = 0
+        #: The failure is reported until the range can be searched again.
+        self.is_unavailable = False
+        self._failing_since_ms = 0
         #: Why some of its records will never be searched.
         self.loss: ServiceError | None = None
 
@@ -64,7 +70,7 @@ class PartitionRange:
     def finish(self) -> None:
         """Move to the end of the range, if that is known."""
         if self.end_offset is not None:
-            self.start_offset, self.after = self.end_offset, None
+            self.start_offset, self.after, self.is_stored = self.end_offset, None, False
 
     def skip_to(self, time_ms: int, *, newest_first: bool) -> None:
         """Note that all hits that sort before this timestamp have been returned."""
@@ -72,11 +78,20 @@ class PartitionRange:
             mark = time_ms, _AFTER_ALL_OFFSETS if newest_first else -1
             self.after = (min if newest_first else max)(self.after or mark, mark)
 
-    def fail(self, error: ServiceError, now_ms: int) -> None:
-        """Note that the range cannot be searched at present."""
+    def fail(self, error: ServiceError) -> None:
+        """Note that the range cannot be searched at present, although the search has waited."""
+        self.failure, self.is_unavailable = error, True
+
+    def fail_for_now(self, error: ServiceError, now_ms: int) -> None:
+        """Like ``fail``, but the range counts as unavailable only if the failure lasts."""
         if self.failure is None:
-            self.failing_since_ms = now_ms
+            self._failing_since_ms = now_ms
         self.failure = error
+        self.is_unavailable |= now_ms - self._failing_since_ms >= _SHORT_FAILURE_MS
+
+    def recover(self) -> None:
+        """Note that the range can be searched."""
+        self.failure, self.is_unavailable = None, False
 
 
 class Position:
@@ -101,14 +116,31 @@ class Position:
         ]
         self.ranges.sort(key=lambda one: (one.topic, one.topic_id, one.number))
 
-    def begin_following(self) -> None:
-        """Skip the rest of the stored records. If the end of a partition is not known, its records
-        count as new if their timestamp is not before the start of the search."""
+    def begin_following(self, request: search_pb.SearchRequest) -> None:
+        """Finish the search of the stored records.
+
+        Without a limit, a partition that failed keeps its stored records for later. With a limit,
+        they are skipped, because the hits within the limit have already been chosen. If the end of
+        a partition is not known, only timestamps can separate its stored records from new ones.
+        """
         self.following = True
+        has_limit = request.HasField("limit")
         for one in self.ranges:
-            one.finish()
-            if one.end_offset is None:
-                one.after = self.began_ms, -1
+            if has_limit:
+                # With a cursor, a limit of zero may be the remainder of a larger limit.
+                if one.failure is not None and (request.limit or request.cursor):
+                    one.loss = ServiceError(
+                        one.failure.reason,
+                        "its earlier lines are left out, because it was unavailable when the "
+                        "search began",
+                    )
+                one.finish()
+                if one.end_offset is None:
+                    one.after = self.began_ms, -1
+            elif one.end_offset is not None:
+                one.is_stored = not one.is_done
+            elif self.since_ms is not None:
+                one.after = min(self.since_ms, self.began_ms), -1
 
     def to_cursor(self, request: search_pb.SearchRequest) -> bytes:
         """Encode the position."""
@@ -123,6 +155,8 @@ class Position:
             partitions = cursor.topics.add(name=name, topic_id=topic_id).partitions
             for one in ranges:
                 entry = partitions.add(start_offset=one.start_offset, end_offset=one.end_offset)
+                entry.stored = one.is_stored
+                entry.unavailable = self.following and one.is_unavailable
                 if one.after is not None:
                     entry.after.timestamp_ms, entry.after.offset = one.after
         return cursor.SerializeToString()
@@ -157,6 +191,7 @@ class Position:
                 one = PartitionRange(topic.name, topic.topic_id, number)
                 one.start_offset = entry.start_offset
                 one.end_offset = entry.end_offset if entry.HasField("end_offset") else None
+                one.is_stored, one.is_unavailable = entry.stored, entry.unavailable
                 if entry.HasField("after"):
                     one.after = entry.after.timestamp_ms, entry.after.offset
                 position.ranges.append(one)

@@ -4,7 +4,7 @@ from millstream.v1 import search_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.search.position import Position
 from millstream_server.broker.search.query.parser import QueryError, parse_query
-from millstream_server.runtime.text.time_formats import parse_age_or_timestamp_ms
+from millstream_server.runtime.text.time_formats import parse_age_or_timestamp_ms, reject_months
 
 _COUNT_FIELDS_MAX = 4
 _FIELD_LENGTH_MAX = 500
@@ -51,6 +51,7 @@ def _time_ms(field: str, text: str, now_ms: int) -> int | None:
     if len(text) > _TIME_LENGTH_MAX:
         raise _invalid(f"{field}: a time has at most {_TIME_LENGTH_MAX} characters")
     try:
+        reject_months(text)
         return max(-_TIME_MS_MAX, min(_TIME_MS_MAX, parse_age_or_timestamp_ms(text, now_ms)))
     except ValueError as error:
         raise _invalid(f"{field}: {error}") from None

@@ -18,6 +18,7 @@ from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.search.leaders import Leaders
 from millstream_server.broker.search.merge import Merge, Span
 from millstream_server.broker.search.position import PartitionRange, Position
+from millstream_server.broker.search.query.parser import hints_about
 from millstream_server.broker.search.scope import Scope
 from millstream_server.broker.search.totals import Totals
 
@@ -33,9 +34,8 @@ _PROGRESS_MS = 200
 # The pause between rounds. It grows with the partitions, since each round asks about all of them.
 _PAUSE_S = 0.1
 _PAUSE_PER_PARTITION_S = 0.0005
-# While following, a quiet search responds this often, and a short failure is not reported.
+# While following, a quiet search responds this often.
 _HEARTBEAT_MS = 5000
-_SHORT_FAILURE_MS = 2000
 _NO_LIMIT = 1 << 64
 
 
@@ -58,6 +58,9 @@ class Search:
         self._position = position
         self._hits_left = request.limit if request.HasField("limit") else _NO_LIMIT
         self._totals = Totals(context.config.search_memory_bytes)
+        self._hints = hints_about(request.query)
+        # The current round covers stored records, to which the start time and the order apply.
+        self._in_stored = True
         self._merge = self._merge_of([])
         self._earlier_bytes = 0
         self._responded_ms = self._now_ms()
@@ -77,13 +80,14 @@ class Search:
         unfinished = [one for one in self._position.ranges if not one.is_done]
         for one, found in (await self._leaders.log_ranges(unfinished, wait=True)).items():
             if found.error:
-                one.fail(_error_in(found), self._now_ms() - _SHORT_FAILURE_MS)
+                one.fail(_error_in(found))
             if found.error and (one.end_offset is not None or not found.end_offset):
                 continue
             if one.failure is not None:  # Search the visible records, though there may be more.
-                one.loss, one.failure = one.failure, None
+                one.loss = None if self._request.follow else one.failure
+                one.recover()
             one.extend(found)
-        async with aclosing(self._round(unfinished, announce=True)) as responses:
+        async with aclosing(self._round(unfinished, stored=True)) as responses:
             async for response in responses:
                 yield response
         for counts in self._totals.pieces():
@@ -93,7 +97,7 @@ class Search:
     async def _follow(self) -> _Responses:
         position, self._hits_left = self._position, _NO_LIMIT
         if not position.following:
-            position.begin_following()
+            position.begin_following(self._request)
         image: Image | None = None
         reported = None
         while True:
@@ -102,14 +106,18 @@ class Search:
                 position.add(self._scope.topics(image))
             for one, found in (await self._leaders.log_ranges(position.ranges, wait=False)).items():
                 if found.error:
-                    one.fail(_error_in(found), self._now_ms())
+                    one.fail_for_now(_error_in(found), self._now_ms())
                 else:
-                    one.failure = None
+                    one.recover()
                     one.extend(found)
-            async with aclosing(self._round(position.ranges, announce=False)) as responses:
-                async for response in responses:
-                    yield response
-            failures = [(one.topic, one.partition, one.error) for one in self._failures()]
+            for stored in (True, False):
+                ranges = [one for one in position.ranges if one.is_stored == stored]
+                async with aclosing(self._round(ranges, stored=stored)) as responses:
+                    async for response in responses:
+                        yield response
+            failures = [
+                (one.topic, one.partition, one.error, one.permanent) for one in self._failures()
+            ]
             if failures != reported or self._now_ms() - self._responded_ms >= _HEARTBEAT_MS:
                 reported = failures
                 yield self._response()
@@ -119,14 +127,15 @@ class Search:
                 one.loss = None
             await asyncio.sleep(_PAUSE_S + _PAUSE_PER_PARTITION_S * len(position.ranges))
 
-    async def _round(self, ranges: Sequence[PartitionRange], *, announce: bool) -> _Responses:
-        """Search the ranges that can be searched. With ``announce``, respond before scanning."""
+    async def _round(self, ranges: Sequence[PartitionRange], *, stored: bool) -> _Responses:
+        """Search the ranges that can be searched, as stored records or as new records."""
+        self._in_stored = stored
         ranges = [one for one in ranges if one.failure is None and not one.is_done]
         self._earlier_bytes += self._merge.searched_bytes
         merge = self._merge = self._merge_of(ranges)
         scans_max = min(_SCANS_MAX, _SCANS_PER_LEADER * max(1, self._leaders.count(ranges)))
         scans: dict[asyncio.Task[pb.SearchSpanResponse], Span] = {}
-        if announce:
+        if not self._position.following:
             yield self._response()
         try:
             while self._hits_left and not merge.is_done:
@@ -157,7 +166,7 @@ class Search:
 
     @property
     def _is_backwards(self) -> bool:
-        return self._request.newest_first and not self._position.following
+        return self._request.newest_first and self._in_stored
 
     async def _scan(self, span: Span) -> pb.SearchSpanResponse:
         asked, position, partition = self._request, self._position, self._merge.range_of(span)
@@ -168,7 +177,7 @@ class Search:
             start_offset=span.start_offset,
             end_offset=span.end_offset,
             query=asked.query,
-            since_ms=None if position.following else position.since_ms,
+            since_ms=position.since_ms if self._in_stored else None,
             until_ms=position.until_ms,
             newest_first=self._is_backwards,
             hits_max=min(self._hits_left, _HITS_MAX),
@@ -186,7 +195,7 @@ class Search:
         try:
             response = scan.result()
         except ServiceError as error:
-            partition.fail(error, self._now_ms() - _SHORT_FAILURE_MS)
+            partition.fail(error)
             self._merge.failed(span)
             return
         if response.error:
@@ -195,20 +204,16 @@ class Search:
         self._merge.scanned(span, response)
 
     def _failures(self) -> list[search_pb.SearchFailure]:
-        position, failures = self._position, []
+        position = self._position
+        failures: list[search_pb.SearchFailure] = []
         topics = self._context.cluster.image.topics
         for one in position.ranges:
-            is_recent = self._now_ms() - one.failing_since_ms < _SHORT_FAILURE_MS
-            may_pass = position.following and is_recent and one.topic_id in topics
-            if error := (None if may_pass else one.failure) or one.loss:
-                failures.append(
-                    search_pb.SearchFailure(
-                        topic=one.topic,
-                        partition=one.number,
-                        error=error.reason.number,
-                        message=error.message,
-                    )
-                )
+            is_deleted = one.topic_id not in topics
+            failure = one.failure if one.is_unavailable or is_deleted else None
+            if failure is not None:
+                failures.append(_failure_of(one, failure, permanent=is_deleted))
+            if one.loss is not None and (failure is None or position.following):
+                failures.append(_failure_of(one, one.loss, permanent=True))
         return failures
 
     def _response(
@@ -232,9 +237,23 @@ class Search:
             limit_reached=not self._hits_left and not merge.is_done,
             since_ms=position.since_ms,
             until_ms=position.until_ms,
+            hints=[one.text for one in self._hints],
+            negated_hints=[one.text for one in self._hints if one.is_negated],
         )
         cursor = b"" if is_counting else position.to_cursor(self._request)
         return search_pb.SearchResponse(hits=hits, counts=counts, progress=progress, cursor=cursor)
+
+
+def _failure_of(
+    partition: PartitionRange, error: ServiceError, *, permanent: bool
+) -> search_pb.SearchFailure:
+    return search_pb.SearchFailure(
+        topic=partition.topic,
+        partition=partition.number,
+        error=error.reason.number,
+        message=error.message,
+        permanent=permanent,
+    )
 
 
 def _error_in(result: pb.LogRange | pb.SearchSpanResponse) -> ServiceError:

@@ -17,7 +17,7 @@ from millstream_server.cli.logs.arguments import (
 )
 from millstream_server.cli.logs.rendering.notes import no_hits
 from millstream_server.cli.logs.screen import Screen
-from millstream_server.runtime.text.time_formats import parse_duration_ms
+from millstream_server.runtime.text.time_formats import parse_duration_ms, reject_months
 
 _FORMATS = ("text", "wide", "jsonl", "parquet")
 # The limits on a terminal.
@@ -81,6 +81,9 @@ def search(
             "--every", metavar="DURATION", help="Count the hits in time buckets, such as `5m`."
         ),
     ] = "",
+    follow: Annotated[
+        bool, typer.Option("-f", "--follow", help="Points to `millstream tail`.", hidden=True)
+    ] = False,
     format_: Annotated[
         str,
         typer.Option(
@@ -107,8 +110,13 @@ def search(
         millstream search 'logs.*' request_id=7f3a --context 5
         millstream search 'logs.*' level=error --count-by service --every 1h
     """
+    from millstream_server.cli.logs.hints import hints_after
     from millstream_server.cli.logs.session import open_session
 
+    if follow:
+        raise UsageError(
+            "to follow new lines, use `millstream tail` with the same topics and query"
+        )
     screen, start_ms = Screen(invocation.output), now_ms()
     form = format_of(format_, _FORMATS, is_terminal=screen.is_terminal)
     since_ms, until_ms = time_of("--since", since, start_ms), time_of("--until", until, start_ms)
@@ -148,12 +156,15 @@ def search(
             print_hits(session, selection, form, context)
     if not session.hits and screen.is_terminal:
         screen.note(no_hits(session.topics, session.progress))
+    for hint in hints_after(session, query or ()):
+        screen.hint(hint)
     if session.is_incomplete or not session.hits:
         raise Finished(EXIT_ERROR if session.is_incomplete else EXIT_NO_HITS)
 
 
 def _interval_ms(text: str) -> int:
     try:
+        reject_months(text)
         interval_ms = parse_duration_ms(text)
     except ValueError as error:
         raise UsageError(f"--every: {error}") from None

@@ -10,7 +10,7 @@ import typer
 
 from millstream_server.cli.invocation.failures import UsageError
 from millstream_server.cli.invocation.names import complete_topic
-from millstream_server.runtime.text.time_formats import parse_age_or_timestamp_ms
+from millstream_server.runtime.text.time_formats import parse_age_or_timestamp_ms, reject_months
 
 Topics = Annotated[
     str,
@@ -32,6 +32,7 @@ Query = Annotated[
 # Other commands use these names for the same formats.
 _FORMAT_ALIASES = {"table": "text", "json": "jsonl"}
 _QUERY_SIGN = re.compile(r"[=<>~\"'()]|\S\s+\S")
+_EXCLUSION = re.compile(r"-[^\W\d]{3}")
 _NUMBER_WITHOUT_UNIT = re.compile(r"[1-9][0-9]{0,7}")
 
 
@@ -59,11 +60,21 @@ def query_of(words: Sequence[str] | None) -> str:
     return " ".join(words or ())
 
 
+def exclusion_advice(option: str, given: Sequence[str]) -> str | None:
+    """Return an error message if the unknown option is a letter of an argument such as ``-debug``,
+    which excludes a word in other tools."""
+    for word in given:
+        if _EXCLUSION.match(word) and len(option) == len("-x") and option[1] in word:
+            return f"no such option: {word}; to exclude lines, write NOT {word[1:]}"
+    return None
+
+
 def time_of(option: str, text: str, now_ms: int) -> int | None:
     """Parse an age or a time, which is local unless it names a zone. Raises UsageError."""
     if _NUMBER_WITHOUT_UNIT.fullmatch(text):
         raise UsageError(f"{option} {text} needs a unit, such as {text}m for minutes")
     try:
+        reject_months(text)
         return parse_age_or_timestamp_ms(text, now_ms, local=True) if text else None
     except ValueError as error:
         raise UsageError(f"{option}: {error}") from None

@@ -25,6 +25,8 @@ def follow(session: Session, form: str, since_ms: int | None, last: int | None) 
         if progress.following and not has_caught_up:
             has_caught_up = True
             writer.write(stored[::-1])
+            for hint in progress.hints:
+                session.screen.hint(hint)
             _note_waiting(session)
         writer.write(hits)
         session.report_failures()

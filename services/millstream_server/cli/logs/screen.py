@@ -69,6 +69,11 @@ class Screen:
         if not self._output.quiet:
             self._print(text, DIM)
 
+    def hint(self, text: str) -> None:
+        """Print advice about the query on stderr, unless ``-q`` is set."""
+        if not self._output.quiet:
+            self._print(f"Hint: {text}", YELLOW)
+
     def warn(self, text: str) -> None:
         """Print a line on stderr, even if ``-q`` is set."""
         self._print(f"millstream: {text}", YELLOW)

@@ -7,14 +7,18 @@ from dataclasses import fields
 from typing import Any
 
 import millstream
-from millstream import QuerySyntaxError, SearchCount, SearchHit, SearchPage, SearchProgress
+from millstream import (
+    QuerySyntaxError,
+    SearchCount,
+    SearchFailure,
+    SearchHit,
+    SearchPage,
+    SearchProgress,
+)
 from millstream_server.cli.invocation.failures import EXIT_ERROR, EXIT_OK, Finished, UsageError
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.logs.rendering.notes import syntax_error
 from millstream_server.cli.logs.screen import Screen
-
-# The errors for records that are gone, instead of a partition that may come back.
-_LOSSES = frozenset({"OFFSET_OUT_OF_RANGE", "LOG_TRUNCATED", "CORRUPT_BATCH", "UNKNOWN_TOPIC"})
 
 
 class Session:
@@ -32,11 +36,14 @@ class Session:
         self.hits = 0
         #: True once any result is known to be missing.
         self.is_incomplete = False
-        # The error of each partition that has been reported.
-        self._failing: dict[tuple[str, int], str] = {}
+        self._follows = False
+        # The outages and the other failures that have been reported.
+        self._unavailable: set[tuple[str, int]] = set()
+        self._losses: set[SearchFailure] = set()
 
     def pages(self, **options: Any) -> Iterator[SearchPage]:
         """Yield the pages of ``millstream.search`` with these options."""
+        self._follows = options.get("follow", False)
         search = millstream.search(self.topics, self.query, **options, **self._settings())
         with closing(search.pages()) as pages:
             for page in pages:
@@ -59,19 +66,25 @@ class Session:
     def report_failures(self) -> None:
         """Name each partition that could not be searched, unless it has been named already."""
         for one in self.progress.failures:
-            place = one.topic, one.partition
-            if place not in self._failing:
-                will_resume = self.progress.following and one.error not in _LOSSES
-                state = "is unavailable" if will_resume else "could not be searched completely"
-                self.report_missing(f"{one.topic}:{one.partition} {state}: {one.message}")
-            self._failing[place] = one.error
+            place, name = (one.topic, one.partition), f"{one.topic}:{one.partition}"
+            if self._follows and not one.permanent:
+                if place not in self._unavailable:
+                    self._unavailable.add(place)
+                    self.report_missing(f"{name} is unavailable: {one.message}")
+            elif one not in self._losses:
+                self.report_missing(f"{name} could not be searched completely: {one.message}")
+                if one.error == "UNKNOWN_TOPIC":  # A deleted topic does not become available.
+                    self._unavailable.discard(place)
+        self._losses = set(self.progress.failures)
 
     def report_recoveries(self) -> None:
         """Name each partition that was reported, and that is being searched again."""
-        failing = {(one.topic, one.partition) for one in self.progress.failures}
-        for topic, partition in sorted(self._failing.keys() - failing):
-            if self._failing.pop((topic, partition)) not in _LOSSES:
-                self.screen.warn(f"{topic}:{partition} is available again")
+        failing = {
+            (one.topic, one.partition) for one in self.progress.failures if not one.permanent
+        }
+        for topic, partition in sorted(self._unavailable - failing):
+            self.screen.warn(f"{topic}:{partition} is available again")
+        self._unavailable &= failing
 
     def report_missing(self, text: str) -> None:
         """Warn that a part of the result is missing."""

@@ -12,6 +12,7 @@ _DAYS = {"today": 0, "yesterday": -1}
 _SECONDS_MIN, _SECONDS_MAX = 10**8, 10**11
 _CLOCK = re.compile(r"\d\d:")
 _SHORT = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h|d|w)")
+_CAPITAL_M = re.compile(r"\s*-?(?:\d[\w.]*)?\dM(?![sS])")
 _ISO = re.compile(
     r"P(?:(?P<w>\d+)W)?(?:(?P<d>\d+)D)?"
     r"(?:T(?:(?P<h>\d+)H)?(?:(?P<m>\d+)M)?(?:(?P<s>\d+(?:\.\d+)?)S)?)?"
@@ -32,6 +33,15 @@ def parse_duration_ms(text: str) -> int:
     if not parts or "".join(number + unit for number, unit in parts) != lowered:
         raise ValueError(f"{text!r} is not a duration: write for example 90s, 1h30m or PT1H30M")
     return round(sum(float(number) * _MS[unit] for number, unit in parts))
+
+
+def reject_months(text: str) -> None:
+    """Raise ValueError for a duration such as ``1M``, which means a month in other tools, but a
+    minute to ``parse_duration_ms``."""
+    if _CAPITAL_M.match(text):
+        raise ValueError(
+            f"the M in {text!r} is ambiguous: write m for minutes, or days such as 30d for a month"
+        )
 
 
 def parse_timestamp_ms(text: str, now_ms: int, *, local: bool = False) -> int:

@@ -14,7 +14,7 @@ In a value without quotes, ``*`` is a wildcard, except in a regular expression o
 import operator
 import re
 
-from millstream._search.schema import LEVELS
+from millstream_server.broker.search.query import habits
 from millstream_server.broker.search.query.levels import rank_of
 from millstream_server.broker.search.query.line import Field
 from millstream_server.broker.search.query.terms import (
@@ -35,6 +35,7 @@ from millstream_server.broker.search.query.terms import (
 _QUERY_LENGTH_MAX = 8192
 _TERMS_MAX = 200
 _DEPTH_MAX = 32
+_HINTS_MAX = 5
 _PATTERNS_MAX = 8
 _PATTERN_LENGTH_MAX = 1000
 # RE2 takes up to a millisecond to parse each of these, and does so on the broker's event loop.
@@ -68,6 +69,14 @@ def parse_query(text: str) -> Term | None:
     return _Parser(text).parse() if text.strip() else None
 
 
+def hints_about(text: str) -> list[habits.Hint]:
+    """Return the hints about a valid query, beginning with those about negated terms."""
+    parser = _Parser(text)
+    if text.strip():
+        parser.parse()
+    return sorted(dict.fromkeys(parser.hints), key=lambda one: not one.is_negated)[:_HINTS_MAX]
+
+
 class _Parser:
     def __init__(self, text: str) -> None:
         self._text = text
@@ -75,6 +84,8 @@ class _Parser:
         self._terms = 0
         self._patterns = 0
         self._unicode_classes = 0
+        self._negations = 0
+        self.hints: list[habits.Hint] = []
 
     def parse(self) -> Term:
         query = self._any_of(0)
@@ -119,7 +130,10 @@ class _Parser:
             where = f"before {token}" if token else "at the end"
             raise QueryError(f"a word or a condition is missing {where}", start)
         if self._skip("NOT"):
-            return Not(self._unary(depth + 1))
+            self._negations += 1
+            term = self._unary(depth + 1)
+            self._negations -= 1
+            return Not(term)
         if self._skip("("):
             term = self._any_of(depth + 1)
             if not self._skip(")"):
@@ -137,36 +151,58 @@ class _Parser:
                 f"a field name is missing before {found[1]}; to search for this text, quote it",
                 start,
             )
+        if problem := habits.mistake_at(self._text, start):
+            raise QueryError(problem, start)
         name = self._quoted() if self._at_quote() else (word := self._take(_NAME)) and word[0]
         if name and (found := self._take(_OPERATOR)):
             return self._condition(Field(name), found[1])
         self._at = start
-        return Words(self._pieces())
+        is_quoted, pieces = self._at_quote(), self._pieces()
+        if not is_quoted:
+            is_between = self._terms > 1 and self._next() not in ("", ")")
+            self._hint(habits.hint_about_word("*".join(pieces), is_between_terms=is_between))
+        return Words(pieces)
+
+    def _hint(self, text: str | None) -> None:
+        if text is not None:
+            self.hints.append(habits.Hint(text, is_negated=self._negations > 0))
 
     def _condition(self, field: Field, sign: str) -> Term:
         if self._next() in ("", ")", "AND", "OR", "NOT"):
             raise QueryError(f"a value is missing after {sign}", self._at)
         if sign in _COMPARISONS:
             return self._comparison(field, _COMPARISONS[sign])
+        is_negated = sign.startswith("!")
+        self._negations += is_negated
         term = self._pattern(field) if sign.endswith("~") else self._equality(field)
-        return Not(term) if sign.startswith("!") else term
+        self._negations -= is_negated
+        return Not(term) if is_negated else term
 
     def _equality(self, field: Field) -> Term:
-        pieces = self._pieces()
+        is_quoted, pieces = self._at_quote(), self._pieces()
         if pieces == ["", ""]:
             return Exists(field)
         if field.is_level and len(pieces) == 1 and (rank := rank_of(pieces[0])) is not None:
             return ComparesLevel(field, operator.eq, rank)
+        if not is_quoted:
+            hint = habits.hint_about_value(field.name, "*".join(pieces))
+            if field.is_level and len(pieces) == 1 and number_in(pieces[0]) is None:
+                hint = hint or habits.hint_about_level(pieces[0])
+            self._hint(hint)
         return Equals(field, pieces)
 
     def _comparison(self, field: Field, compare: Comparison) -> Term:
         start = self._at
-        value = self._quoted() if self._at_quote() else self._unquoted()
+        is_quoted = self._at_quote()
+        value = self._quoted() if is_quoted else self._unquoted()
+        if not is_quoted and (problem := habits.mistake_in_bound(value)):
+            raise QueryError(problem, start)
         if not field.is_level or number_in(value) is not None:
             return Compares(field, compare, value)
         if (rank := rank_of(value)) is None:
-            levels = ", ".join(names[0] for names in LEVELS)
-            raise QueryError(f"{value!r} is not a level; the levels are {levels}", start)
+            raise QueryError(
+                f"{value!r} is not a level; the levels are {habits.LEVEL_NAMES}", start
+            )
         return ComparesLevel(field, compare, rank)
 
     def _pattern(self, field: Field) -> Term:

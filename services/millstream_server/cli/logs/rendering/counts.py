@@ -224,12 +224,18 @@ def _style_of(values: Sequence[str]) -> str:
 
 
 def _bar(parts: Sequence[tuple[int, str]], highest: int, width: int) -> Iterator[Span]:
-    """Yield a bar that consists of (hits, style) parts. Any hit makes the bar visible."""
+    """Yield a bar that consists of (hits, style) parts. Any hit makes the bar visible. Each of
+    several parts gets at least one column, unless there are more parts than columns."""
     parts = [part for part in parts if part[0]]
+    least = 8 if 1 < len(parts) <= width else 0
+    length = max(1, least * len(parts), round(8 * width * sum(one for one, _ in parts) / highest))
     hits = drawn = 0
     for index, (part_hits, style) in enumerate(parts if width > 0 else (), 1):
         hits += part_hits
-        eighths = max(1, round(8 * width * hits / highest))
+        eighths = max(8 * drawn + least, round(8 * width * hits / highest))
+        eighths = (
+            length if index == len(parts) else min(eighths, length - least * (len(parts) - index))
+        )
         # Only the end of the bar can fill a part of a column.
         end = _EIGHTHS[eighths % 8].strip() if index == len(parts) else ""
         yield Span("█" * (eighths // 8 - drawn) + end, style)

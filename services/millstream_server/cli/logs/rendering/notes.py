@@ -45,18 +45,20 @@ def progress_row(progress: "SearchProgress", hits: int, width: int) -> list[Span
 def no_hits(topics: Sequence[str], progress: "SearchProgress") -> str:
     """Return a sentence that says what a search without hits has covered."""
     since, until = progress.since_ms, progress.until_ms
-    times = "at any time"
+    times = "" if progress.failures else " at any time"
     if since is not None and until is not None:
-        times = f"from {describe_time(since)} to {describe_time(until)}"
+        times = f" from {describe_time(since)} to {describe_time(until)}"
     elif since is not None:
-        times = f"since {describe_time(since)}"
+        times = f" since {describe_time(since)}"
     elif until is not None:
-        times = f"before {describe_time(until)}"
+        times = f" before {describe_time(until)}"
     partitions = counted(progress.partitions_total, "partition")
+    scope = ", ".join(topics)
     if progress.failures:
         partitions = f"{progress.partitions_total - len(progress.failures):,} of {partitions}"
+        scope = f"the part of {scope} that could be searched"
     size = _size(progress.bytes_searched)
-    return f"No hits in {', '.join(topics)} {times} (searched {size} in {partitions})."
+    return f"No hits in {scope}{times} (searched {size} in {partitions})."
 
 
 def syntax_error(message: str, query: str, position: int, width: int) -> str:

@@ -289,6 +289,8 @@ async def test_invalid_requests_name_the_mistake(node):
         (["logs[a"], {}, "not a glob pattern"),
         (["l[z-a]"], {}, "not a glob pattern"),
         (["logs"], {"since": "soon"}, "since: 'soon' is not a time"),
+        (["logs"], {"since": "1M"}, "since: the M in '1M' is ambiguous"),
+        (["logs"], {"until": "-1h30M"}, "until: the M in"),
         (["logs"], {"since": "1h", "until": "2h"}, "until: must be later"),
         (["logs"], {"until": "now", "follow": True}, "cannot be combined with until"),
         (["logs"], {"count": {}, "limit": 1}, "cannot be combined with limit"),
@@ -320,6 +322,70 @@ async def test_a_failure_of_the_stored_search_is_still_listed_when_following_beg
         pass
     responses.cancel()
     assert len(progress.failures) == 1
+
+
+async def tail_without_a_leader(node, **asked):
+    """Return a tail that began while its partition had no leader, and its latest response."""
+    node.metadata.change_partition("logs", 0, leader_id=None, leader_epoch=2)
+    responses = call(node, **asked)
+    while not (last := await responses.read()).progress.following:
+        pass
+    return responses, last
+
+
+async def restore_leader(node):
+    node.metadata.change_partition("logs", 0, leader_id=1, leader_epoch=3)
+    await node.until_leading("logs", 1)
+
+
+@pytest.mark.parametrize("reconnects", [False, True])
+async def test_a_tail_returns_the_stored_hits_of_a_partition_that_comes_back(node, reconnects):
+    await node.lead("logs", **KEPT)
+    await publish(node, lines(b"too old", b"a", b"b"))
+    asked = {"follow": True, "since": str(NOW_MS + 1)}
+    responses, last = await tail_without_a_leader(node, **asked)
+    if reconnects:
+        responses.cancel()
+        responses = call(node, cursor=last.cursor, **asked)
+        last = await responses.read()
+    assert [one.permanent for one in last.progress.failures] == [False]
+    await restore_leader(node)
+    values, last = await next_hits(responses, 2)
+    assert (values, last.progress.failures) == ([b"a", b"b"], [])
+    await publish(node, lines(b"late", time_ms=5))
+    assert (await next_hits(responses, 1))[0] == [b"late"]
+    responses.cancel()
+
+
+@pytest.mark.parametrize(("newest_first", "rest"), [(False, [b"b", b"c"]), (True, [b"b", b"a"])])
+async def test_a_tail_finishes_the_stored_hits_of_a_partition_that_failed_halfway(
+    node, newest_first, rest
+):
+    await node.lead("logs", **KEPT)
+    await publish(node, lines(b"too old", b"a", b"b", b"c"))
+    asked = {"since": str(NOW_MS + 1), "newest_first": newest_first}
+    _, last = await search(node, limit=1, **asked)
+    responses, last = await tail_without_a_leader(node, follow=True, cursor=last.cursor, **asked)
+    responses.cancel()
+    await restore_leader(node)
+    await publish(node, lines(b"late", b"later", time_ms=5))
+    responses = call(node, follow=True, cursor=last.cursor, **asked)
+    assert (await next_hits(responses, 4))[0] == [*rest, b"late", b"later"]
+    responses.cancel()
+
+
+@pytest.mark.parametrize(("limit", "losses"), [(100, [True]), (0, [])])
+async def test_a_tail_with_a_limit_reports_that_earlier_lines_are_left_out(node, limit, losses):
+    await node.lead("logs", **KEPT)
+    await publish(node, lines(b"old", time_ms=5))
+    responses, last = await tail_without_a_leader(node, follow=True, limit=limit)
+    outage, *others = last.progress.failures
+    assert not outage.permanent
+    assert [one.permanent and "lines are left out" in one.message for one in others] == losses
+    await restore_leader(node)
+    await publish(node, lines(b"new", time_ms=1 << 42))
+    assert (await next_hits(responses, 1))[0] == [b"new"]
+    responses.cancel()
 
 
 async def test_a_leader_without_the_search_service_is_reported_as_too_old(

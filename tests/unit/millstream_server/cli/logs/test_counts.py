@@ -90,3 +90,14 @@ def test_charts_fit_the_terminal_and_escape_their_labels(width):
     hits, *columns = (int(one.replace(",", "")) for one in over_time[-1].split()[1:])
     assert hits == total
     assert not columns or sum(columns) == total
+
+
+def test_every_group_with_hits_has_a_part_of_the_bar():
+    hits = {0: (1000, 1, 1), 1: (1, 1, 1), 2: (1, 500, 1)}
+    counts = [
+        Count(n, (name,), one) for n in hits for name, one in zip("abc", hits[n], strict=True)
+    ]
+    heading, *rows, _ = chart_over_time(counts, Buckets.covering(DAY_MS, 0, 1), range(3), 80)
+    for row in rows:
+        assert [one.style for one in row if "█" in one.text] == [one.style for one in heading[1:]]
+        assert width_of(painted(row, False)) <= 80

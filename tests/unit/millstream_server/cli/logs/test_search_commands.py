@@ -141,6 +141,12 @@ def test_without_hits_the_exit_code_is_1_and_a_terminal_learns_the_scope(piped, 
         (["logs.*", "--since", "30"], "needs a unit"),
         (["logs.*", "--since", "soon"], "the default is local"),
         (["logs.*", "--since", "1h", "--until", "2h"], "must be earlier"),
+        (["logs.*", "--since", "1M"], "write m for minutes"),
+        (["logs.*", "--until", "1M"], "write m for minutes"),
+        (["logs.*", "--every", "1M"], "write m for minutes"),
+        (["logs.*", "-f"], "use `millstream tail`"),
+        (["logs.*", "timeout", "-healthz"], "write NOT healthz"),
+        (["logs.*", "--sinse", "1h"], "no such option: --sinse"),
         (["logs.*", "--every", "0s"], "at least 1ms"),
         (["logs.*", "--count", "-n", "1"], "cannot be combined"),
         (["logs.*", "--format", "\x1b"], r"--format \x1b is unknown"),
@@ -151,6 +157,26 @@ def test_every_error_has_the_exit_code_2(piped, words, message):
     code, out, err = piped(*words)
     assert (code, out) == (2, b"")
     assert message in err
+
+
+@pytest.mark.parametrize(
+    ("words", "code", "hint"),
+    [
+        (["logs.*", "service:a"], 1, "Did you mean service=a?"),
+        (["logs.*", "service:a", "--count"], 1, "Did you mean service=a?"),
+        (["logs.*", "NOT service:a"], 0, "Did you mean service=a?"),
+        (["logs.*", "message=hi there"], 1, """write 'message="hi there"'"""),
+        (["logs.a", "logs.b", "hi"], 1, "Separate topics with commas: logs.a,logs.b"),
+        (["logs.*", "hi OR service:a"], 0, None),
+        (["logs.*", "service=c level=info"], 1, None),
+        (["logs.*", "logs.b"], 1, None),
+        (["logs.*", "service:a", "-q"], 1, None),
+    ],
+)
+def test_search_gives_a_hint_if_it_has_no_hits_or_the_term_is_negated(piped, words, code, hint):
+    result, _, err = piped(*words)
+    assert result == code
+    assert hint in err if hint else not err
 
 
 def test_context_is_merged_clipped_to_the_log_and_marked(piped, on_terminal):
@@ -249,7 +275,7 @@ def test_an_interrupted_search_prints_the_hits_that_it_has_found(piped, scripted
 
 
 def test_tail_reports_an_outage_and_its_end_but_no_end_of_a_loss(piped, scripted):
-    loss = SearchFailure("t", 2, "OFFSET_OUT_OF_RANGE", "deleted")
+    loss = SearchFailure("t", 2, "OFFSET_OUT_OF_RANGE", "deleted", permanent=True)
     failures = [(), (NO_LEADER,), (NO_LEADER, loss), ()]
     live = [
         ([3 + n], SearchProgress(following=True, failures=one)) for n, one in enumerate(failures)
@@ -262,6 +288,32 @@ def test_tail_reports_an_outage_and_its_end_but_no_end_of_a_loss(piped, scripted
         "millstream: t:2 could not be searched completely: deleted",
         "millstream: t:1 is available again",
     ]
+
+
+@pytest.mark.parametrize("has_limit", [False, True])
+def test_tail_reports_an_outage_at_its_start_once_and_prints_hints(piped, scripted, has_limit):
+    losses = [SearchFailure("t", 1, NO_LEADER.error, "left out", permanent=True)] * has_limit
+    scripted(
+        ([], SearchProgress(failures=(NO_LEADER,))),
+        ([], SearchProgress(following=True, failures=(NO_LEADER, *losses), hints=("Try OR.",))),
+        ([], SearchProgress(following=True, failures=(NO_LEADER,), hints=("Try OR.",))),
+        ([1], SearchProgress(following=True)),
+        interrupted=True,
+    )
+    err = piped("t", *(["-n", "100"] if has_limit else ["--since", "1h"]), command="tail")[2]
+    assert err.count("Hint: Try OR.\n") == 1
+    assert [line for line in err.splitlines() if not line.startswith("Hint")] == [
+        "millstream: t:1 is unavailable: no leader",
+        *["millstream: t:1 could not be searched completely: left out"] * has_limit,
+        "millstream: t:1 is available again",
+    ]
+
+
+def test_an_incomplete_search_does_not_claim_that_there_are_no_hits(on_terminal, scripted):
+    scripted(([], SearchProgress(partitions_total=2, failures=(NO_LEADER,))))
+    code, text = on_terminal("t")
+    assert code == 2
+    assert "No hits in the part of t that could be searched (searched 0 bytes in 1 of 2" in text
 
 
 def start(address, *words, stdout=subprocess.PIPE):

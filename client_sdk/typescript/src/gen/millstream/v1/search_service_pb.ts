@@ -16,7 +16,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file millstream/v1/search_service.proto.
  */
 export const file_millstream_v1_search_service: GenFile = /*@__PURE__*/
-  fileDesc("CiJtaWxsc3RyZWFtL3YxL3NlYXJjaF9zZXJ2aWNlLnByb3RvEg1taWxsc3RyZWFtLnYxIu8BCg1TZWFyY2hSZXF1ZXN0Eg4KBnRvcGljcxgBIAMoCRINCgVxdWVyeRgCIAEoCRINCgVzaW5jZRgDIAEoCRINCgV1bnRpbBgEIAEoCRIUCgxuZXdlc3RfZmlyc3QYBSABKAgSEgoFbGltaXQYBiABKARIAIgBARIOCgZmb2xsb3cYByABKAgSDgoGY3Vyc29yGAggASgMEgwKBHRleHQYCSABKAgSEQoJaGlnaGxpZ2h0GAogASgIEiwKBWNvdW50GAsgASgLMh0ubWlsbHN0cmVhbS52MS5TZWFyY2hDb3VudGluZ0IICgZfbGltaXQiSAoOU2VhcmNoQ291bnRpbmcSDgoGZmllbGRzGAEgAygJEhMKC2ludGVydmFsX21zGAIgASgEEhEKCW9yaWdpbl9tcxgDIAEoAyKlAQoOU2VhcmNoUmVzcG9uc2USJgoEaGl0cxgBIAMoCzIYLm1pbGxzdHJlYW0udjEuU2VhcmNoSGl0EioKBmNvdW50cxgCIAMoCzIaLm1pbGxzdHJlYW0udjEuU2VhcmNoQ291bnQSLwoIcHJvZ3Jlc3MYAyABKAsyHS5taWxsc3RyZWFtLnYxLlNlYXJjaFByb2dyZXNzEg4KBmN1cnNvchgEIAEoDCJcCglTZWFyY2hIaXQSDQoFdG9waWMYASABKAkSLwoGcmVjb3JkGAIgASgLMh8ubWlsbHN0cmVhbS52MS5TdWJzY3JpYmVkUmVjb3JkEg8KB21hdGNoZXMYAyADKAkiXgoLU2VhcmNoQ291bnQSDgoGdmFsdWVzGAEgAygJEhwKD2J1Y2tldF9zdGFydF9tcxgCIAEoA0gAiAEBEg0KBWNvdW50GAMgASgEQhIKEF9idWNrZXRfc3RhcnRfbXMivgIKDlNlYXJjaFByb2dyZXNzEhgKEHBhcnRpdGlvbnNfdG90YWwYASABKA0SFwoPcGFydGl0aW9uc19kb25lGAIgASgNEhYKDmJ5dGVzX3NlYXJjaGVkGAMgASgEEhcKD2J5dGVzX3JlbWFpbmluZxgEIAEoBBIXCgpyZWFjaGVkX21zGAUgASgDSACIAQESLgoIZmFpbHVyZXMYBiADKAsyHC5taWxsc3RyZWFtLnYxLlNlYXJjaEZhaWx1cmUSEQoJZm9sbG93aW5nGAcgASgIEhUKDWxpbWl0X3JlYWNoZWQYCCABKAgSFQoIc2luY2VfbXMYCSABKANIAYgBARIVCgh1bnRpbF9tcxgKIAEoA0gCiAEBQg0KC19yZWFjaGVkX21zQgsKCV9zaW5jZV9tc0ILCglfdW50aWxfbXMibQoNU2VhcmNoRmFpbHVyZRINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKA0SKQoFZXJyb3IYAyABKA4yGi5taWxsc3RyZWFtLnYxLkVycm9yUmVhc29uEg8KB21lc3NhZ2UYBCABKAkyXQoNU2VhcmNoU2VydmljZRJMCgZTZWFyY2gSHC5taWxsc3RyZWFtLnYxLlNlYXJjaFJlcXVlc3QaHS5taWxsc3RyZWFtLnYxLlNlYXJjaFJlc3BvbnNlIgOQAgEwAUJHChFkZXYubWlsbHN0cmVhbS52MVABWjBtaWxsc3RyZWFtLmRldi9zZGsvZ28vbWlsbHN0cmVhbS92MTttaWxsc3RyZWFtdjFiBnByb3RvMw", [file_millstream_v1_broker_service, file_millstream_v1_errors]);
+  fileDesc("CiJtaWxsc3RyZWFtL3YxL3NlYXJjaF9zZXJ2aWNlLnByb3RvEg1taWxsc3RyZWFtLnYxIu8BCg1TZWFyY2hSZXF1ZXN0Eg4KBnRvcGljcxgBIAMoCRINCgVxdWVyeRgCIAEoCRINCgVzaW5jZRgDIAEoCRINCgV1bnRpbBgEIAEoCRIUCgxuZXdlc3RfZmlyc3QYBSABKAgSEgoFbGltaXQYBiABKARIAIgBARIOCgZmb2xsb3cYByABKAgSDgoGY3Vyc29yGAggASgMEgwKBHRleHQYCSABKAgSEQoJaGlnaGxpZ2h0GAogASgIEiwKBWNvdW50GAsgASgLMh0ubWlsbHN0cmVhbS52MS5TZWFyY2hDb3VudGluZ0IICgZfbGltaXQiSAoOU2VhcmNoQ291bnRpbmcSDgoGZmllbGRzGAEgAygJEhMKC2ludGVydmFsX21zGAIgASgEEhEKCW9yaWdpbl9tcxgDIAEoAyKlAQoOU2VhcmNoUmVzcG9uc2USJgoEaGl0cxgBIAMoCzIYLm1pbGxzdHJlYW0udjEuU2VhcmNoSGl0EioKBmNvdW50cxgCIAMoCzIaLm1pbGxzdHJlYW0udjEuU2VhcmNoQ291bnQSLwoIcHJvZ3Jlc3MYAyABKAsyHS5taWxsc3RyZWFtLnYxLlNlYXJjaFByb2dyZXNzEg4KBmN1cnNvchgEIAEoDCJcCglTZWFyY2hIaXQSDQoFdG9waWMYASABKAkSLwoGcmVjb3JkGAIgASgLMh8ubWlsbHN0cmVhbS52MS5TdWJzY3JpYmVkUmVjb3JkEg8KB21hdGNoZXMYAyADKAkiXgoLU2VhcmNoQ291bnQSDgoGdmFsdWVzGAEgAygJEhwKD2J1Y2tldF9zdGFydF9tcxgCIAEoA0gAiAEBEg0KBWNvdW50GAMgASgEQhIKEF9idWNrZXRfc3RhcnRfbXMi5AIKDlNlYXJjaFByb2dyZXNzEhgKEHBhcnRpdGlvbnNfdG90YWwYASABKA0SFwoPcGFydGl0aW9uc19kb25lGAIgASgNEhYKDmJ5dGVzX3NlYXJjaGVkGAMgASgEEhcKD2J5dGVzX3JlbWFpbmluZxgEIAEoBBIXCgpyZWFjaGVkX21zGAUgASgDSACIAQESLgoIZmFpbHVyZXMYBiADKAsyHC5taWxsc3RyZWFtLnYxLlNlYXJjaEZhaWx1cmUSEQoJZm9sbG93aW5nGAcgASgIEhUKDWxpbWl0X3JlYWNoZWQYCCABKAgSFQoIc2luY2VfbXMYCSABKANIAYgBARIVCgh1bnRpbF9tcxgKIAEoA0gCiAEBEg0KBWhpbnRzGAsgAygJEhUKDW5lZ2F0ZWRfaGludHMYDCADKAlCDQoLX3JlYWNoZWRfbXNCCwoJX3NpbmNlX21zQgsKCV91bnRpbF9tcyKAAQoNU2VhcmNoRmFpbHVyZRINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKA0SKQoFZXJyb3IYAyABKA4yGi5taWxsc3RyZWFtLnYxLkVycm9yUmVhc29uEg8KB21lc3NhZ2UYBCABKAkSEQoJcGVybWFuZW50GAUgASgIMl0KDVNlYXJjaFNlcnZpY2USTAoGU2VhcmNoEhwubWlsbHN0cmVhbS52MS5TZWFyY2hSZXF1ZXN0Gh0ubWlsbHN0cmVhbS52MS5TZWFyY2hSZXNwb25zZSIDkAIBMAFCRwoRZGV2Lm1pbGxzdHJlYW0udjFQAVowbWlsbHN0cmVhbS5kZXYvc2RrL2dvL21pbGxzdHJlYW0vdjE7bWlsbHN0cmVhbXYxYgZwcm90bzM", [file_millstream_v1_broker_service, file_millstream_v1_errors]);
 
 /**
  * A search.
@@ -301,14 +301,15 @@ export type SearchProgress = Message<"millstream.v1.SearchProgress"> & {
 
   /**
    * The partitions that could not be searched completely. While `following`, a partition is listed until it can be read again, and
-   * the search then continues where it stopped.
+   * the search then continues where it stopped. A `permanent` failure is then listed only briefly, and as an entry of its own.
    *
    * @generated from field: repeated millstream.v1.SearchFailure failures = 6;
    */
   failures: SearchFailure[];
 
   /**
-   * The search of the stored records has ended, and the hits of this response and of all later ones are new records.
+   * The search of the stored records has ended, and the hits of this response and of all later ones are new records. Without a
+   * limit, they also include the stored hits of a partition that was unavailable until then.
    *
    * @generated from field: bool following = 7;
    */
@@ -334,6 +335,20 @@ export type SearchProgress = Message<"millstream.v1.SearchProgress"> & {
    * @generated from field: optional int64 until_ms = 10;
    */
   untilMs?: bigint;
+
+  /**
+   * Sentences for people about parts of the query that are valid, but probably do not mean what was intended, such as `service:shop`.
+   *
+   * @generated from field: repeated string hints = 11;
+   */
+  hints: string[];
+
+  /**
+   * The `hints` about negated terms. Such a mistake causes too many hits instead of too few.
+   *
+   * @generated from field: repeated string negated_hints = 12;
+   */
+  negatedHints: string[];
 };
 
 /**
@@ -376,6 +391,13 @@ export type SearchFailure = Message<"millstream.v1.SearchFailure"> & {
    * @generated from field: string message = 4;
    */
   message: string;
+
+  /**
+   * The search will not return the missing hits, even if it follows new records and the partition can be read.
+   *
+   * @generated from field: bool permanent = 5;
+   */
+  permanent: boolean;
 };
 
 /**

@@ -1,0 +1,107 @@
+"""Recognizes the syntax of other search tools, which would silently find the wrong lines.
+
+A form that is unlikely to be meant as text is a *mistake*, and the query is rejected. A form that
+also occurs in log lines is searched as text, and gets a *hint*. Quoted text gets neither.
+"""
+
+import re
+from typing import NamedTuple
+
+from millstream._search.schema import LEVELS
+
+LEVEL_NAMES = ", ".join(names[0] for names in LEVELS)
+_QUOTE_IT = "to search for this text, quote it"
+_SHOWN_MAX = 60
+_FIELD = r"(?P<field>[A-Za-z_@][\w.@-]{0,99}+)"
+_UNIT = r"(?:[nuµm]?s|m?secs?|seconds?|mins?|minutes?|hours?|days?|[hdw%]|[kmgt](?:i?b)?|bytes)"
+_WITH_UNIT = re.compile(rf"-?(?:(?:\d++(?:\.\d++)?{_UNIT})+|\d++b)", re.IGNORECASE)
+_MISTAKES = [
+    (re.compile(pattern), advice)
+    for pattern, advice in (
+        (r"&&(?![^\s(\"'])", "write AND instead of &&"),
+        (r"\|\|(?![^\s(\"'])", "write OR instead of ||"),
+        (r"\|=(?![^\s\"'`])", "leave out |=, because a word or a quoted phrase is a filter"),
+        (r"\|~(?![^\s\"'`])", 'write message~"regex" instead of |~'),
+        (rf"\{{\s*+{_FIELD}\s*+(?:=|!=|!~)", r"write conditions without braces, as in \1=value"),
+        (rf"{_FIELD}:(>=?|<=|<(?=-?\d))", r"write \1\2 without the colon"),
+        (
+            rf"{_FIELD}[:=]\s*+[\[{{](\S{{1,40}}) TO (\S{{1,40}})[\]}}]",
+            r"write a range as \1>=\2 \1<=\3",
+        ),
+        (
+            rf"{_FIELD}(?::|\s*+==?\s*+)\([^\s()]*+\s",
+            r"repeat the field for each value, as in (\1=a OR \1=b)",
+        ),
+        (rf"{_FIELD}\s*+!=\s*+\([^\s()]*+\s", r"repeat the field, as in \1!=a \1!=b"),
+        (rf"{_FIELD}\s*+=~", r"write \1~ instead of \1=~ for a regular expression"),
+        (rf"{_FIELD}\s*+=([<>])", r"write \1\2= instead of \1=\2"),
+        (rf"{_FIELD}\s*+<>", r"write \1!= instead of \1<>"),
+    )
+]
+_WITH_COLON = re.compile(rf"{_FIELD}:(?P<value>[^/:\\][^:]*)")
+_EXCLUSION = re.compile(r"[-!](?P<term>[^\W\d].*)")
+
+
+class Hint(NamedTuple):
+    """A sentence about a term that probably does not mean what was intended."""
+
+    text: str
+    is_negated: bool
+
+
+def mistake_at(query: str, start: int) -> str | None:
+    """Return the problem if the term that begins at ``start`` has the syntax of another tool."""
+    for pattern, advice in _MISTAKES:
+        if found := pattern.match(query, start):
+            return f"{found.expand(advice)}; {_QUOTE_IT}"
+    return None
+
+
+def mistake_in_bound(value: str) -> str | None:
+    """Return the problem if the unquoted value of a comparison is a number with a unit."""
+    if not _WITH_UNIT.fullmatch(value):
+        return None
+    return (
+        "a number cannot have a unit, so write it in the unit of the field; to compare text "
+        "alphabetically, quote it"
+    )
+
+
+def hint_about_word(word: str, *, is_between_terms: bool) -> str | None:
+    """Return a hint about an unquoted word, if it needs one."""
+    word = _shortened(word)
+    if word in ("or", "and") and is_between_terms:
+        advice = f"Did you mean {word.upper()}, in capitals?"
+    elif found := _EXCLUSION.fullmatch(word):
+        advice = f"To exclude lines, write NOT {found['term']}."
+    elif found := _WITH_COLON.fullmatch(word):
+        advice = f"Did you mean {found['field']}={found['value']}?"
+    elif "|" in word:
+        advice = "For alternatives, write OR between the words."
+    elif "&&" in word:
+        advice = "To require several words, write AND between them."
+    elif ".*" in word or ".+" in word:
+        return (
+            f"The dot in {word} matches only a dot. For a regular expression, write message~{word}."
+        )
+    else:
+        return None
+    return f"'{word}' is searched as text. {advice}"
+
+
+def hint_about_value(field: str, value: str) -> str | None:
+    """Return a hint about the unquoted value of ``field=value``, if it needs one."""
+    # A final `.*` is usual in a pattern for dotted names, as in `logger=app.*`.
+    if "|" not in value and ".*" not in value.removesuffix(".*"):
+        return None
+    field, value = _shortened(field), _shortened(value)
+    return f"{field}={value} is not a regular expression. Did you mean {field}~{value}?"
+
+
+def hint_about_level(value: str) -> str:
+    """Return a hint about an unknown level, which is a typing error or a custom level."""
+    return f"{_shortened(value)!r} is not a known level. The known levels are {LEVEL_NAMES}."
+
+
+def _shortened(text: str) -> str:
+    return text if len(text) <= _SHOWN_MAX else f"{text[:_SHOWN_MAX]}…"

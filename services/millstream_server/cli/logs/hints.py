@@ -1,0 +1,45 @@
+"""Explains why a search may have found the wrong lines."""
+
+import re
+import shlex
+from collections.abc import Iterator, Sequence
+
+from millstream import MillstreamError
+from millstream_server.cli.logs.session import Session
+from millstream_server.runtime.text.topic_patterns import matching
+
+# The shell turns message="a b" into this form.
+_VALUE_WITH_SPACES = re.compile(r"([\w@][\w.@/-]*(?:!?[=~]))([^\s\"'=<>~]+ [^\"'=<>~]+)")
+_KEYWORDS = frozenset({"AND", "OR", "NOT"})
+# A pattern must begin with a name, since one such as `*` matches every topic.
+_TOPIC = re.compile(r"\w[\w.-]*\*?", re.ASCII)
+
+
+def hints_after(session: Session, arguments: Sequence[str]) -> Iterator[str]:
+    """Yield the hints for a finished search, whose query consists of these arguments."""
+    if session.hits:
+        yield from session.progress.negated_hints
+        return
+    yield from session.progress.hints
+    for argument in arguments:
+        found = _VALUE_WITH_SPACES.fullmatch(argument)
+        if found and _KEYWORDS.isdisjoint(argument.split()):
+            quoted = shlex.quote(f'{found[1]}"{found[2]}"')
+            yield f"The shell removes quotes. If {found[2]!r} is one value, write {quoted}."
+    if topics := _topics_among(session, arguments):
+        together = shlex.quote(",".join([*session.topics, *topics]))
+        yield f"{topics[0]} was searched as text. Separate topics with commas: {together}"
+
+
+def _topics_among(session: Session, arguments: Sequence[str]) -> list[str]:
+    """Return the arguments that select a topic which the search did not cover."""
+    words = list(filter(_TOPIC.fullmatch, arguments))
+    if not words:
+        return []
+    try:
+        with session.invocation.admin() as admin:
+            known = {topic.name for topic in admin.list_topics()}
+    except MillstreamError:
+        return []  # The result of the search is valid without this hint.
+    others = sorted(known.difference(*(matching(one, known) for one in session.topics)))
+    return [word for word in words if matching(word, others)]

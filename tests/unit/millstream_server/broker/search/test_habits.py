@@ -1,0 +1,70 @@
+"""The syntax of other search tools causes an error or a hint."""
+
+import pytest
+
+from millstream_server.broker.search.query.parser import QueryError, hints_about, parse_query
+
+
+@pytest.mark.parametrize(
+    ("text", "advice"),
+    [
+        ('service=~"sh.*"', "write service~ instead"),
+        ("level=>error", "write level>= instead"),
+        ("level=<x", "write level<= instead"),
+        ("status<>200", "write status!= instead"),
+        ('a |= "b"', "leave out |="),
+        ('a |~"b"', 'message~"regex"'),
+        ("a && b", "write AND"),
+        ("a || b", "write OR"),
+        ('{service="shop"}', "without braces, as in service=value"),
+        ("status:>=500", "write status>= without the colon"),
+        ("status:[500 TO 599]", "status>=500 status<=599"),
+        ("duration_ms>1s", "cannot have a unit"),
+        ("took<=1m30s", "cannot have a unit"),
+        ("size>1.5MB", "cannot have a unit"),
+        ("service=(shop OR payments)", "(service=a OR service=b)"),
+        ("service!=(shop OR payments)", "service!=a service!=b"),
+    ],
+)
+def test_the_syntax_of_another_tool_is_rejected_with_advice(text, advice):
+    with pytest.raises(QueryError, match="quote it") as raised:
+        parse_query(text)
+    assert advice in str(raised.value)
+
+
+@pytest.mark.parametrize(
+    ("text", "advice"),
+    [
+        ("service:shop", "Did you mean service=shop?"),
+        ("a|b", "write OR"),
+        ("a&&b", "write AND"),
+        ("time.*out", "message~time.*out"),
+        ("a or b", "Did you mean OR"),
+        ("a and (b)", "Did you mean AND"),
+        ("timeout -healthz", "NOT healthz"),
+        ("level=eror", "'eror' is not a known level"),
+        ("service=shop|cart", "service~shop|cart"),
+    ],
+)
+def test_text_that_looks_like_the_syntax_of_another_tool_gets_a_hint(text, advice):
+    [hint] = hints_about(text)
+    assert advice in hint.text
+    assert not hint.is_negated
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        *("", '"&&"', '"a|b"', "'service:shop'", 'path="~/x"', 'user="<none>"', "user=(none)"),
+        *('took>"1s"', "time>2026-01-31T12:00:00Z", "at<12:00", "v>=1.2.3", "v>1.0rc1", "n>1e3"),
+        *('{"a":1}', "{id}", "error:", "http://host/a", "12:00", "std::vector", "-5", "--force"),
+        *("or", "this or", "a OR b", "level=40", "level=err*", "logger=app.*", "a~b|c.*d"),
+    ],
+)
+def test_quoted_text_dates_and_versions_get_neither_an_error_nor_a_hint(text):
+    assert hints_about(text) == []
+
+
+def test_hints_are_limited_and_those_about_negated_terms_come_first():
+    hints = hints_about("a:1 a:1 b:1 c:1 d:1 NOT (x e:1) level!=eror f:1")
+    assert [one.is_negated for one in hints] == [True, True, False, False, False]
