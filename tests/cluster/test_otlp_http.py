@@ -139,6 +139,13 @@ def test_a_partial_success_counts_invalid_and_oversized_records(cluster: Cluster
     assert messages(cluster, "partial", 3) == ["1", "bad", "1"]
 
 
+def test_a_misspelled_field_in_json_gets_a_warning(cluster: Cluster) -> None:
+    body = export(JSON, "misspelled", "1").replace(b"log_records", b"logs")
+    response, data = post(cluster.bootstrap_servers, JSON, body)
+    assert response.status == 200
+    assert "unknown field 'logs'" in json.loads(data)["partialSuccess"]["errorMessage"]
+
+
 @both_types
 def test_a_permanent_error_has_a_status_in_the_encoding_of_the_request(
     cluster: Cluster, kind: str

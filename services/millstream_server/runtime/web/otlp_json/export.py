@@ -2,6 +2,8 @@
 
 As with Protobuf, an invalid record does not fail the export: it is left out, and the response
 counts it in the partial success. An invalid resource or scope does the same for all its records.
+OTLP requires that unknown fields are ignored. The response warns of the first one, because a
+misspelled name loses data.
 """
 
 import json
@@ -12,7 +14,7 @@ from opentelemetry.proto.collector.logs.v1 import logs_service_pb2 as otlp
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.runtime.rpc.otlp import EXPORT_RECORDS_MAX
 from millstream_server.runtime.web.otlp_json.spans import JsonCursor
-from millstream_server.runtime.web.otlp_json.to_wire import delimited, message_bytes
+from millstream_server.runtime.web.otlp_json.to_wire import UnknownField, delimited, message_bytes
 
 # The limit of one record, resource or scope, which is parsed in one step.
 PARSED_BYTES_MAX = 4 * 1024 * 1024
@@ -30,7 +32,7 @@ class JsonExport:
         """Convert the request. Raises ServiceError if it is malformed or has only invalid
         records."""
         self._members = self._rejected = 0
-        self._first_problem = ""
+        self._first_problem = self._warning = ""
         cursor = JsonCursor(body)
         try:
             request, count = self._group(cursor, otlp.ExportLogsServiceRequest.DESCRIPTOR)
@@ -50,11 +52,14 @@ class JsonExport:
         return request
 
     def response(self, data: bytes) -> otlp.ExportLogsServiceResponse:
-        """Parse the serialised response, and add the records that were left out."""
+        """Parse the serialised response, and add the records and fields that were left out."""
         response = otlp.ExportLogsServiceResponse.FromString(data)
+        partial = response.partial_success
         if self._rejected:
-            response.partial_success.rejected_log_records += self._rejected
-            response.partial_success.error_message = self._first_problem
+            partial.rejected_log_records += self._rejected
+            partial.error_message = self._first_problem
+        if self._warning:
+            partial.error_message = "; ".join(filter(None, (partial.error_message, self._warning)))
         return response
 
     def _group(self, cursor: JsonCursor, descriptor: Any) -> tuple[bytearray, int]:
@@ -71,7 +76,8 @@ class JsonExport:
                 valid &= self._add_message(cursor.value(), field, out)
             else:
                 unknown = unknown or name
-                cursor.value()
+                if cursor.value() != b"null" and field is None and not self._warning:
+                    self._warning = str(UnknownField(descriptor, name))
         # A shipper that posts plain JSON lines must not be told that they were stored.
         if unknown and not has_members and descriptor is otlp.ExportLogsServiceRequest.DESCRIPTOR:
             raise ValueError(f"it has the field {unknown!r}, but no resourceLogs")
@@ -107,10 +113,17 @@ class JsonExport:
                 raise ValueError(f"it has {len(text)} bytes, and the limit is {PARSED_BYTES_MAX}")
             document = _parse(str(text, "utf-8", "surrogateescape"))
             if document is not None:
-                out += delimited(field.number, message_bytes(field.message_type, document))
+                out += delimited(field.number, self._encode(field.message_type, document))
         except (ValueError, RecursionError) as error:
             why = "it is nested too deeply" if isinstance(error, RecursionError) else error
             problem = f"invalid {field.message_type.name} in JSON: {why}"
             self._first_problem = self._first_problem or problem
             return False
         return True
+
+    def _encode(self, descriptor: Any, document: object) -> bytes:
+        try:
+            return message_bytes(descriptor, document, strict=not self._warning)
+        except UnknownField as unknown:
+            self._warning = str(unknown)
+            return message_bytes(descriptor, document, strict=False)

@@ -18,6 +18,9 @@ from millstream.record.wire import encode_varint
 
 _VARINT, _FIXED_64, _LENGTH_DELIMITED, _FIXED_32 = 0, 1, 2, 5
 _HEXADECIMAL = ("trace_id", "span_id")
+# JavaScript's SDK repeats this field of a `ResourceLogs` in its resource.
+_EXPECTED_UNKNOWN = "schemaUrl"
+_NAME_LENGTH_MAX = 100
 _DOUBLE = struct.Struct("<d")
 
 _Encode = Callable[[Any], bytes]
@@ -27,12 +30,23 @@ class InvalidField(ValueError):
     """A field has a value that its type does not allow."""
 
 
-def message_bytes(descriptor: Any, document: object) -> bytes:
-    """Encode a message, and ignore unknown fields as OTLP requires. Raises InvalidField or
-    RecursionError."""
+class UnknownField(Exception):
+    """A message has a field that its type does not define."""
+
+    def __init__(self, descriptor: Any, name: str) -> None:
+        known = ", ".join(field.json_name for field in descriptor.fields)
+        super().__init__(
+            f"the unknown field {name[:_NAME_LENGTH_MAX]!r} was ignored: "
+            f"the fields of {descriptor.name} are {known}"
+        )
+
+
+def message_bytes(descriptor: Any, document: object, strict: bool) -> bytes:
+    """Encode a message. Raises InvalidField or RecursionError. An unknown field raises UnknownField
+    if ``strict`` is true, and is ignored otherwise."""
     if type(document) is not dict:
         raise InvalidField(f"each {descriptor.name} must be an object")
-    fields = _fields_of(descriptor)
+    fields = _fields_of(descriptor, strict)
     out = b""
     for name, value in document.items():
         if value is not None and name in fields:
@@ -45,6 +59,8 @@ def message_bytes(descriptor: Any, document: object) -> bytes:
                 raise
             except (ValueError, TypeError, OverflowError):
                 raise InvalidField(f"{name} must be {expected}") from None
+        elif strict and value is not None and name != _EXPECTED_UNKNOWN:
+            raise UnknownField(descriptor, name)
     return out
 
 
@@ -58,11 +74,11 @@ def _exceeds_64_bits(value: object) -> bool:
 
 
 @cache
-def _fields_of(descriptor: Any) -> dict[str, tuple[_Encode, str]]:
+def _fields_of(descriptor: Any, strict: bool) -> dict[str, tuple[_Encode, str]]:
     """Return the encoder of each field and a description of its type, under both of its names."""
     fields: dict[str, tuple[_Encode, str]] = {}
     for field in descriptor.fields:
-        wire_type, encode, expected = _type_of(field)
+        wire_type, encode, expected = _type_of(field, strict)
         tag = encode_varint(field.number << 3 | wire_type)
         if field.is_repeated:
             entry = partial(_repeated, tag, encode), "an array"
@@ -72,9 +88,9 @@ def _fields_of(descriptor: Any) -> dict[str, tuple[_Encode, str]]:
     return fields
 
 
-def _type_of(field: Any) -> tuple[int, _Encode, str]:
+def _type_of(field: Any, strict: bool) -> tuple[int, _Encode, str]:
     if field.type == Field.TYPE_MESSAGE:
-        return _LENGTH_DELIMITED, partial(_message, field.message_type), "an object"
+        return _LENGTH_DELIMITED, partial(_message, field.message_type, strict), "an object"
     if field.type == Field.TYPE_ENUM:
         return _VARINT, partial(_enum, field.enum_type), f"a {field.enum_type.name}"
     if field.name in _HEXADECIMAL:
@@ -97,8 +113,8 @@ def _with_length(value: bytes | bytearray) -> bytes:
     return (b"%c" % size if size < 0x80 else encode_varint(size)) + value
 
 
-def _message(descriptor: Any, value: object) -> bytes:
-    return _with_length(b"" if value is None else message_bytes(descriptor, value))
+def _message(descriptor: Any, strict: bool, value: object) -> bytes:
+    return _with_length(b"" if value is None else message_bytes(descriptor, value, strict))
 
 
 def _string(value: Any) -> bytes:

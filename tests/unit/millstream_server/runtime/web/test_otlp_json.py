@@ -77,7 +77,9 @@ def test_json_of_the_protobuf_library_is_converted_back(
         ensure_ascii=not terse,
         indent=None if terse else 2,
     )
-    assert ExportLogsServiceRequest.FromString(JsonExport(text.encode()).take_request()) == request
+    export = JsonExport(text.encode())
+    assert ExportLogsServiceRequest.FromString(export.take_request()) == request
+    assert not export.response(b"").ListFields()
 
 
 def test_ids_are_hexadecimal_and_numbers_may_be_unquoted() -> None:
@@ -137,12 +139,43 @@ def test_an_invalid_record_is_rejected_alone(record: bytes, problem: str) -> Non
     assert problem in partial.error_message
 
 
+@pytest.mark.parametrize(
+    ("text", "name", "kind", "stored"),
+    [
+        (body(GOOD).replace(b"logRecords", b"logs"), "logs", "ScopeLogs", 0),
+        (body(b'{"message": "a"}', b'{"later": 1}'), "message", "LogRecord", 2),
+        (body(GOOD, b'{"body": {"string": "a"}}'), "string", "AnyValue", 2),
+        (body(GOOD, scope=b'{"title": "a"}'), "title", "InstrumentationScope", 1),
+        (body(rb'{"\ud83d": 1}'), r"\ud83d", "LogRecord", 1),
+        (b'{"resourceLogs": [], "a": 1}', "a", "ExportLogsServiceRequest", 0),
+    ],
+)
+def test_a_warning_names_the_first_unknown_field(
+    text: bytes, name: str, kind: str, stored: int
+) -> None:
+    export = JsonExport(text)
+    partial = export.response(b"").partial_success
+    assert (len(records_of(export)), partial.rejected_log_records) == (stored, 0)
+    assert f"'{name}' was ignored: the fields of {kind} are" in partial.error_message
+
+
+def test_the_schema_urls_of_real_exporters_cause_no_warning() -> None:
+    url = {"schemaUrl": "https://schemas.example/1"}
+    logs = {"resource": url, "scopeLogs": [{"logRecords": [{}], **url}], **url}
+    assert not JsonExport(json.dumps({"resourceLogs": [logs]}).encode()).response(b"").ListFields()
+
+
+def test_a_warning_follows_the_reason_for_a_rejected_record() -> None:
+    export = JsonExport(body(b'{"message": "a"}', b'{"traceId": "q"}'))
+    assert "hexadecimal; the unknown field" in export.response(b"").partial_success.error_message
+
+
 def test_an_export_fails_if_an_invalid_scope_leaves_no_record() -> None:
     with pytest.raises(ServiceError, match="InstrumentationScope in JSON: name must be a string"):
         JsonExport(body(GOOD, GOOD, scope=b'{"name": 1}'))
 
 
-@pytest.mark.parametrize("text", [b"{}", b' {"resourceLogs": null} ', b'{"resourceLogs":[],"a":1}'])
+@pytest.mark.parametrize("text", [b"{}", b' {"resourceLogs": null} ', b'{"resourceLogs":[]}'])
 def test_an_export_may_be_empty(text: bytes) -> None:
     export = JsonExport(text)
     assert (export.take_request(), export.response(b"").ListFields()) == (b"", [])
