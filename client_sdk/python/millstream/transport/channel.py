@@ -26,8 +26,8 @@ _S = grpc.ChannelConnectivity
 Options = Sequence[tuple[str, Any]]
 _USER_AGENT = "millstream-transport"
 _NO_SETTINGS_HINT = (
-    "the peer sent no HTTP/2 settings, so the address may be the Kafka port instead of the gRPC "
-    "port, or the TLS settings of client and server may differ"
+    "the peer sent no HTTP/2 settings, so the address may be the Kafka port or the admin port "
+    "instead of the gRPC port, or the TLS settings of client and server may differ"
 )
 _held = HeldBytes(1024 * 1024 * 1024)
 

@@ -84,9 +84,10 @@ class FrameReader:
             begin = at + HEAD_BYTES
             end = begin + length
             if length > (self._data_bytes_max if kind == DATA else self._other_bytes_max):
-                raise ConnectionFault(
-                    ErrorCode.FRAME_SIZE_ERROR, f"a frame of {length} bytes is too long"
-                )
+                problem = f"a frame of {length} bytes is too long"
+                if bytes(view[at:begin]).startswith(b"HTTP/1."):
+                    problem = "received an HTTP/1 response, such as the admin port sends"
+                raise ConnectionFault(ErrorCode.FRAME_SIZE_ERROR, problem)
             if kind == DATA:
                 data_begin, padding = begin, 0
                 if flags & PADDED:

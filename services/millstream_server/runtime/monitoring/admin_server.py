@@ -27,6 +27,10 @@ _TAKES_GZIP = re.compile(
     rb"^accept-encoding:[^\r]*\bgzip\b(?!\s*;\s*q=0(\.0*)?\s*[,\r])", re.I | re.M
 )
 _TEXT = "text/plain; charset=utf-8"
+_WRONG_PORT = (
+    b"this is the admin port, which only serves GET requests for metrics and probes: "
+    b"connect clients and OTLP exporters to the gRPC port (9092 by default)\n"
+)
 
 
 class _Collected:
@@ -117,7 +121,7 @@ class AdminServer:
         method, _, rest = head.partition(b" ")
         path = rest.split(b" ", 1)[0].split(b"?", 1)[0]
         if method not in (b"GET", b"HEAD"):
-            return HTTPStatus.METHOD_NOT_ALLOWED, _TEXT, b"GET only\n"
+            return HTTPStatus.METHOD_NOT_ALLOWED, _TEXT, _WRONG_PORT
         if path == b"/metrics":
             collected = _Collected(self._registry.collect())
             body = await asyncio.to_thread(generate_latest, collected)

@@ -4,9 +4,11 @@ import asyncio
 import gzip
 import socket
 
+import grpc
 import pytest
 from prometheus_client import CollectorRegistry, Counter
 
+from millstream.transport import Channel
 from millstream_server.runtime.monitoring.admin_server import AdminServer
 
 
@@ -77,6 +79,18 @@ async def test_malformed_requests_get_no_response_and_break_nothing() -> None:
     assert await ask(port, b"POST /metrics HTTP/1.1\r\n\r\n") != b""
     assert await ask(port, b"\x00" * 70_000) == b""
     assert (await get(port, "/healthz"))[0] == 200
+    await admin.stop()
+
+
+async def test_an_exporter_and_a_client_learn_that_they_use_the_admin_port() -> None:
+    admin = AdminServer(CollectorRegistry(), lambda: True)
+    port = await admin.start("127.0.0.1", 0)
+    response = await ask(port, b"POST /v1/logs HTTP/1.1\r\nContent-Length: 2\r\n\r\n{}")
+    assert response.startswith(b"HTTP/1.1 405")
+    assert b"this is the admin port" in response
+    async with Channel(f"127.0.0.1:{port}") as channel:
+        with pytest.raises(grpc.aio.AioRpcError, match="HTTP/1 response, such as the admin port"):
+            await channel.unary_unary("/test.Service/Any")(b"", timeout=10)
     await admin.stop()
 
 
