@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 from functools import lru_cache
 from typing import Any
 
+from millstream._search.schema import RANKS
 from millstream.logging.fields.loguru_event import LoguruEvent, restore_loguru_event
 from millstream.logging.fields.service import find_service
 from millstream.logging.fields.structlog_event import (
@@ -22,6 +23,8 @@ from millstream.logging.strict_json import as_text, encode, field_name, unused_n
 # The attributes of every record. All others were passed as ``extra``.
 _STANDARD = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName"}
 _RESERVED = ("time", "level", "logger")
+# The traceback of ``logging.exception`` outside an ``except`` block.
+_NO_EXCEPTION = "NoneType: None"
 
 
 class JsonFormatter(logging.Formatter):
@@ -30,7 +33,8 @@ class JsonFormatter(logging.Formatter):
     The core fields are ``time``, ``level``, ``logger``, ``message``, ``exception``, ``service``,
     ``host``, ``pid``, ``trace_id`` and ``span_id``. The fields passed as ``extra``, those bound in
     structlog or loguru, and the fields of a message that is a JSON object are added. Of two
-    fields with the same name, one moves into the object ``extra``.
+    fields with the same name, one moves into the object ``extra``. A level with a custom name also
+    gets OpenTelemetry's ``severity_number``.
 
     ``service`` defaults to ``OTEL_SERVICE_NAME``, then to ``service.name`` in
     ``OTEL_RESOURCE_ATTRIBUTES``, and then to the name of the program.
@@ -61,7 +65,10 @@ class JsonFormatter(logging.Formatter):
             elif not _is_same_text(value, line[name]):
                 displaced[unused_name(name, displaced)] = value
         pid = record.process or os.getpid()
-        for name, value in (*self._origin, ("pid", pid), *trace_fields().items()):
+        added = [*self._origin, ("pid", pid), *trace_fields().items()]
+        if line["level"].lower() not in RANKS and (severity := _severity_number(record.levelno)):
+            added.append(("severity_number", severity))
+        for name, value in added:
             if name not in line:
                 line[name] = value
             elif type(line[name]) is not type(value) or line[name] != value:
@@ -93,16 +100,16 @@ class JsonFormatter(logging.Formatter):
         for name, value in tuple(vars(record).items()):
             if name not in ignored:
                 yield field_name(name), value
+        exception = record.exc_text
         if loguru is not None and loguru.traceback:
-            yield "exception", loguru.traceback
+            exception = loguru.traceback
         elif exc_info:
             try:
                 exception = self.formatException(exc_info)
             except Exception:  # noqa: BLE001 - the application can pass any tuple
                 exception = as_text(exc_info)
+        if exception and exception != _NO_EXCEPTION:
             yield "exception", exception
-        elif record.exc_text:
-            yield "exception", record.exc_text
         if record.stack_info:
             yield "stack", self.formatStack(record.stack_info)
 
@@ -110,6 +117,15 @@ class JsonFormatter(logging.Formatter):
 @lru_cache(maxsize=4)
 def _second(seconds: int) -> str:
     return datetime.fromtimestamp(seconds, UTC).isoformat().removesuffix("+00:00")
+
+
+def _severity_number(level: object) -> int | None:
+    """Convert the number of a level. Python has ten numbers for each level, and OpenTelemetry has
+    four: ERROR is 40 to 49 in Python, and 17 to 20 in OpenTelemetry."""
+    if not isinstance(level, int) or level <= logging.NOTSET:
+        return None
+    tens, units = divmod(min(level, logging.CRITICAL + 9), 10)
+    return 1 + 4 * tens + min(units, 3)
 
 
 def _message(record: logging.LogRecord) -> dict[str, Any]:

@@ -67,6 +67,30 @@ def test_a_custom_level_is_written_in_upper_case(handler):
     assert handler.lines[0]["level"] == "NOTICE"
 
 
+@pytest.mark.parametrize(
+    ("level", "severity"),
+    [(5, 4), (20, None), (25, 12), (39, 16), (40, None), (42, 19), (45, 20), (51, 22), (99, 24)],
+)
+def test_a_level_with_an_unknown_name_gets_a_severity_number(logger, handler, level, severity):
+    logger.log(level, "checked")
+    assert handler.lines[0].get("severity_number") == severity
+
+
+def test_a_custom_level_of_loguru_gets_a_severity_number(loguru, handler):
+    loguru.add(handler)
+    loguru.level("SECURITY", no=45)
+    loguru.log("SECURITY", "checked")
+    assert (handler.lines[0]["level"], handler.lines[0]["severity_number"]) == ("SECURITY", 20)
+
+
+def test_exception_outside_an_except_block_adds_no_field(logger, loguru, handler):
+    logger.handlers.insert(0, logging.StreamHandler())  # it caches its text in the record
+    logger.exception("failed")
+    loguru.add(handler)
+    loguru.exception("failed")
+    assert ["exception" in line for line in handler.lines] == [False, False]
+
+
 def test_a_dictionary_that_is_not_from_structlog_remains_a_message(logger, handler):
     logger.info({"order": 7})
     assert handler.lines[0]["message"] == "{'order': 7}"
