@@ -178,7 +178,7 @@ class Project:
 
     def search(self, query=""):
         """Return the lines of this project that match, and check their timestamps."""
-        request = SearchRequest(topics=["*logs"], query=query)
+        request = SearchRequest(topics=["logs.*", "otlp-logs"], query=query)
         with grpc.insecure_channel(self.address, [("grpc.enable_http_proxy", 0)]) as channel:
             hits = [hit for one in SearchServiceStub(channel).Search(request) for hit in one.hits]
         lines = []
@@ -191,6 +191,7 @@ class Project:
     def lines(self, service):
         """Return all lines, which must have the core fields."""
         lines = self.search()
+        assert not self.search(f"@topic!=logs.{service}")
         for line in lines:
             assert (line["service"], line["host"]) == (service, socket.gethostname())
             assert line["level"].isupper()
@@ -203,8 +204,10 @@ class Project:
 @pytest.fixture(scope="module")
 def cluster():
     with Cluster() as running, Admin(bootstrap_servers=running.bootstrap_servers) as admin:
-        admin.create_topics([NewTopic("logs")])
-        admin.wait_for_topics(["logs"])
+        services = (*SCRIPTS.values(), "shop", "api", "tasks")
+        topics = ["otlp-logs", *(f"logs.{service}" for service in services)]
+        admin.create_topics([NewTopic(topic) for topic in topics])
+        admin.wait_for_topics(topics)
         yield running
 
 
@@ -266,6 +269,16 @@ def test_one_search_finds_the_errors_of_the_standard_library_structlog_loguru_an
     assert len(lines) == 8
     found = [(line["service"], line["message"]) for line in errors]
     assert found == [(service, "payment failed") for service in (*SCRIPTS.values(), "search")]
+
+
+@pytest.mark.parametrize("heading", SCRIPTS)
+def test_a_script_delivers_the_exception_that_stops_it(project, heading):
+    command = project.follow(heading)
+    project.add({f"{SCRIPTS[heading]}.py": "raise KeyError('price')\n"})
+    with project.running(command):
+        pass
+    last = project.lines(SCRIPTS[heading])[-1]
+    assert (last["level"], last["message"]) == ("CRITICAL", "uncaught KeyError")
 
 
 def test_djangos_development_server_delivers_requests_and_exceptions(project):

@@ -55,6 +55,7 @@ PROGRAMS = {
     "docs/browsers.md": ("curl", "jq", "perl"),
     "docs/grpc-cli.md": ("grpcurl", "ghz", "jq"),
     "docs/kafka.md": ("kcat",),
+    "docs/opentelemetry.md": ("curl",),
 }
 # The command asks for confirmation, and there is no terminal here.
 ASKING = re.compile(r"millstream broker decommission \d+")
