@@ -16,6 +16,7 @@ WORDS = (
     *("Café", "ÉTÉ", "Ошибка", "失败", "🔥", "x", "500"),
 )
 LEVELS = {"DEBUG": 1, "info": 2, "WARN": 3, "Warning": 3, "ERROR": 4, "error2": 4, "FATAL": 5}
+_CUSTOM_LEVELS = ("AUDIT", "Fehler", "Level 42")
 _NAMES = ("service", "user", "a.b")
 _COMPARE = {"<": operator.lt, "<=": operator.le, ">": operator.gt, ">=": operator.ge}
 
@@ -35,15 +36,24 @@ def _value(random):
         return None
     if kind < 0.15:
         return random.choice((b"", b"\xff ", b"{")) + _text(random).encode()
-    line = {"level": random.choice(list(LEVELS)), "message": _text(random)}
-    place = random.choice((None, None, "attributes", "extra"))
-    fields = line if place is None else line.setdefault(place, {})
+    line = {"level": random.choice((*LEVELS, *_CUSTOM_LEVELS)), "message": _text(random)}
+    if random.random() < 0.05:
+        del line["level"]
+    if random.random() < 0.6:
+        line["severity_number"] = random.choice((int, int, int, str))(random.randrange(26))
+    place = random.choice((None, None, "attributes", "extra", "message"))
+    fields = line if place is None else {}
+    if place is not None:
+        line[place] = fields
+        if random.random() < 0.3:
+            fields["level"] = random.choice((*LEVELS, *_CUSTOM_LEVELS))
     for name in random.sample(_NAMES, random.randrange(3)):
         value = _text(random) if random.random() < 0.8 else [_text(random), _text(random)]
         fields.update({"a": {"b": value}} if "." in name and kind < 0.6 else {name: value})
     if random.random() < 0.5:
         fields["ms"] = random.choice((0, 7, 500, 500.0, 12.5, "500", "slow"))
-    text = json.dumps(line, ensure_ascii=random.random() < 0.5)
+    separators = random.choice(((", ", ": "), (",", ":")) * 9 + ((" ,", " :\t"),))
+    text = json.dumps(line, ensure_ascii=random.random() < 0.5, separators=separators)
     if random.random() < 0.2:  # JSON allows an escape for any character in a string.
         text = re.sub(r"\\u....|\\.|[A-Za-z<>&]", lambda one: _escape_some(random, one), text)
         text = text.replace("/", "\\/")
@@ -102,11 +112,25 @@ def field_of(record, name):
         return _texts(record)
     if name == "key":
         return [] if record[2] is None else [record[2].decode()]
-    paths = (name, f"attributes.{name}", f"extra.{name}")
+    paths = (name, f"attributes.{name}", f"extra.{name}", f"message.{name}")
     found = [text for path, text in _leaves(document or {}) if path in paths]
     if name in ("service", "headers.service.name") and not found:
         return [value.decode() for key, value in record[4] if key == "service.name"]
     return found
+
+
+def _has_field(record, name):
+    """An object, such as a structured message, exists although it has no text."""
+    return bool(field_of(record, name)) or name in (_document(record) or {})
+
+
+def _level_of(record):
+    """Return the record's level on the scale of ``LEVELS``, or None."""
+    names = field_of(record, "level")
+    number = int((_document(record) or {}).get("severity_number", 0))
+    if 1 <= number <= 24 and not (names and names[0] in LEVELS):
+        return (number - 1) // 4
+    return next((LEVELS[name] for name in names if name in LEVELS), None)
 
 
 def _quoted(text):
@@ -132,8 +156,9 @@ def random_query(random, depth=2):
         return _on_field(name, f"={_quoted(word)}", lambda text: text.lower() == word.lower())
     if kind == 3:
         level = random.choice(list(LEVELS))
-        compare = _COMPARE[sign]
-        return _on_field("level", sign + level, lambda text: compare(LEVELS[text], LEVELS[level]))
+        sign, compare = random.choice((*_COMPARE.items(), ("=", operator.eq)))
+        ranks = [rank for rank in range(6) if compare(rank, LEVELS[level])]
+        return Query(f"level{sign}{level}", lambda one: _level_of(one) in ranks)
     if kind == 4:
         sign, compare = random.choice(((sign, _COMPARE[sign]), ("=", operator.eq)))
         return _on_field(
@@ -146,7 +171,7 @@ def random_query(random, depth=2):
         return _on_field(name, f"~'{pattern}'", lambda text: bool(re.search(pattern, text)))
     if kind == 6:
         if random.random() < 0.5:
-            return _on_field(name, "=*", lambda text: True)
+            return Query(f"{name}=*", lambda one: _has_field(one, name))
         return _on_field(name, "=e*R", lambda text: bool(re.fullmatch("(?is)e.*r", text)))
     left, right = random_query(random, depth - 1), random_query(random, depth - 1)
     if kind == 7:

@@ -47,7 +47,8 @@ def json_object(text: str) -> dict[str, Any] | None:
 
 
 def core_fields(text: str, headers: Headers, timestamp_ms: int) -> CoreFields:
-    """Return the core fields of a line. They are looked up in the same places as in a query."""
+    """Return the core fields of a line. They are looked up in the same places as in a query,
+    except that a message that is an object stays whole."""
     document = json_object(text)
     if document is None:
         fields = {name: one or other for name, one, other in reversed(_PAIR.findall(text))}

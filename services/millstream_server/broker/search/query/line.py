@@ -107,6 +107,8 @@ def _values(line: Line, name: str) -> list[Any]:
         for nested in NESTED:
             if nested in document:
                 found += _at_path(document[nested], name)
+        if type(body := document.get(_MESSAGE)) is dict:  # a structured body of OTLP
+            found += _at_path(body, name)
     if name == _KEY and line.key is not None:
         found.append(_decoded(line.key))
     if line.headers:

@@ -2,16 +2,23 @@
 
 import re
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from millstream._search.schema import LEVELS
 from millstream_server.broker.search.query.folding import fold
-from millstream_server.broker.search.query.levels import rank_of
+from millstream_server.broker.search.query.levels import SEVERITY_NUMBER, SEVERITY_RANKS, rank_of
 from millstream_server.broker.search.query.line import Field, Line
+
+
+class Severities(NamedTuple):
+    """Stands for the field ``severity_number`` with one of these values."""
+
+    numbers: frozenset[str]
+
 
 #: A condition that is cheap to check in raw bytes. For each inner sequence, a matching record
 #: contains at least one of its texts, regardless of letter case and JSON escapes.
-Required = Sequence[Sequence[str]]
+Required = Sequence[Sequence[str | Severities]]
 Comparison = Callable[[Any, Any], bool]
 
 _NUMBER = re.compile(r"-?[0-9]+(\.[0-9]+)?([eE][-+]?[0-9]+)?")
@@ -130,17 +137,44 @@ class Compares(_FieldTerm):
 
 
 class ComparesLevel(_FieldTerm):
-    """``level>=warning`` and its relatives, including ``level=warning``."""
+    """``level>=warning`` and its relatives, including ``level=warning``.
+
+    A line has one level, so that an application's own field named ``level`` cannot change it. It is
+    the first of these that is known: the field's first value, the severity number, a later value.
+    """
 
     def __init__(self, field: Field, compare: Comparison, rank: int) -> None:
         super().__init__(field)
         self._ranks = {one for one in range(len(LEVELS)) if compare(one, rank)}
+        # One of the stored names of this field, "severity", is part of "severity_number".
+        self._uses_severity = field.name == "level"
 
-    def _accepts(self, text: str) -> bool:
-        return rank_of(text) in self._ranks
+    def matches(self, line: Line) -> bool:
+        return self._level(line)[0] in self._ranks
+
+    def matched_texts(self, line: Line) -> Iterator[str]:
+        rank, text = self._level(line)
+        if text and rank in self._ranks:
+            yield text
+
+    def _level(self, line: Line) -> tuple[int | None, str]:
+        """Return the rank of the line's level, and its name in the line."""
+        first, *later = self._field.texts(line) or [""]
+        if (rank := rank_of(first)) is not None:
+            return rank, first
+        if self._uses_severity and line.document is not None:
+            number = line.document.get(SEVERITY_NUMBER)
+            if type(number) is str and number in SEVERITY_RANKS:
+                return SEVERITY_RANKS[number], first
+        for text in later:
+            if (rank := rank_of(text)) is not None:
+                return rank, text
+        return None, ""
 
     def _in_value(self) -> Required:
-        return [[name for rank in self._ranks for name in LEVELS[rank]]]
+        names = [name for rank in self._ranks for name in LEVELS[rank]]
+        numbers = frozenset(one for one, rank in SEVERITY_RANKS.items() if rank in self._ranks)
+        return [[*names, Severities(numbers)] if self._uses_severity and numbers else names]
 
 
 class MatchesPattern(_FieldTerm):

@@ -78,6 +78,37 @@ def test_the_core_fields_are_found_under_the_names_of_other_senders():
     assert matches("message=paid level=error host=db-1 service=shop pid=12", line, headers=headers)
 
 
+@pytest.mark.parametrize(
+    ("line", "is_error"),
+    [
+        ({"level": "FEHLER", "severity_number": 17}, True),
+        ({"level": "AUDIT", "severity_number": 20, "extra": {"level": "info"}}, True),
+        ({"severity_number": 24}, True),
+        (b'{"level":"AUDIT","severity_number" :\n17 }', True),
+        ({"level": "AUDIT", "extra": {"level": "error"}}, True),
+        ({"level": "AUDIT", "severity_number": 16, "extra": {"level": "error"}}, False),
+        ({"level": "AUDIT", "severity_number": [17]}, False),
+        ({"level": "AUDIT", "severity_number": 170}, False),
+        ({"level": "INFO", "severity_number": 17}, False),
+        ({"level": "INFO", "extra": {"level": "error"}}, False),
+    ],
+)
+def test_a_line_has_one_level_which_may_come_from_its_severity_number(line, is_error):
+    assert matches("level>=error", line) == is_error
+    assert matches("level>=error OR nowhere", line) == is_error
+
+
+@pytest.mark.parametrize("more", [b"", b'{"level":"warn","severity_number":14,"a":1}'])
+def test_lines_with_a_lower_severity_number_are_not_parsed(more):
+    data = b'{"level": "info", "severity_number": 9}' + more
+    assert Prefilter(parse_query("level>=error").required()).rarest_in(data) == []
+
+
+def test_a_bare_name_is_found_in_a_message_that_is_an_object():
+    assert matches("order=7 message.order=7 message=obj", {"message": {"msg": "obj", "order": 7}})
+    assert not matches("order=7", {"message": "order=7"})
+
+
 def test_a_line_that_is_not_json_is_found_by_its_text_and_its_pairs():
     line = b'{broken \xff level=error msg="disk full" took=12'
     assert matches('broken level>=warning message="disk full" took>10', line)
