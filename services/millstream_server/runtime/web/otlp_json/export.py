@@ -76,7 +76,8 @@ class JsonExport:
                 valid &= self._add_message(cursor.value(), field, out)
             else:
                 unknown = unknown or name
-                if cursor.value() != b"null" and field is None and not self._warning:
+                is_null = bytes(cursor.value()[:5]) == b"null"
+                if field is None and not is_null and not self._warning:
                     self._warning = str(UnknownField(descriptor, name))
         # A shipper that posts plain JSON lines must not be told that they were stored.
         if unknown and not has_members and descriptor is otlp.ExportLogsServiceRequest.DESCRIPTOR:
