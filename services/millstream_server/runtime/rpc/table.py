@@ -190,7 +190,12 @@ class _Wrapper:
             if self._writes_stream:
                 async with aclosing(row.handler(self._servicer, request, caller)) as responses:
                     async for response in responses:
-                        await context.write(response)
+                        try:
+                            await context.write(response)
+                        except asyncio.CancelledError as cancelled:
+                            # A handler that is being stopped turns this into its own error.
+                            await responses.athrow(cancelled)
+                            raise
                 return None
             if row.audit is None or caller.forwarded:
                 return await self._respond(request, caller)
