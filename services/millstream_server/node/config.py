@@ -271,8 +271,8 @@ class NodeConfig(BaseModel):
     search_workers: int = _key(
         "search.workers",
         0,
-        "Number of low-priority processes that scan a broker's logs for searches. 0: one for each "
-        "processor, but at most 4.",
+        "Number of low-priority processes that scan a broker's logs for searches. 0: one fewer "
+        "than the machine has processors, between 1 and 4.",
         ge=0,
         le=64,
     )

@@ -15,7 +15,8 @@ from millstream_server.storage.model.config import LogConfig
 _HEARTBEATS_PER_ELECTION_TIMEOUT = 4
 # With more logs than this, some logs open their file for each append, which takes about 20 µs.
 _LOG_FILES_OPEN_MAX = 4_000
-# The default number of search workers on a large machine.
+# The default number of search workers on a large machine. On a small one, they leave a processor
+# free, because even low-priority work on all processors delays the producers' syncs.
 _SEARCH_WORKERS_MAX = 4
 # The prefixes of the settings that clients may read. They cover topics and groups, and exclude
 # paths.
@@ -124,7 +125,7 @@ def broker_config(config: NodeConfig, descriptor_limit: int, processors: int) ->
         scrub_bytes_per_s=config.log_scrub_bytes_per_second,
         compaction_interval_ms=config.log_cleaner_backoff_ms,
         compaction_keys_max=config.log_cleaner_dedupe_buffer_size // ENTRY_BYTES,
-        search_workers=config.search_workers or min(_SEARCH_WORKERS_MAX, processors),
+        search_workers=config.search_workers or max(1, min(_SEARCH_WORKERS_MAX, processors - 1)),
         searches_max=config.search_max_concurrent,
         otlp_logs_topic=config.otlp_logs_topic,
         otlp_logs_key=config.otlp_logs_key,

@@ -40,7 +40,7 @@ from millstream.transport.time_budget import TimeBudget
 from millstream.transport.windows import HeldBytes
 from millstream_server.broker.search.query.line import Line
 from millstream_server.broker.search.query.parser import QueryError, parse_query
-from millstream_server.broker.search.scanning.needles import Prefilter, lower_case
+from millstream_server.broker.search.scanning.needles import Prefilter
 from tests.simulation.world.loop import SimLoop
 from tools.campaigns.fuzzing import fuzzed_kafka
 
@@ -251,8 +251,7 @@ def check_query(data: bytes) -> None:
         query, line = parse_query(text.decode(errors="replace")), Line("topic", None, value, ())
         if query is not None and query.matches(line):
             list(query.matched_texts(line))
-            needles = Prefilter(query.required()).rarest_in(lower_case(value))
-            assert needles is None or needles
+            assert Prefilter(query.required()).positions_in(value) != []
 
 
 CHECKS: dict[str, Callable[[bytes], None]] = {

@@ -47,6 +47,7 @@ def test_counts_and_their_failures_start_again_with_each_call():
 
 
 def test_a_tail_warns_once_each_time_that_a_partition_fails(caplog):
+    caplog.set_level("WARNING", "millstream")
     state = SearchState(pb.SearchRequest(follow=True), allow_partial=False)
     for failures in ([DELETED], [DELETED], [], [DELETED]):
         state.take(response(following=True, failures=failures))

@@ -1,9 +1,17 @@
-"""Keeps the log of in-process nodes out of the output that the tests of commands compare."""
+"""Keeps the logging of nodes, commands and other tests apart."""
 
 import logging
 
 import pytest
 import structlog
+
+
+@pytest.fixture(autouse=True)
+def _restore_log_levels():
+    """A command sets the levels of the SDK's loggers for the rest of its process."""
+    yield
+    for name in ("millstream", "millstream.reach", "millstream.offsets"):
+        logging.getLogger(name).setLevel(logging.NOTSET)
 
 
 @pytest.fixture(scope="module")

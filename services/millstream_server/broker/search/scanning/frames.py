@@ -22,8 +22,9 @@ class Frames:
     def __init__(self, data: bytes) -> None:
         """Raises CorruptBatchError unless the data consists of complete batches."""
         self.data = data
-        self._starts: list[int] = []
-        #: The position after each batch.
+        self.view = memoryview(data)
+        #: The position of each batch, and the position after it.
+        self.starts: list[int] = []
         self.ends: list[int] = []
         #: The indexes of the compressed batches.
         self.compressed: list[int] = []
@@ -33,7 +34,7 @@ class Frames:
             raise CorruptBatchError(f"batch {len(self.ends)} of the span: {error}") from None
 
     def _walk(self) -> None:
-        data, starts, ends, checksum = self.data, self._starts, self.ends, google_crc32c.value
+        data, starts, ends, checksum = self.data, self.starts, self.ends, google_crc32c.value
         size, end = len(data), 0
         while end < size:
             low, high = data[end + 1], data[end + 2]
@@ -52,28 +53,23 @@ class Frames:
 
     def header(self, index: int) -> BatchHeader:
         """Return the header of a batch. Raises CorruptBatchError."""
-        start = self._starts[index]
+        start = self.starts[index]
         header = parse_header(self.data, start, self.ends[index])
         verify_header_crc(self.data[start : start + BROKER_BYTES], header)
         return header
 
     def batch(self, index: int) -> bytes:
         """Return a batch without its frame."""
-        return self.data[self._starts[index] : self.ends[index]]
+        return self.data[self.starts[index] : self.ends[index]]
 
     def groups(self, size_bytes: int) -> list[range]:
         """Divide the indexes into ranges whose batches have about this size."""
         ends, groups, first = self.ends, [], 0
         while first < len(ends):
-            last = bisect_left(ends, self._starts[first] + size_bytes, hi=len(ends) - 1)
+            last = bisect_left(ends, self.starts[first] + size_bytes, hi=len(ends) - 1)
             groups.append(range(first, last + 1))
             first = last + 1
         return groups
-
-    def part(self, indexes: range) -> tuple[bytes, list[int]]:
-        """Return the data of some batches, and the position after each batch in that data."""
-        start, ends = self._starts[indexes.start], self.ends[indexes.start : indexes.stop]
-        return self.data[start : ends[-1]], [end - start for end in ends]
 
     def size_bytes(self, first: int, last: int) -> int:
         """Return the size of the frames from ``first`` to ``last``, inclusive."""

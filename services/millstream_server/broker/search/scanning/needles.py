@@ -9,8 +9,6 @@ StringZilla's vectorized functions are six to nine times faster than those of ``
 
 import json
 import re
-from bisect import bisect_right
-from collections.abc import Sequence
 
 import stringzilla
 
@@ -18,31 +16,26 @@ from millstream_server.broker.search.query.folding import fold
 from millstream_server.broker.search.query.levels import SEVERITY_NUMBER, SEVERITY_RANKS
 from millstream_server.broker.search.query.terms import Required, Severities
 
-Needles = Sequence[bytes]
-
 _LOWER_CASE = bytes(range(256)).lower()
 # Printable ASCII, except for the characters that have a short escape.
-_PLAIN = re.compile(r'[^\x00-\x1f"/\\\x7f-\U0010ffff]+')
+_PLAIN = re.compile(r"[ !#-.0-\[\]-~]+")
 _ESCAPE = b"\\u00"
 _ESCAPES_OF_PLAIN = [_ESCAPE + digit.encode() for digit in "234567"]
-# Each set costs a pass over the data.
+# Finding the rarest set costs a pass over the data for each needle, so it is not done every time.
 _SETS_MAX = 4
+_CALLS_PER_CHOICE = 16
+# If needles are closer together than this, decoding all records is cheaper than locating them.
+_DENSE_BYTES = 100
 _SEVERITY_NUMBER = SEVERITY_NUMBER.encode()
 # The most frequent severity numbers. None of them is the start of another severity number.
 _USUAL_SEVERITIES = ("9", "17", "13", "5", "21")
-
-
-def lower_case(data: bytes) -> bytes:
-    """Return the data with its ASCII letters in lower case."""
-    lowered: bytes = stringzilla.translate(data, _LOWER_CASE)
-    return lowered
 
 
 class Prefilter:
     """Sets of needles. A matching record contains a needle of every set."""
 
     def __init__(self, required: Required) -> None:
-        sets = []
+        sets: list[_NeedleSet] = []
         for texts in required:
             each = [_spellings(fold(text)) for text in texts if isinstance(text, str)]
             numbers = {n for one in texts if isinstance(one, Severities) for n in one.numbers}
@@ -50,22 +43,37 @@ class Prefilter:
                 needles = _without_longer({needle for one in each for needle in one})
                 sets.append((needles, _SeverityNeedles(numbers) if numbers else None))
         self._sets = sets[:_SETS_MAX]
+        self._calls = 0
 
-    def rarest_in(self, lowered: bytes) -> Needles | None:
-        """Return the needles of the set that occurs least often in the data. An empty result means
-        that no record can match. None means that any record can."""
-        rarest, fewest = None, len(lowered) + 1
-        for needles, severities in self._sets:
-            if severities is not None:
-                needles = [*needles, *severities.needles_in(lowered)]
-            counts = {needle: stringzilla.count(lowered, needle) for needle in needles}
-            if rarest is None or sum(counts.values()) < fewest:
-                rarest, fewest = [one for one in needles if counts[one]], sum(counts.values())
-            if not fewest:
-                break
-        if rarest is not None and stringzilla.contains(lowered, _ESCAPE):
-            rarest += [one for one in _ESCAPES_OF_PLAIN if stringzilla.contains(lowered, one)]
-        return rarest
+    def positions_in(self, data: bytes | memoryview) -> list[int] | None:
+        """Return the ascending positions of the needles of one set. A record that covers none of
+        them cannot match. None means that any record can."""
+        if not self._sets:
+            return None
+        lowered: bytes = stringzilla.translate(data, _LOWER_CASE)
+        if self._calls % _CALLS_PER_CHOICE == 0 and len(self._sets) > 1:
+            self._sets.sort(key=lambda one: _count(_needles(one, lowered), lowered))
+        self._calls += 1
+        needles = _needles(self._sets[0], lowered)
+        if stringzilla.contains(lowered, _ESCAPE):
+            needles = [*needles, *_ESCAPES_OF_PLAIN]
+        positions, positions_max = [], 1 + len(lowered) // _DENSE_BYTES
+        for needle in needles:
+            position = -1
+            while (position := stringzilla.find(lowered, needle, position + 1)) >= 0:
+                positions.append(position)
+                if len(positions) > positions_max:
+                    return None
+        return sorted(positions)
+
+
+def _needles(one_set: "_NeedleSet", lowered: bytes) -> list[bytes]:
+    needles, severities = one_set
+    return needles if severities is None else [*needles, *severities.needles_in(lowered)]
+
+
+def _count(needles: list[bytes], lowered: bytes) -> int:
+    return sum(stringzilla.count(lowered, needle) for needle in needles)
 
 
 class _SeverityNeedles:
@@ -98,17 +106,7 @@ class _SeverityNeedles:
         return set(self._pattern.findall(lowered)) if unexplained else needles
 
 
-def items_with(needles: Needles, lowered: bytes, ends: Sequence[int]) -> set[int]:
-    """Return the indexes of the items in which a needle begins. The items are adjacent in the data,
-    and ``ends`` has the position after each."""
-    found = set()
-    for needle in needles:
-        position = 0
-        while (position := stringzilla.find(lowered, needle, position)) >= 0:
-            index = bisect_right(ends, position)
-            found.add(index)
-            position = ends[index]
-    return found
+_NeedleSet = tuple[list[bytes], _SeverityNeedles | None]
 
 
 def _spellings(folded: str) -> list[bytes]:

@@ -4,9 +4,10 @@ The scan runs in the direction of the search. It stops early when it has enough 
 its time, and then returns the rest of the span.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from bisect import bisect_right
+from collections.abc import Callable, Iterator
 from functools import lru_cache
-from itertools import pairwise
+from itertools import pairwise, repeat
 
 from millstream.record import BatchHeader, CorruptBatchError
 from millstream.v1 import errors_pb2
@@ -16,13 +17,9 @@ from millstream_server.broker.search.query.parser import QueryError, parse_query
 from millstream_server.broker.search.query.terms import Term
 from millstream_server.broker.search.scanning.candidates import candidates
 from millstream_server.broker.search.scanning.frames import Frames
-from millstream_server.broker.search.scanning.needles import (
-    Needles,
-    Prefilter,
-    items_with,
-    lower_case,
-)
+from millstream_server.broker.search.scanning.needles import Prefilter
 from millstream_server.broker.search.scanning.results import Counts, Hits
+from millstream_server.storage.batches.kafka_batches import RECORDS_AT
 from millstream_server.storage.batches.payloads import times_of, uncompressed
 from millstream_server.storage.batches.timestamp_types import has_append_time
 
@@ -93,9 +90,9 @@ class _Scan:
     def run(self) -> pb.SearchSpanResponse:
         response = self._response
         response.searched_bytes = len(self._frames.data)
-        for index, needles in self._batches():
+        for index, positions in self._batches():
             header = self._frames.header(index)
-            stop = self._scan_batch(index, header, needles)
+            stop = self._scan_batch(index, header, positions)
             if stop is None and self._is_late():
                 stop = header.base_offset if self._backwards else header.next_offset
             if stop is not None:
@@ -106,34 +103,43 @@ class _Scan:
         self._results.write(response)
         return response
 
-    def _batches(self) -> Iterator[tuple[int, Needles | None]]:
-        """Yield the batches that may have hits, with the needles for the uncompressed ones."""
+    def _batches(self) -> Iterator[tuple[int, list[int] | None]]:
+        """Yield the batches that may have hits. For an uncompressed batch, also yield the positions
+        of needles in the span, unless any of its records may match."""
         frames, direction = self._frames, -1 if self._backwards else 1
         compressed = set(frames.compressed)
         for group in frames.groups(_GROUP_BYTES)[::direction]:
-            indexes: Sequence[int] = group
-            needles = None
-            if self._query is not None and not compressed.issuperset(group):
-                data, ends = frames.part(group)
-                lowered = lower_case(data)
-                if (needles := self._prefilter.rarest_in(lowered)) is not None:
-                    found = {group[one] for one in items_with(needles, lowered, ends)}
-                    indexes = sorted(found | compressed.intersection(group))
-            for index in indexes[::direction]:
-                yield index, needles
+            start, end = frames.starts[group[0]], frames.ends[group[-1]]
+            positions = None
+            if not compressed.issuperset(group):
+                positions = self._prefilter.positions_in(frames.view[start:end])
+            if positions is None:
+                yield from zip(group[::direction], repeat(None))
+                continue
+            found: dict[int, list[int]] = {index: [] for index in compressed.intersection(group)}
+            for position in positions:
+                index = bisect_right(frames.ends, start + position)
+                found.setdefault(index, []).append(start + position)
+            yield from sorted(found.items(), reverse=self._backwards)
 
-    def _scan_batch(self, index: int, header: BatchHeader, needles: Needles | None) -> int | None:
+    def _scan_batch(
+        self, index: int, header: BatchHeader, positions: list[int] | None
+    ) -> int | None:
         """Scan a batch. If the scan must stop within it, return the offset at which the scanned
         part borders on the rest."""
         if header.is_control or not header.record_count or self._newest_ms(header) < self._since_ms:
             return None
+        frames = self._frames
         try:
-            payload = uncompressed(self._frames.batch(index), header)
-            if header.codec and self._query is not None:
-                needles = self._prefilter.rarest_in(lower_case(payload))
-                if needles is not None and not needles:
-                    return None
-            return self._scan_records(payload, header, needles)
+            if header.codec:
+                payload = memoryview(uncompressed(frames.batch(index), header))
+                positions = self._prefilter.positions_in(payload)
+            else:
+                start = frames.starts[index] + header.payload_start
+                start += RECORDS_AT if header.is_kafka else 0
+                payload = frames.view[start : frames.ends[index]]
+                positions = positions and [one - start for one in positions if one >= start]
+            return None if positions == [] else self._scan_records(payload, header, positions)
         except ValueError as error:
             self._response.error = errors_pb2.ERROR_REASON_CORRUPT_BATCH
             self._response.message = (
@@ -142,14 +148,14 @@ class _Scan:
             return None
 
     def _scan_records(
-        self, payload: bytes, header: BatchHeader, needles: Needles | None
+        self, payload: memoryview, header: BatchHeader, positions: list[int] | None
     ) -> int | None:
         request, query, results, after = self._request, self._query, self._results, self._after
         start_offset, end_offset, topic = request.start_offset, request.end_offset, request.topic
         backwards, newest_ms = self._backwards, self._newest_ms(header)
         by_append = has_append_time(header, self._log_append_time)
         needs_lines = query is not None or results.needs_lines
-        for fields in candidates(payload, header, needles, backwards=backwards):
+        for fields in candidates(payload, header, positions, backwards=backwards):
             offset = header.base_offset + fields[1]
             time_ms = newest_ms if by_append else header.base_timestamp_ms + fields[0]
             sort_ms = time_ms if time_ms < newest_ms else newest_ms

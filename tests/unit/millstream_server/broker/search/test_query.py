@@ -6,7 +6,7 @@ import pytest
 
 from millstream_server.broker.search.query.line import Line
 from millstream_server.broker.search.query.parser import QueryError, parse_query
-from millstream_server.broker.search.scanning.needles import Prefilter, lower_case
+from millstream_server.broker.search.scanning.needles import Prefilter
 
 LINE = {
     "time": "2026-01-31T12:00:00.000Z",
@@ -30,7 +30,7 @@ def matches(text, value=LINE, key=b"web-1", headers=(("host.name", b"web-1"),)):
     query = parse_query(text)
     found = query.matches(Line("logs.shop", key, data, headers))
     stored = b"".join([data, key, *(name.encode() + content for name, content in headers)])
-    assert not found or Prefilter(query.required()).rarest_in(lower_case(stored)) != []
+    assert not found or Prefilter(query.required()).positions_in(stored) != []
     return found
 
 
@@ -101,7 +101,7 @@ def test_a_line_has_one_level_which_may_come_from_its_severity_number(line, is_e
 @pytest.mark.parametrize("more", [b"", b'{"level":"warn","severity_number":14,"a":1}'])
 def test_lines_with_a_lower_severity_number_are_not_parsed(more):
     data = b'{"level": "info", "severity_number": 9}' + more
-    assert Prefilter(parse_query("level>=error").required()).rarest_in(data) == []
+    assert Prefilter(parse_query("level>=error").required()).positions_in(data) == []
 
 
 def test_a_bare_name_is_found_in_a_message_that_is_an_object():

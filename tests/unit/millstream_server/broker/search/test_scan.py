@@ -1,6 +1,7 @@
 """The scan and the merge return exactly the records that a simple filter selects, in time order."""
 
 from collections import Counter
+from itertools import accumulate
 from random import Random
 
 import pytest
@@ -10,6 +11,7 @@ from millstream.v1 import errors_pb2
 from millstream_protocol.v1 import partition_search_service_pb2 as pb
 from millstream_server.broker.search.merge import Merge
 from millstream_server.broker.search.position import PartitionRange
+from millstream_server.broker.search.scanning import needles
 from millstream_server.broker.search.scanning import scan as scanning
 from millstream_server.broker.search.scanning.scan import scan
 from millstream_server.storage.batches.compacted_batches import placed_like
@@ -24,7 +26,9 @@ ALL = {"hits_max": 1 << 30, "bytes_max": 1 << 30}
 
 @pytest.fixture(autouse=True)
 def _small_groups(monkeypatch):
-    """The short logs of these tests must consist of several groups of batches."""
+    """The short logs of these tests must consist of several groups of batches, and their frequent
+    needles must not turn the prefilter off."""
+    monkeypatch.setattr(needles, "_DENSE_BYTES", 10)
     monkeypatch.setattr(scanning, "_GROUP_BYTES", 2000)
 
 
@@ -115,6 +119,17 @@ def test_merged_hits_are_complete_and_sorted_however_the_scans_are_cut_short(see
     ]
     found = [(one.record.timestamp_ms, one.record.partition, one.record.offset) for one in hits]
     assert found == sorted(expected, reverse=newest_first), query.text
+
+
+def test_a_payload_that_splits_a_column_into_several_fields_is_searched():
+    values = [b"a", b"b", b"needle", b"c", b"d"]
+    ends = [end.to_bytes(4, "little") for end in accumulate(map(len, values))]
+    payload = b"".join(b"\x25" + end for end in ends) + b"\x2a\x0a" + b"".join(values)
+    batch = build_batch(payload, record_count=5, base_timestamp_ms=1, max_timestamp_ms=1)
+    request = pb.SearchSpanRequest(end_offset=5, query="needle", **ALL)
+    data = framed(placed_like(batch, parse_header(batch)))
+    [hit] = scan(data, request, log_append_time=False, is_late=bool).hits
+    assert (hit.record.offset, hit.record.value) == (2, b"needle")
 
 
 def test_counts_are_grouped_by_field_and_time_bucket():

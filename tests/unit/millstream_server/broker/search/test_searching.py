@@ -1,7 +1,9 @@
 """`Search` on brokers with real logs and real workers."""
 
+import asyncio
 import os
 import signal
+from contextlib import suppress
 from pathlib import Path
 from random import Random
 from types import SimpleNamespace
@@ -9,6 +11,7 @@ from types import SimpleNamespace
 import grpc
 import pytest
 
+from millstream.transport.server_call import ServerCall
 from millstream.v1 import broker_service_pb2 as broker_pb
 from millstream.v1 import errors_pb2
 from millstream.v1 import search_service_pb2 as pb
@@ -16,6 +19,8 @@ from millstream.v1 import search_service_pb2_grpc as pb_grpc
 from millstream_protocol.v1 import partition_search_service_pb2 as leader_pb
 from millstream_protocol.v1 import partition_search_service_pb2_grpc as leader_grpc
 from millstream_server.runtime.rpc.errors import error_of
+from millstream_server.runtime.rpc.grpc_server import make_server
+from millstream_server.runtime.rpc.table import CallTable
 from millstream_server.storage.segment.segment import Segment
 from millstream_server.storage.segment.time_index import NO_TIMESTAMP_MS
 from tests.fakes.broker_node import with_config
@@ -76,8 +81,12 @@ async def next_hits(responses, count):
 
 
 def workers():
-    children = Path(f"/proc/self/task/{os.getpid()}/children").read_text().split()
-    return [int(one) for one in children if "scanning" in Path(f"/proc/{one}/cmdline").read_text()]
+    found = []
+    for child in Path(f"/proc/self/task/{os.getpid()}/children").read_text().split():
+        with suppress(OSError):  # It has just exited.
+            if "scanning" in Path(f"/proc/{child}/cmdline").read_text():
+                found.append(int(child))
+    return found
 
 
 async def test_any_broker_merges_all_partitions_by_time_and_pages_with_a_cursor(start_broker):
@@ -266,15 +275,28 @@ async def test_a_cancelled_search_frees_its_slot_and_its_worker(start_broker):
     assert values_of((await search(node))[0]) == [b"a"]
 
 
-async def test_a_stopping_broker_ends_a_tail(node):
+@pytest.mark.parametrize("is_writing", [False, True])
+async def test_a_stopping_broker_ends_a_tail(node, monkeypatch, is_writing):
+    began = asyncio.Event()
+
+    async def write(call, response):
+        if response.progress.following:
+            began.set()
+            if is_writing:  # as if the client had stopped reading
+                await asyncio.Event().wait()
+
+    monkeypatch.setattr(ServerCall, "write", write)
     await node.lead("logs")
-    responses = call(node, follow=True, limit=0)
-    while not (await responses.read()).progress.following:
-        pass
-    node.app._servicer.end_streams()
-    with pytest.raises(grpc.RpcError) as raised:
-        await next_hits(responses, 1)
-    assert error_of(raised.value).reason == "NODE_SHUTTING_DOWN"
+    server = make_server()  # grpcio's server cannot send a status after a cancelled write
+    node.app.register(CallTable(server))
+    port = server.add_insecure_port("127.0.0.1:0")
+    await server.start()
+    async with grpc.aio.insecure_channel(f"127.0.0.1:{port}") as channel:
+        ended = asyncio.ensure_future(error_from(SimpleNamespace(channel=channel), follow=True))
+        await began.wait()
+        node.app._servicer.end_streams()
+        assert (await ended).reason == "NODE_SHUTTING_DOWN"
+    await server.stop(0)
 
 
 async def test_invalid_requests_name_the_mistake(node):
