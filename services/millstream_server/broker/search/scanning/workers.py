@@ -33,7 +33,7 @@ class _Worker:
         try:
             # A separate process group does not receive the Ctrl-C that stops the broker.
             self._process = subprocess.Popen(
-                [sys.executable, "-P", "-m", _MODULE], stdin=theirs, process_group=0
+                [sys.executable, "-P", "-m", _MODULE], stdin=theirs.fileno(), process_group=0
             )
         except OSError:
             self._socket.close()
