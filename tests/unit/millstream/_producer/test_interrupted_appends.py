@@ -5,6 +5,7 @@ import sys
 from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
+from functools import wraps
 from types import FrameType
 from typing import Any
 
@@ -17,6 +18,18 @@ from millstream._producer.callbacks import DueCallbacks
 from tests.fakes.produce_world import ProduceWorld
 
 _FILES = {module.__file__ for module in (accumulator, batch, intake, partition_queue, record_input)}
+
+
+def _with_own_exception_state(test):
+    """An exception between two bytecodes of an ``except`` block can leave ``sys.exception()`` set
+    for the rest of the thread. A generator has its own copy of that state."""
+
+    @wraps(test)
+    def run(**arguments):
+        list(test(**arguments) for _ in range(1))  # noqa: C400
+        assert sys.exception() is None
+
+    return run
 
 
 class _Interrupts:
@@ -136,6 +149,7 @@ def _every_bytecode(run: Callable[[int], bool]) -> None:
 
 
 @pytest.mark.parametrize("flush", [False, True])
+@_with_own_exception_state
 def test_a_function_that_sends_in_the_middle_of_an_append_harms_nothing(flush: bool) -> None:
     def run(at: int) -> bool:
         application = _Application()
@@ -155,6 +169,7 @@ def test_a_function_that_sends_in_the_middle_of_an_append_harms_nothing(flush: b
     _every_bytecode(run)
 
 
+@_with_own_exception_state
 def test_a_producer_that_is_closed_in_the_middle_of_an_append_leaves_nothing_open() -> None:
     def run(at: int) -> bool:
         world = ProduceWorld()
@@ -182,6 +197,7 @@ def test_a_producer_that_is_closed_in_the_middle_of_an_append_leaves_nothing_ope
     assert at > 300
 
 
+@_with_own_exception_state
 def test_an_exception_in_the_middle_of_an_append_costs_at_most_that_record() -> None:
     def run(at: int) -> bool:
         application = _Application()
