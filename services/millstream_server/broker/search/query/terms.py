@@ -1,6 +1,7 @@
 """The terms of a query, and the operators that combine them."""
 
 import re
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NamedTuple, Protocol
 
@@ -64,28 +65,32 @@ class Words:
 
 
 class _FieldTerm:
-    """Matches if it accepts any value of a field."""
+    """A term that only a record with the field can match."""
 
     def __init__(self, field: Field) -> None:
         self._field = field
 
-    def _accepts(self, text: str) -> bool:
-        raise NotImplementedError
-
     def _in_value(self) -> Required:
         return ()
-
-    def matches(self, line: Line) -> bool:
-        return any(map(self._accepts, self._field.texts(line)))
-
-    def matched_texts(self, line: Line) -> Iterator[str]:
-        return filter(self._accepts, self._field.texts(line))
 
     def required(self) -> Required:
         if not self._field.is_in_record:
             return ()
         names = self._field.stored_names
         return [*self._in_value(), *([names] if names else [])]
+
+
+class _ValueTerm(_FieldTerm, ABC):
+    """Matches if it accepts any value of a field."""
+
+    @abstractmethod
+    def _accepts(self, text: str) -> bool: ...
+
+    def matches(self, line: Line) -> bool:
+        return any(map(self._accepts, self._field.texts(line)))
+
+    def matched_texts(self, line: Line) -> Iterator[str]:
+        return filter(self._accepts, self._field.texts(line))
 
 
 class Exists(_FieldTerm):
@@ -98,7 +103,7 @@ class Exists(_FieldTerm):
         return iter(())
 
 
-class Equals(_FieldTerm):
+class Equals(_ValueTerm):
     """``field=value``, with a wildcard between the pieces of the value."""
 
     def __init__(self, field: Field, pieces: Sequence[str]) -> None:
@@ -120,7 +125,7 @@ class Equals(_FieldTerm):
         return [[piece] for piece in self._pieces]
 
 
-class Compares(_FieldTerm):
+class Compares(_ValueTerm):
     """``field<value`` and its relatives. They compare numbers if the value is one, or else text."""
 
     def __init__(self, field: Field, compare: Comparison, value: str) -> None:
@@ -177,7 +182,7 @@ class ComparesLevel(_FieldTerm):
         return [[*names, Severities(numbers)] if self._uses_severity and numbers else names]
 
 
-class MatchesPattern(_FieldTerm):
+class MatchesPattern(_ValueTerm):
     """``field~regex``"""
 
     def __init__(self, field: Field, pattern: str) -> None:
