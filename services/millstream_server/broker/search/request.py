@@ -3,7 +3,8 @@
 from millstream.v1 import search_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
 from millstream_server.broker.search.position import Position
-from millstream_server.broker.search.query.parser import QueryError, parse_query
+from millstream_server.broker.search.query.habits import Hint
+from millstream_server.broker.search.query.parser import QueryError, hints_about
 from millstream_server.runtime.text.time_formats import parse_age_or_timestamp_ms, reject_months
 
 _COUNT_FIELDS_MAX = 4
@@ -12,14 +13,18 @@ _TIME_LENGTH_MAX = 100
 _TIME_MS_MAX = 1 << 62
 
 
-def starting_position(request: pb.SearchRequest, now_ms: int) -> Position:
-    """Return the position of the request's cursor, or a new one without ranges. Raises ServiceError
-    INVALID_REQUEST if anything in the request except its topics is invalid."""
+def check_query(query: str) -> list[Hint]:
+    """Return the hints about a query. Raises ServiceError INVALID_REQUEST if it is invalid."""
     try:
-        parse_query(request.query)
+        return hints_about(query)
     except QueryError as error:
         details = {"position": str(error.position)}
         raise ServiceError(Reason.INVALID_REQUEST, f"query: {error}", details) from None
+
+
+def starting_position(request: pb.SearchRequest, now_ms: int) -> Position:
+    """Return the position of the request's cursor, or a new one without ranges. Raises ServiceError
+    INVALID_REQUEST if a field other than the topics and the query is invalid."""
     if request.HasField("count"):
         _check_counting(request)
     if request.cursor:

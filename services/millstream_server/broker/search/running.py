@@ -18,7 +18,7 @@ from millstream_server.broker.replicas.context import BrokerContext
 from millstream_server.broker.search.leaders import Leaders
 from millstream_server.broker.search.merge import Merge, Span
 from millstream_server.broker.search.position import PartitionRange, Position
-from millstream_server.broker.search.query.parser import hints_about
+from millstream_server.broker.search.query.habits import Hint
 from millstream_server.broker.search.scope import Scope
 from millstream_server.broker.search.totals import Totals
 
@@ -49,6 +49,7 @@ class Search:
         request: search_pb.SearchRequest,
         scope: Scope,
         position: Position,
+        hints: Sequence[Hint],
     ) -> None:
         self._context = context
         self._now_ms = context.clock.monotonic_ms
@@ -58,7 +59,7 @@ class Search:
         self._position = position
         self._hits_left = request.limit if request.HasField("limit") else _NO_LIMIT
         self._totals = Totals(context.config.search_memory_bytes)
-        self._hints = hints_about(request.query)
+        self._hints = hints
         # The current round covers stored records, to which the start time and the order apply.
         self._in_stored = True
         self._merge = self._merge_of([])

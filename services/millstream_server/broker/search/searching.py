@@ -12,7 +12,7 @@ from millstream_server.broker.replicas.registry import Replicas
 from millstream_server.broker.search.leaders import Leaders
 from millstream_server.broker.search.partition_search import PartitionSearch
 from millstream_server.broker.search.position import Position
-from millstream_server.broker.search.request import starting_position
+from millstream_server.broker.search.request import check_query, starting_position
 from millstream_server.broker.search.running import Search
 from millstream_server.broker.search.scanning.workers import Workers
 from millstream_server.broker.search.scope import Scope
@@ -50,10 +50,11 @@ class Searching:
         self._running += 1
         try:
             scope = Scope(request.topics)
+            hints = check_query(request.query)
             position = starting_position(request, context.clock.wall_ms())
             await self._select_topics(request, scope, position)
             leaders = Leaders(context, self._routing, self._peers, self.partitions, caller)
-            search = Search(context, leaders, request, scope, position)
+            search = Search(context, leaders, request, scope, position, hints)
             async with contextlib.aclosing(search.responses()) as responses:
                 async for response in responses:
                     yield response

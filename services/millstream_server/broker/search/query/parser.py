@@ -64,16 +64,14 @@ class QueryError(ValueError):
 
 def parse_query(text: str) -> Term | None:
     """Return the query, or None if it is empty. Raises QueryError."""
-    if len(text) > _QUERY_LENGTH_MAX:
-        raise QueryError(f"a query has at most {_QUERY_LENGTH_MAX} characters", _QUERY_LENGTH_MAX)
-    return _Parser(text).parse() if text.strip() else None
+    return _Parser(text).parse()
 
 
 def hints_about(text: str) -> list[habits.Hint]:
-    """Return the hints about a valid query, beginning with those about negated terms."""
+    """Return the hints about a query, beginning with those about negated terms. Raises
+    QueryError."""
     parser = _Parser(text)
-    if text.strip():
-        parser.parse()
+    parser.parse()
     return sorted(dict.fromkeys(parser.hints), key=lambda one: not one.is_negated)[:_HINTS_MAX]
 
 
@@ -87,7 +85,12 @@ class _Parser:
         self._negations = 0
         self.hints: list[habits.Hint] = []
 
-    def parse(self) -> Term:
+    def parse(self) -> Term | None:
+        if len(self._text) > _QUERY_LENGTH_MAX:
+            problem = f"a query has at most {_QUERY_LENGTH_MAX} characters"
+            raise QueryError(problem, _QUERY_LENGTH_MAX)
+        if not self._text.strip():
+            return None
         query = self._any_of(0)
         if self._next():
             raise QueryError("this parenthesis was not opened", self._at)
