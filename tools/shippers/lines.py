@@ -13,7 +13,7 @@ _USER_FACILITY = 8
 
 @dataclass(frozen=True)
 class Line:
-    """What a program logs, which may span several lines of text."""
+    """One log event, which may span several lines of text."""
 
     text: str
     # The fields of the stored record, by their JSON paths. None means that a field is absent.

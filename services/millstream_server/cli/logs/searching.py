@@ -22,7 +22,7 @@ class Selection:
     limit: int | None
     # The limit selects the newest hits instead of the oldest.
     keeps_newest: bool
-    # The user did not ask for the limit, and must be told if it hides hits.
+    # The limit is the terminal's default, so a note appears if it hides hits.
     is_default_limit: bool
     newest_first: bool
 

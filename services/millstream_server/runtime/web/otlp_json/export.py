@@ -79,7 +79,7 @@ class JsonExport:
                 is_null = bytes(cursor.value()[:5]) == b"null"
                 if field is None and not is_null and not self._warning:
                     self._warning = str(UnknownField(descriptor, name))
-        # A shipper that posts plain JSON lines must not be told that they were stored.
+        # Plain JSON lines are not stored, so a shipper that posts them must get an error.
         if unknown and not has_members and descriptor is otlp.ExportLogsServiceRequest.DESCRIPTOR:
             raise ValueError(f"it has the field {unknown!r}, but no resourceLogs")
         if valid:
