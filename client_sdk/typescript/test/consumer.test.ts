@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Consumer } from "@millstream/client";
-import { eventually, FakeBroker, topic } from "./fake_broker.js";
+import { eventually, FakeBroker, refusal, topic } from "./fake_broker.js";
 
 const groupId = "readers";
 const first = { topic, partition: 0 };
@@ -105,6 +105,21 @@ test("never commits a position from before a restore", async (t) => {
   fake.silent = false;
   assert.equal(await polled(consumer), "xy");
   assert.equal(fake.committed, undefined);
+});
+
+test("notices a restore although the broker was still starting at the first check", async (t) => {
+  const fake = await FakeBroker.start(t);
+  const consumer = fake.consumer({ autoOffsetReset: "none" });
+  await consumer.seek(first, 0n);
+  assert.equal(await polled(consumer), "abc");
+  fake.history = 2;
+  fake.values = [..."vwxyz"];
+  fake.onWatch = () => {
+    fake.onWatch = () => {};
+    throw refusal("UNAVAILABLE", "AFTER_REFRESH");
+  };
+  await consumer.seek(first, 3n);
+  await assert.rejects(consumer.poll(), /restored from a backup/);
 });
 
 test("notices a topic that is made again just as its stream begins", async (t) => {

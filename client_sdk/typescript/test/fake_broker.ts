@@ -47,6 +47,7 @@ export class FakeBroker {
   silent = false;
   onPublish: (request: PublishRequest) => unknown = () => {};
   onSubscribe: (offset: bigint) => void = () => {};
+  onWatch: () => void = () => {};
   readonly published: PublishRequest[] = [];
   /** What members said, in short. */
   readonly events: string[] = [];
@@ -151,6 +152,7 @@ export class FakeBroker {
   }
 
   async *#watch([seen = this.history]: Uint8Array) {
+    this.onWatch();
     yield { complete: true, history: Uint8Array.of(this.history), diverged: seen !== this.history };
   }
 

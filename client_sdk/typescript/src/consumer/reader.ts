@@ -203,7 +203,12 @@ export class Reader {
   async #locate(signal: AbortSignal): Promise<bigint> {
     const { cluster, settings } = this.owner;
     // A broker can serve records without the quorum, so reading does not depend on this check.
-    await cluster.history.check(signal).catch(() => {});
+    const checkHistory = () =>
+      cluster.history.check(signal).then(
+        () => true,
+        () => false,
+      );
+    const checked = await checkHistory();
     if (!cluster.known(this.id.topic)) await cluster.lookUp(this.id.topic, signal);
     if (settings.groupId && !this.#committedKnown) {
       const committed = await fetchCommitted(cluster, settings.groupId, this.id, signal);
@@ -215,6 +220,8 @@ export class Reader {
     }
     // Fails if the topic id is gone, which is a reason to wait for its successor, not to give up.
     const earliest = await listOffset(cluster, this.id, "earliest", signal);
+    // The check may have failed only because the restored cluster was still starting.
+    if (!checked) await checkHistory();
     throwIfAborted(signal);
     const target = this.#next ?? this.#startWithoutOffset();
     const found =
