@@ -67,6 +67,7 @@ class SimCall:
         self._cancelled_here = False
         self._half_closed = False
         self._unread_bytes = 0
+        self._on_drained: Callable[[], None] | None = None
         self._room = asyncio.Event()
         self._room.set()
         self._callbacks: list[Callable[[Any], None]] = []
@@ -119,6 +120,9 @@ class SimCall:
         self._unread_bytes -= size
         if self._unread_bytes < WINDOW_BYTES:
             self._room.set()
+            if self._on_drained is not None:
+                self._loop.call_soon(self._on_drained)
+                self._on_drained = None
 
     # Completion
 
@@ -262,6 +266,25 @@ class SimCall:
             raise
         self._raise_for_status()
         self._post("message", data)
+
+    def write_now(self, message: Any) -> bool:
+        """See ``ClientCall.write_now`` of the transport."""
+        if self._status is not None or self._half_closed:
+            return False
+        assert self._connection is not None
+        self._post("message", self._encode(message))
+        return self._room.is_set()
+
+    async def read_each(self, handle: Callable[[Any], bool | None]) -> bool:
+        """See ``ClientCall.read_each`` of the transport."""
+        while (message := await self.read()) is not EOF:
+            if handle(message):
+                return True
+        return False
+
+    def when_drained(self, callback: Callable[[], None]) -> None:
+        """See ``Stream.when_drained`` of the transport."""
+        self._on_drained = callback
 
     async def done_writing(self) -> None:
         """See ``grpc.aio.StreamStreamCall``."""

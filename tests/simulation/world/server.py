@@ -93,6 +93,7 @@ class ServerCall:
         self._half_closed = False
         self._news = asyncio.Event()
         self._unread_bytes = 0
+        self._on_drained: Callable[[], None] | None = None
         self._room = asyncio.Event()
         self._room.set()
         self._code: Any = None
@@ -133,6 +134,9 @@ class ServerCall:
         self._unread_bytes -= size
         if self._unread_bytes < WINDOW_BYTES:
             self._room.set()
+            if self._on_drained is not None:
+                self._loop.call_soon(self._on_drained)
+                self._on_drained = None
 
     def cancelled_by_client(self) -> None:
         """The client cancelled the call."""
@@ -222,16 +226,34 @@ class ServerCall:
     async def write(self, message: Any) -> None:
         """See ``grpc.aio.ServicerContext``."""
         self._check()
-        serialize = self._handler.response_serializer
-        data = serialize(message) if serialize is not None else message
         await asyncio.sleep(0)
         while not self._room.is_set():
             await self._room.wait()
+        self.write_now(message)
+
+    def write_now(self, message: Any) -> bool:
+        """See ``ServerCall.write_now`` of the transport."""
+        if self._over:
+            return False
+        serialize = self._handler.response_serializer
+        data = serialize(message) if serialize is not None else message
         self._loop.note(fingerprint(self._client.method, data))
         self._unread_bytes += len(data)
         if self._unread_bytes >= WINDOW_BYTES:
             self._room.clear()
         self._connection.down.send(self._client.on_message, data)
+        return self._room.is_set()
+
+    async def read_each(self, handle: Callable[[Any], bool | None]) -> bool:
+        """See ``ServerCall.read_each`` of the transport."""
+        while (message := await self.read()) is not EOF:
+            if handle(message):
+                return True
+        return False
+
+    def when_drained(self, callback: Callable[[], None]) -> None:
+        """See ``Stream.when_drained`` of the transport."""
+        self._on_drained = callback
 
     def _check(self) -> None:
         if self._aborted is not None:

@@ -7,6 +7,9 @@ through these modules::
     frame_reader → connection → stream → server_call or client_call      messages in
     frames ← outbox ← stream ← server_call or client_call                messages out
 
+Calls that carry many messages can use ``read_each`` and ``write_now`` instead of ``read`` and
+``write``. They then handle and send small messages without waking a task.
+
 ``windows`` limits the data that is buffered in memory, ``floods`` limits the frames that carry no
 data, and ``time_budget`` limits the time that clients use on the event loop. A server can pass
 requests that are not gRPC to its owner: see ``exchange``.

@@ -15,7 +15,7 @@ from millstream.transport.client_connection import ClientConnection
 from millstream.transport.frames import ErrorCode
 from millstream.transport.header_fields import Fields, metadata_of, read_status, timeout_field
 from millstream.transport.messages import MessageFault
-from millstream.transport.stream import Stream
+from millstream.transport.stream import Handle, Stream
 
 _log = logging.getLogger(__name__)
 _S = grpc.StatusCode
@@ -285,6 +285,21 @@ class ClientCall:
         if self._status is not None:
             self._raise_for_status()
 
+    def write_now(self, request: Any) -> bool:
+        """Send a request without waiting, once the call is connected. Returns False if the caller
+        must send no more until ``when_drained``. A request for a finished call is dropped, and
+        reading from the call then raises the reason."""
+        data = self._encode(request)
+        if self._half_closed:
+            return False
+        assert self._stream is not None
+        return self._stream.send_now(data)
+
+    def when_drained(self, callback: Callable[[], None]) -> None:
+        """See ``Stream.when_drained``."""
+        if self._stream is not None:
+            self._stream.when_drained(callback)
+
     async def done_writing(self) -> None:
         """See ``grpc.aio.StreamStreamCall``."""
         if self._status is None and not self._half_closed:
@@ -324,6 +339,22 @@ class ClientCall:
             self._raise_for_status()
             return _EOF
         return self._deserialize(data) if self._deserialize is not None else data
+
+    async def read_each(self, handle: Handle) -> bool:
+        """Pass each response to ``handle``, usually within the callback that receives it. Returns
+        True as soon as ``handle`` does, and False after the last response. Raises like ``read``."""
+        parse = self._deserialize or bytes
+        try:
+            while self._stream is None or not await self._stream.pass_on(parse, handle):
+                response = await self.read()
+                if response is _EOF:
+                    return False
+                if handle(response):
+                    break
+        except asyncio.CancelledError:
+            self.cancel()
+            raise
+        return True
 
     async def _messages(self) -> AsyncIterator[Any]:
         while (message := await self.read()) is not _EOF:

@@ -42,7 +42,7 @@ from millstream.transport.frames import (
 )
 from millstream.transport.header_fields import HEADER_LIST_BYTES_MAX, FieldDecoder, Fields
 from millstream.transport.messages import Decompress, gunzip
-from millstream.transport.outbox import Outbox
+from millstream.transport.outbox import Outbox, Part
 from millstream.transport.stream import Stream
 from millstream.transport.windows import ConnectionWindow, HeldBytes
 
@@ -111,7 +111,7 @@ class Connection(asyncio.BufferedProtocol):
         self.limits = limits
         self.loop = asyncio.get_running_loop()
         self.streams: dict[int, Stream] = {}
-        self.outbox = Outbox(self._wake)
+        self.outbox = Outbox(self._wake, self._write)
         self.window = ConnectionWindow(limits.connection_bytes, held, self._send_window_update)
         # The initial send window of new streams, from the peer's settings.
         self.peer_stream_window = FIRST_WINDOW
@@ -159,16 +159,13 @@ class Connection(asyncio.BufferedProtocol):
 
     def buffer_updated(self, nbytes: int) -> None:
         """See ``asyncio.BufferedProtocol``."""
-        if self.ended:
-            return
         self._received_s = self.loop.time()
-        self._take(self._buffer[: self._kept + nbytes])
-
-    def _take(self, view: memoryview) -> None:
-        self._parse(view)
+        self._parse(self._buffer[: self._kept + nbytes])
 
     def _parse(self, view: memoryview, frames_max: int = -1) -> bytes:
         """Pass input to ``FrameReader.feed``, and close the connection on a connection error."""
+        if self.ended:
+            return b""
         try:
             return self._reader.feed(view, self, frames_max)
         except ConnectionFault as fault:
@@ -208,11 +205,16 @@ class Connection(asyncio.BufferedProtocol):
             return
         parts = self.outbox.take(_BULK_BYTES)
         if parts:
-            data = b"".join(parts) if len(parts) > 1 else parts[0]
-            self._floods.moved(len(data))
-            transport.write(data)
+            self._write(b"".join(parts) if len(parts) > 1 else parts[0])
         if self.outbox.pending:
             self._wake()
+
+    def _write(self, data: Part) -> None:
+        transport = self.transport
+        if transport is not None and not transport.is_closing():
+            if self._floods.spent:
+                self._floods.moved(len(data))
+            transport.write(data)
 
     def _send_window_update(self, stream_id: int, size: int) -> None:
         self.outbox.control(window_update(stream_id, size))
@@ -236,10 +238,11 @@ class Connection(asyncio.BufferedProtocol):
         """See ``FrameHandler``."""
         if self._block is not None:
             raise ConnectionFault(ErrorCode.PROTOCOL_ERROR, "a header block is interrupted")
-        if flow_bytes:
+        if not flow_bytes:
+            if not end_stream:
+                self._floods.idle_frame(self.loop.time(), "empty data")
+        elif self._floods.spent:
             self._floods.moved(flow_bytes)
-        elif not end_stream:
-            self._floods.idle_frame(self.loop.time(), "empty data")
         stream = self.streams.get(stream_id)
         if stream is None:
             self.window.received(flow_bytes)

@@ -21,25 +21,25 @@ _PER_BYTE = 1 / 512
 class Floods:
     """The cost balance of one connection."""
 
-    __slots__ = ("_since_s", "_spent")
+    __slots__ = ("_since_s", "spent")
 
     def __init__(self, now_s: float) -> None:
-        self._spent = 0.0
+        self.spent = 0.0
         self._since_s = now_s
 
     def moved(self, size: int) -> None:
-        """Reduce the balance, because ``size`` bytes were sent or received."""
-        if self._spent:
-            self._spent = max(0.0, self._spent - _PER_PIECE - size * _PER_BYTE)
+        """Reduce the balance, because ``size`` bytes were sent or received. Callers skip this
+        while ``spent`` is zero."""
+        self.spent = max(0.0, self.spent - _PER_PIECE - size * _PER_BYTE)
 
     def idle_frame(self, now_s: float, what: str, cost: float = 1.0) -> None:
         """Add the cost of a frame without data. Raises ConnectionFault with ENHANCE_YOUR_CALM if
         the balance exceeds the limit."""
-        self._spent += cost
-        if self._spent > _FREE:
-            self._spent = max(cost, self._spent - (now_s - self._since_s) * _FREE_PER_S)
+        self.spent += cost
+        if self.spent > _FREE:
+            self.spent = max(cost, self.spent - (now_s - self._since_s) * _FREE_PER_S)
             self._since_s = now_s
-            if self._spent > _FREE:
+            if self.spent > _FREE:
                 raise ConnectionFault(
                     ErrorCode.ENHANCE_YOUR_CALM, f"too many frames without data: {what}"
                 )

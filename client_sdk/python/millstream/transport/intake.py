@@ -23,6 +23,8 @@ _AFTER_PAUSE_S = 0.05
 # keeps the wait short for large messages, which cost much less per byte.
 _EXPECTED_S_PER_BYTE = 2e-6
 _EXPECTED_S_MAX = 0.004
+# The time budget is checked after this many frames.
+_FRAMES_PER_STEP = 32
 
 
 class Intake:
@@ -33,9 +35,10 @@ class Intake:
         transport: asyncio.Transport,
         window: ConnectionWindow,
         share: Share,
-        parse: Callable[[memoryview], bytes],
+        parse: Callable[[memoryview, int], bytes],
     ) -> None:
-        """``parse`` handles some frames, and returns the remaining bytes for its next call."""
+        """``parse`` handles at most the given number of frames, and returns the remaining bytes for
+        its next call."""
         self.share = share
         self._transport = transport
         self._window = window
@@ -77,7 +80,7 @@ class Intake:
         self._resume()
 
     def _parse_some(self, data: memoryview) -> None:
-        while rest := self._parse(data):
+        while rest := self._parse(data, _FRAMES_PER_STEP):
             # Leave the rest unparsed, because calls that wait to start need much more memory than
             # their frames.
             if self.share.budget.behind or self.share.budget.time_is_up():

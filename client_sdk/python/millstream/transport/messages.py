@@ -9,6 +9,7 @@ import grpc
 
 _PREFIX = struct.Struct(">BI")
 PREFIX_BYTES = _PREFIX.size
+_read_prefix = _PREFIX.unpack_from
 _plain = struct.Struct(">xI").pack
 # A message is small if it has at most these sizes before and after decompression.
 _SMALL_PACKED_BYTES_MAX = 4 * 1024
@@ -98,7 +99,7 @@ class MessageReader:
         compression."""
         self._bytes_max = bytes_max
         self._decompress = decompress
-        # The bytes of an incomplete prefix.
+        # The bytes of the current message's prefix that have arrived.
         self._head = b""
         # The pieces of an incomplete message, the number of bytes received, and the number of bytes
         # expected.
@@ -111,14 +112,20 @@ class MessageReader:
         """The number of buffered bytes of an incomplete message."""
         return self._have + len(self._head)
 
+    def whole(self, data: memoryview) -> bytes | None:
+        """Consume the input if it is exactly one uncompressed message, which is the common case,
+        and return that message. Otherwise consume nothing, and return None."""
+        size = len(data) - PREFIX_BYTES
+        if not self._head and 0 <= size <= self._bytes_max and _read_prefix(data) == (0, size):
+            return data[PREFIX_BYTES:].tobytes()
+        return None
+
     def feed(self, data: memoryview) -> list[bytes]:
         """Consume input and return the messages that it completes. Compressed messages are returned
         as ``Packed``. Raises MessageFault."""
+        if (message := self.whole(data)) is not None:
+            return [message]
         size = len(data)
-        if self._want < 0 and not self._head and size >= PREFIX_BYTES:
-            flag, length = _PREFIX.unpack_from(data)
-            if not flag and length == size - PREFIX_BYTES <= self._bytes_max:
-                return [bytes(data[PREFIX_BYTES:])]  # the common case: exactly one message
         messages: list[bytes] = []
         at = 0
         while True:

@@ -27,8 +27,8 @@ _SMALL_BYTES = 4 * 1024
 # The largest frame that is sent, even if the peer accepts more, because other streams wait until a
 # frame is complete.
 _FRAME_BYTES_MAX = 64 * 1024
-# The header of a frame, followed by the prefix of its message.
-_small = struct.Struct(">HBBBIxI").pack
+# The header of a frame without flags (length and kind, then stream id), and its message's prefix.
+_small = struct.Struct(">IxIxI").pack
 Part = bytes | memoryview
 
 
@@ -55,9 +55,11 @@ class StreamOutbox:
 class Outbox:
     """The outgoing frames of one connection."""
 
-    def __init__(self, wake: Callable[[], None]) -> None:
-        """``wake`` is called when there is something to ``take``."""
+    def __init__(self, wake: Callable[[], None], write: Callable[[bytes], None]) -> None:
+        """``wake`` is called when there is something to ``take``. ``write`` is called with a frame
+        that is sent without being queued."""
         self._wake = wake
+        self._write = write
         self.window = FIRST_WINDOW
         self.frame_max = FIRST_FRAME_MAX
         # The frames that are sent first, and their total size.
@@ -77,7 +79,7 @@ class Outbox:
         return bool(self._first or self._ready)
 
     def control(self, frames: bytes) -> None:
-        """Send frames other than DATA as soon as possible."""
+        """Send frames as soon as possible, regardless of the windows."""
         self._first.append(frames)
         self._first_bytes += len(frames)
         self._wake()
@@ -87,8 +89,9 @@ class Outbox:
         """The total size of the frames that are sent first and have not been taken yet."""
         return self._first_bytes
 
-    def message(self, stream: StreamOutbox, message: bytes) -> None:
-        """Send a message."""
+    def message(self, stream: StreamOutbox, message: bytes, at_once: bool = False) -> None:
+        """Send a message. With ``at_once``, a small message is written within this call if no frame
+        has to precede it. Otherwise it shares a write with the frames that follow."""
         size = len(message) + PREFIX_BYTES
         if (
             size <= _SMALL_BYTES
@@ -99,12 +102,11 @@ class Outbox:
         ):
             stream.window -= size
             self.window -= size
-            self._first.append(
-                _small(size >> 8, size & 0xFF, DATA, 0, stream.stream_id, size - PREFIX_BYTES)
-                + message
-            )
-            self._first_bytes += size
-            self._wake()
+            frame = _small(size << 8 | DATA, stream.stream_id, size - PREFIX_BYTES) + message
+            if at_once and not self._first:
+                self._write(frame)
+            else:
+                self.control(frame)
             return
         if size <= _SMALL_BYTES:
             stream.parts.append(prefix(size - PREFIX_BYTES) + message)

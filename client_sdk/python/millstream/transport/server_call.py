@@ -13,6 +13,7 @@ import grpc
 from millstream.transport.client_tasks import give_way, start_client_task, time_is_up
 from millstream.transport.header_fields import Fields, metadata_fields, metadata_of
 from millstream.transport.messages import MessageFault
+from millstream.transport.stream import Handle, Stream
 from millstream.transport.time_budget import Share
 
 _log = logging.getLogger(__name__)
@@ -248,6 +249,32 @@ class ServerCall(grpc.aio.ServicerContext[Any, Any], Generic[_Stream]):
             return grpc.aio.EOF
         deserialize = self._handler.request_deserializer
         return deserialize(data) if deserialize is not None else data
+
+    async def read_each(self: "ServerCall[Stream]", handle: Handle) -> bool:
+        """Pass each request to ``handle``, usually within the callback that receives it. Returns
+        True as soon as ``handle`` does, and False after the last request."""
+        parse = self._handler.request_deserializer or bytes
+        while not self._received or not await self.stream.pass_on(parse, handle):
+            request = await self.read()
+            if request is grpc.aio.EOF:
+                return False
+            if handle(request):
+                break
+        return True
+
+    def write_now(self: "ServerCall[Stream]", message: Any) -> bool:
+        """Send a response without waiting. Returns False if the caller must send no more until
+        ``when_drained``. A response for a finished call is dropped."""
+        if self._over:
+            return False
+        if not self._headers_sent:
+            self._send_headers()
+        serialize = self._handler.response_serializer
+        return self.stream.send_now(serialize(message) if serialize is not None else message)
+
+    def when_drained(self: "ServerCall[Stream]", callback: Callable[[], None]) -> None:
+        """See ``Stream.when_drained``."""
+        self.stream.when_drained(callback)
 
     async def write(self, message: Any) -> None:
         """See ``grpc.aio.ServicerContext``."""

@@ -55,8 +55,6 @@ _PROGRESS_INTERVAL_S = 5.0
 _PROGRESS_PING = b"progress"
 # How long a client has to end its side of a stream after the status.
 _LINGER_S = 5.0
-# The time budget is checked after this many frames.
-_FRAMES_PER_STEP = 32
 _FORWARDED_SHARES_MAX = 2_000
 _GRPC_TYPE = re.compile(rb"application/grpc(?!-web)")
 _FIRST_FIELDS = (
@@ -68,6 +66,7 @@ _FIRST_BLOCK = encode_fields(_FIRST_FIELDS)
 # Most calls succeed without trailing metadata, so these trailers are encoded in advance.
 _OK_BLOCK = encode_fields(status_fields(grpc.StatusCode.OK, "", []))
 _NO_DATA = memoryview(b"")
+_PREFACE_BYTES = len(PREFACE)
 
 
 class ServerConnection(Connection, Accepted):
@@ -117,7 +116,7 @@ class ServerConnection(Connection, Accepted):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """See ``asyncio.BaseProtocol``."""
         self._intake = Intake(
-            cast("asyncio.Transport", transport), self.window, self._share, self._parse_step
+            cast("asyncio.Transport", transport), self.window, self._share, self._parse
         )
         super().connection_made(transport)
         self._peer = address_of(transport.get_extra_info("peername"))
@@ -147,14 +146,19 @@ class ServerConnection(Connection, Accepted):
 
     def get_buffer(self, sizehint: int) -> memoryview:
         """See ``asyncio.BufferedProtocol``."""
-        buffer = super().get_buffer(sizehint)
+        buffer = Connection.get_buffer(self, sizehint)
         if not self._unlimited and self._intake.reads_little:
             return buffer[:SMALL_READ_BYTES]
         return buffer
 
-    def _take(self, view: memoryview) -> None:
-        if self._greeted < len(PREFACE):
-            begin = bytes(view[: len(PREFACE) - self._greeted])
+    def buffer_updated(self, nbytes: int) -> None:
+        """See ``asyncio.BufferedProtocol``."""
+        if self.ended:
+            return
+        self._received_s = self.loop.time()
+        view = self._buffer[: self._kept + nbytes]
+        if self._greeted < _PREFACE_BYTES:
+            begin = bytes(view[: _PREFACE_BYTES - self._greeted])
             if not PREFACE.startswith(begin, self._greeted):
                 self.close(ErrorCode.PROTOCOL_ERROR, "the client does not speak HTTP/2")
                 return
@@ -170,9 +174,6 @@ class ServerConnection(Connection, Accepted):
         elif self._received_s - self._progress_s >= _PROGRESS_INTERVAL_S:
             self._progress_s = self._received_s
             self.outbox.control(frame(PING, 0, 0, _PROGRESS_PING))
-
-    def _parse_step(self, view: memoryview) -> bytes:
-        return b"" if self.ended else self._parse(view, _FRAMES_PER_STEP)
 
     def _check_ping_response(self, silent_since_s: float) -> None:
         if self._intake.paused:  # the response may be waiting in the socket

@@ -3,7 +3,7 @@
 import asyncio
 from collections import deque
 from collections.abc import Callable
-from typing import Protocol
+from typing import Any, Protocol
 
 from millstream.transport.frames import ErrorCode, StreamFault
 from millstream.transport.messages import PREFIX_BYTES, MessageFault, MessageReader, Packed
@@ -12,6 +12,9 @@ from millstream.transport.windows import ConnectionWindow, StreamWindow
 
 # ``send`` returns without waiting while less than this many bytes are queued.
 _AHEAD_BYTES = 64 * 1024
+
+#: Handles a parsed message, and returns True to stop the reading.
+Handle = Callable[[Any], bool | None]
 
 
 class StreamOwner(Protocol):
@@ -35,7 +38,9 @@ class Stream:
         "_closed",
         "_ending",
         "_inbox",
+        "_listener",
         "_on_closed",
+        "_on_drained",
         "_outbox",
         "_reader",
         "_reading",
@@ -72,8 +77,11 @@ class Stream:
         self._on_closed = on_closed
         self._inbox: deque[bytes] = deque()
         # The futures of a task that waits to receive a message, and of a task that waits to send.
-        self._reading: asyncio.Future[None] | None = None
-        self._writing: asyncio.Future[None] | None = None
+        self._reading: asyncio.Future[bool] | None = None
+        self._writing: asyncio.Future[bool] | None = None
+        # The arguments of ``pass_on``, and the future of its task.
+        self._listener: tuple[Callable[[bytes], Any], Handle, asyncio.Future[bool]] | None = None
+        self._on_drained: Callable[[], None] | None = None
         # True after a message that could not be accepted.
         self._refused = False
         self._ending = False
@@ -83,6 +91,17 @@ class Stream:
 
     def data_received(self, data: memoryview, flow_bytes: int, end_stream: bool) -> None:
         """Handle a part of the stream's data. Raises ConnectionFault or StreamFault."""
+        if self._listener is not None and not (end_stream or self._refused):
+            parse, handle, reading = self._listener
+            # The future is done after any message has entered the inbox, so the order is kept.
+            if not reading.done() and (whole := self._reader.whole(data)) is not None:
+                self._window.passed(flow_bytes)
+                try:
+                    if handle(parse(whole)) and not reading.done():
+                        reading.set_result(True)
+                except Exception as error:  # noqa: BLE001 - raised in the task that reads
+                    _fail(reading, error)
+                return
         self._window.received(flow_bytes)
         if self.peer_ended:
             raise StreamFault(
@@ -147,6 +166,23 @@ class Stream:
             finally:
                 self._reading = None
 
+    async def pass_on(self, parse: Callable[[bytes], Any], handle: Handle) -> bool:
+        """Handle each message within the callback that receives it, which saves waking a task.
+
+        Returns True as soon as ``handle`` does, and raises the exceptions of both functions.
+        Returns False if the caller must continue with ``receive``: at the end of the stream, and
+        for messages that are compressed, span several frames or share a frame.
+        """
+        if self._inbox or self.peer_ended or self._closed:
+            return False
+        reading: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
+        self._reading = reading
+        self._listener = (parse, handle, reading)
+        try:
+            return await reading
+        finally:
+            self._reading = self._listener = None
+
     async def receive(self) -> bytes | None:
         """Return the next message, or None at the end of the stream. Raises MessageFault if the
         message cannot be decompressed."""
@@ -185,6 +221,20 @@ class Stream:
         if self.outbox.bytes > _AHEAD_BYTES:
             await self.drain()
 
+    def send_now(self, message: bytes) -> bool:
+        """Send a message without waiting. Returns False if too much data is queued, or if the
+        stream has been closed. The caller must then send no more until ``when_drained``."""
+        if self._closed:
+            return False
+        self._outbox.message(self.outbox, message, True)
+        return self.outbox.bytes <= _AHEAD_BYTES
+
+    def when_drained(self, callback: Callable[[], None]) -> None:
+        """Call ``callback`` once, when more may be sent after ``send_now`` has returned False. It
+        is not called for a closed stream."""
+        if not self._closed:
+            self._on_drained = callback
+
     async def drain(self) -> None:
         """Wait while too much data is queued for sending."""
         while self.outbox.bytes > _AHEAD_BYTES and not self._closed:
@@ -202,8 +252,11 @@ class Stream:
 
     def _sent(self) -> None:
         """Called by the outbox when queued data has been taken for sending."""
-        if self._writing is not None and self.outbox.bytes <= _AHEAD_BYTES:
+        if self.outbox.bytes <= _AHEAD_BYTES:
             _wake(self._writing)
+            if self._on_drained is not None:
+                asyncio.get_running_loop().call_soon(self._on_drained)
+                self._on_drained = None
         if self._ending and not self.outbox.parts and self.outbox.last is None:
             self._finished()
 
@@ -224,13 +277,22 @@ class Stream:
         _wake(self._reading)
         _wake(self._writing)
         # Reference cycles would pile up with every call, until a collection pauses the event loop.
-        self.owner, self.outbox.sent = None, _ignore
+        self.owner, self._on_drained, self.outbox.sent = None, None, _ignore
 
 
 def _ignore() -> None:
     """The ``sent`` callback of a closed stream, which does nothing."""
 
 
-def _wake(future: asyncio.Future[None] | None) -> None:
+def _wake(future: asyncio.Future[bool] | None) -> None:
     if future is not None and not future.done():
-        future.set_result(None)
+        future.set_result(False)
+
+
+def _fail(future: asyncio.Future[bool], error: Exception) -> None:
+    """Raise an error in the task that waits, or report it if the handler has ended the stream."""
+    if future.done():
+        report = {"message": "the handler of a message failed", "exception": error}
+        future.get_loop().call_exception_handler(report)
+    else:
+        future.set_exception(error)

@@ -184,6 +184,18 @@ class StreamWindow:
                 ErrorCode.FLOW_CONTROL_ERROR, f"the peer exceeded the flow-control window {whose}"
             )
 
+    def passed(self, size: int) -> None:
+        """Account for ``size`` received bytes that the application consumes at once. Raises the
+        same error as ``received``."""
+        connection = self._connection
+        if self._owed + size >= self._part or connection.left - size <= connection.low:
+            self.received(size)
+            self.hold(0, 0)
+        else:  # no window is exceeded, and no update is due
+            self._left -= size
+            self._owed += size
+            connection.left -= size
+
     def hold(self, complete: int, partial: int) -> None:
         """Record that the stream holds ``complete`` more bytes of complete messages, and
         ``partial`` bytes of an incomplete message in total."""

@@ -57,7 +57,7 @@ class Receiver:
 )
 def test_every_stream_arrives_whole_and_in_order(messages: list[list[int]], seed: int) -> None:
     random = Random(seed)
-    outbox, receiver = Outbox(lambda: None), Receiver()
+    outbox, receiver = Outbox(lambda: None, pytest.fail), Receiver()
     streams = [
         StreamOutbox(number * 2 + 1, 50_000, lambda: None) for number in range(len(messages))
     ]
@@ -89,7 +89,7 @@ def test_every_stream_arrives_whole_and_in_order(messages: list[list[int]], seed
 
 
 def test_small_messages_and_control_frames_go_before_bulk() -> None:
-    outbox, receiver = Outbox(lambda: None), Receiver()
+    outbox, receiver = Outbox(lambda: None, pytest.fail), Receiver()
     outbox.widen(1 << 24)
     bulk, small = (StreamOutbox(number, 1 << 24, lambda: None) for number in (1, 3))
     outbox.message(bulk, bytes(1 << 20))
@@ -104,7 +104,7 @@ def test_small_messages_and_control_frames_go_before_bulk() -> None:
 
 
 def test_large_messages_share_the_connection() -> None:
-    outbox, receiver = Outbox(lambda: None), Receiver()
+    outbox, receiver = Outbox(lambda: None, pytest.fail), Receiver()
     outbox.widen(1 << 24)
     outbox.frame_max = 1 << 16
     for number in (1, 3, 5):
@@ -115,7 +115,7 @@ def test_large_messages_share_the_connection() -> None:
 
 
 def test_a_stream_that_is_dropped_sends_nothing_more() -> None:
-    outbox, receiver = Outbox(lambda: None), Receiver()
+    outbox, receiver = Outbox(lambda: None, pytest.fail), Receiver()
     first, second = (StreamOutbox(number, 1 << 24, lambda: None) for number in (1, 3))
     outbox.message(first, bytes(40_000))
     outbox.message(second, bytes(20_000))
@@ -128,7 +128,7 @@ def test_a_stream_that_is_dropped_sends_nothing_more() -> None:
 
 
 def test_settings_may_take_a_window_back() -> None:
-    outbox, receiver = Outbox(lambda: None), Receiver()
+    outbox, receiver = Outbox(lambda: None, pytest.fail), Receiver()
     stream = StreamOutbox(1, 10_000, lambda: None)
     outbox.message(stream, bytes(8_000))
     outbox.widen_stream(stream, -9_000)
@@ -142,7 +142,7 @@ def test_settings_may_take_a_window_back() -> None:
 
 
 def test_windows_that_overflow_are_refused() -> None:
-    outbox = Outbox(lambda: None)
+    outbox = Outbox(lambda: None, pytest.fail)
     with pytest.raises(ConnectionFault, match="overflows"):
         outbox.widen(WINDOW_MAX)
     stream = StreamOutbox(1, 10, lambda: None)
@@ -151,6 +151,6 @@ def test_windows_that_overflow_are_refused() -> None:
 
 
 def test_an_empty_stream_ends_by_a_frame_of_its_own() -> None:
-    outbox = Outbox(lambda: None)
+    outbox = Outbox(lambda: None, pytest.fail)
     outbox.end(StreamOutbox(5, 10, lambda: None))
     assert outbox.take(0) == [frame(DATA, END_STREAM, 5)]

@@ -41,7 +41,7 @@ def owner() -> Owner:
 
 @pytest.fixture
 def stream(held: HeldBytes, owner: Owner) -> Stream:
-    outbox = Outbox(lambda: None)
+    outbox = Outbox(lambda: None, pytest.fail)
     window = ConnectionWindow(65_535, held, lambda stream_id, size: None)
     reader = MessageReader(10_000, gunzip)
     return Stream(1, owner, outbox, 65_535, window, 65_535, reader, lambda stream: None)
