@@ -201,9 +201,9 @@ class ServerConnection(Connection, Accepted):
             )
         if stream_id <= self._newest_id:
             raise ConnectionFault(ErrorCode.STREAM_CLOSED, f"stream {stream_id} is closed")
+        self._newest_id = stream_id
         if stream_id > self._last_id:
             raise StreamFault(stream_id, ErrorCode.REFUSED_STREAM, "the server is stopping")
-        self._newest_id = stream_id
         if len(self.streams) >= self._streams_max:
             raise StreamFault(stream_id, ErrorCode.REFUSED_STREAM, "too many streams")
         self._accept(stream_id, fields, end_stream)
@@ -402,7 +402,7 @@ class ServerConnection(Connection, Accepted):
             self.loop.call_soon(self.close)
 
     def _last_stream_id(self) -> int:
-        return self._newest_id
+        return min(self._newest_id, self._last_id)
 
     def _lost(self, reason: str) -> None:
         if self._timer is not None:
