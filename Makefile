@@ -112,8 +112,12 @@ bench: setup ## Measure throughput, CPU and latency, compared with a minimal ser
 	@$(BIN)/python -m tools.benchmarks.bench
 
 .PHONY: bench-peers
-bench-peers: setup ## Compare performance with Kafka, RabbitMQ, NATS and Redis: RECORDS REPEAT SECONDS READS ONLY PROGRAMS
+bench-peers: setup ## Compare performance with Kafka, RabbitMQ, NATS and Redis: RECORDS REPEAT SECONDS READS ONLY ROWS PROGRAMS
 	@$(BIN)/python -m tools.benchmarks.peers
+
+.PHONY: bench-small
+bench-small: setup ## Compare the cost of small requests with an earlier version: BASELINE ONLY REPEAT SECONDS MEGABYTES FUNCTIONS KAFKA PROGRAMS
+	@$(BIN)/python -m tools.benchmarks.small
 
 .PHONY: bench-search
 bench-search: setup ## Measure searches against grep and jq, and their effect on producers: MEGABYTES REPEAT SECONDS

@@ -5,11 +5,11 @@ import json
 import os
 import subprocess
 import sys
+import time
 from pathlib import Path
 from typing import Any
 
 ROOT = Path(__file__).resolve().parents[1]
-_TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
 
 
@@ -38,8 +38,9 @@ def progress(text: str) -> None:
 
 def cpu_seconds(pid: int) -> float:
     """User and system time of a process so far, seconds. Raises OSError if it is gone."""
-    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / _TICKS_PER_SECOND
+    # This is the clock that clock_getcpuclockid(3) returns on Linux. Python lacks that function,
+    # and the times in /proc/PID/stat advance only in steps of 10 ms.
+    return time.clock_gettime(~pid << 3 | 2)
 
 
 def rss_megabytes(pid: int) -> float:

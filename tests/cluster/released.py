@@ -21,7 +21,9 @@ import pytest
 from millstream_server.local_cluster.plan import ClusterPlan, NodePlan
 
 _ROOT = Path(__file__).resolve().parents[2]
-_SOURCES = ("client_sdk/python", "services", "metadata_raft")
+_SOURCES = ("client_sdk/python", "services", "metadata_raft", "protos/python")
+# Older versions have no protos/python, and git rejects a path that does not exist.
+_PACKED = (*_SOURCES[:-1], "protos")
 _LINK = "source"
 
 
@@ -29,7 +31,7 @@ def unpack_release(folder: Path, commit: str) -> Path:
     """Extract the source of a release below ``folder``, and return its path. Skips the test if the
     clone does not have the commit."""
     packed = subprocess.run(
-        ["git", "archive", commit, *_SOURCES], cwd=_ROOT, capture_output=True, check=False
+        ["git", "archive", commit, *_PACKED], cwd=_ROOT, capture_output=True, check=False
     )
     if packed.returncode:
         pytest.skip(f"git cannot show the release {commit}: {packed.stderr.decode().strip()}")

@@ -3,6 +3,8 @@
 import statistics
 from collections.abc import Mapping, Sequence
 
+from tools.benchmarks.tables import cell, markdown
+
 # Titles of the rows.
 MEASURES = {
     "page_cache_p50_ms": "end to end at 1,000 records/s, p50, ms",
@@ -18,28 +20,7 @@ MEASURES = {
     "consume_columns_per_s": "consume 100 B, in columns, records/s",
     "gap_s": "longest gap after `kill -9` of a leader, s",
 }
-ABSENT = "–"
 Figures = Mapping[str, Sequence[float]]
-
-
-def number(value: float) -> str:
-    """Format a value with three significant digits and thousands separators."""
-    if value >= 1000:
-        digits = 3 - len(str(round(value)))
-        return f"{round(value, digits):,.0f}"
-    if value >= 100:
-        return f"{value:.0f}"
-    return f"{value:.1f}" if value >= 10 else f"{value:.2f}"
-
-
-def cell(values: Sequence[float]) -> str:
-    """The median, and the lowest and highest value if there are several."""
-    if not values:
-        return ABSENT
-    median = number(statistics.median(values))
-    if len(values) == 1:
-        return median
-    return f"{median} ({number(min(values))}–{number(max(values))})"
 
 
 def advantages(ours: Figures, theirs: Figures) -> Figures:
@@ -57,11 +38,4 @@ def table(columns: Mapping[str, Figures]) -> str:
     rows = [["", *columns]]
     for measure, title in MEASURES.items():
         rows.append([title, *(cell(figures.get(measure, ())) for figures in columns.values())])
-    widths = [max(len(row[at]) for row in rows) for at in range(len(rows[0]))]
-    lines = [
-        "| " + " | ".join(text.ljust(width) for text, width in zip(row, widths, strict=True)) + " |"
-        for row in rows
-    ]
-    return "\n".join(
-        [lines[0], "|" + "|".join("-" * (width + 2) for width in widths) + "|", *lines[1:]]
-    )
+    return markdown(rows)

@@ -25,12 +25,12 @@ def _string(text: str) -> bytes:
     return struct.pack(">h", len(text)) + text.encode()
 
 
-def _request(key: int, version: int, body: bytes) -> bytes:
+def encode_request(key: int, version: int, body: bytes) -> bytes:
     data = struct.pack(">hhi", key, version, 1) + _string("overload") + body
     return struct.pack(">i", len(data)) + data
 
 
-def _partition(topic: str, number: int) -> bytes:
+def encode_partition(topic: str, number: int) -> bytes:
     return struct.pack(">i", 1) + _string(topic) + struct.pack(">ii", 1, number)
 
 
@@ -93,9 +93,9 @@ async def produce(sender: Sender) -> None:
     """One line in each request, with acks=all and without idempotence."""
     value = b"?" * LINE_BYTES
     batch = kafka_batch([Sent(value, time_ms=time.time_ns() // 1_000_000)])
-    partition = _partition(TOPIC, sender.target.partition)
+    partition = encode_partition(TOPIC, sender.target.partition)
     body = struct.pack(">hhi", -1, -1, 30_000) + partition + struct.pack(">i", len(batch))
-    head = _request(0, 7, body + batch)[: -len(batch)] + batch[: _CHECKSUM.start]
+    head = encode_request(0, 7, body + batch)[: -len(batch)] + batch[: _CHECKSUM.start]
     before, after = batch[_CHECKSUM.stop :].split(value)
 
     def encode(number: int) -> bytes:
@@ -107,20 +107,20 @@ async def produce(sender: Sender) -> None:
 
 async def fetch(sender: Sender) -> None:
     """Fetch the same few records repeatedly."""
-    partition = _partition(READ_TOPIC, sender.target.read_partition)
+    partition = encode_partition(READ_TOPIC, sender.target.read_partition)
     limits = struct.pack(">iiiib", -1, 500, 1, 1 << 20, 0)
-    request = _request(1, 4, limits + partition + struct.pack(">qi", 0, 1 << 20))
+    request = encode_request(1, 4, limits + partition + struct.pack(">qi", 0, 1 << 20))
     await _pipeline(sender, lambda _: request, 8 + len(partition))
 
 
 async def metadata(sender: Sender) -> None:
-    request = _request(3, 1, struct.pack(">i", 1) + _string(TOPIC))
+    request = encode_request(3, 1, struct.pack(">i", 1) + _string(TOPIC))
     await _pipeline(sender, lambda _: request, None)
 
 
 async def connections(sender: Sender) -> None:
     """A new connection for each request."""
-    request = _request(18, 0, b"")
+    request = encode_request(18, 0, b"")
     while await sender.take(1):
         began_s = time.monotonic()
         reader, writer = await _connect(sender)

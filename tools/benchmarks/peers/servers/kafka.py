@@ -23,6 +23,7 @@ class KafkaServers(Servers):
     """Clients name a node by its id."""
 
     packages = ("confluent-kafka", "aiokafka")
+    nodes = NODES
 
     @classmethod
     def install(cls, programs: Path) -> str:
@@ -40,7 +41,7 @@ class KafkaServers(Servers):
 
     def start(self) -> None:
         (self.folder / "log4j2.properties").write_text(_LOGGING)
-        brokers, controllers = self.ports(NODES), self.ports(NODES)
+        brokers, controllers = self.ports(self.nodes), self.ports(self.nodes)
         voters = ",".join(f"{node}@127.0.0.1:{port}" for node, port in enumerate(controllers, 1))
         # The id must not begin with a dash, or it would be parsed as an option.
         cluster_id = "B" + base64.urlsafe_b64encode(uuid.uuid4().bytes).decode()[1:22]
@@ -55,7 +56,7 @@ class KafkaServers(Servers):
             if not process.wait(_FORMAT_TIMEOUT_S) or process.exit_code:
                 raise StartError("\n  ".join(process.log_tail(5)))
         self._processes.clear()
-        for node in range(1, NODES + 1):
+        for node in range(1, self.nodes + 1):
             self.launch(
                 str(node),
                 self._java("kafka.Kafka", str(self._config(node))),
@@ -91,6 +92,7 @@ class KafkaServers(Servers):
         ]
 
     def _properties(self, node: int, port: int, controller_port: int, voters: str) -> str:
+        majority = self.nodes // 2 + 1
         return f"""process.roles=broker,controller
 node.id={node}
 controller.quorum.voters={voters}
@@ -100,12 +102,12 @@ controller.listener.names=CONTROLLER
 inter.broker.listener.name=PLAINTEXT
 listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT
 log.dirs={self.folder}/{node}
-min.insync.replicas=2
+min.insync.replicas={majority}
 auto.create.topics.enable=false
-offsets.topic.replication.factor=3
+offsets.topic.replication.factor={self.nodes}
 offsets.topic.num.partitions=3
-transaction.state.log.replication.factor=3
-transaction.state.log.min.isr=2
+transaction.state.log.replication.factor={self.nodes}
+transaction.state.log.min.isr={majority}
 transaction.state.log.num.partitions=3
 group.initial.rebalance.delay.ms=0
 """

@@ -1,0 +1,137 @@
+"""Counts the Python calls that three brokers execute for a request with one record."""
+
+import asyncio
+import json
+import os
+import signal
+import time
+from collections import Counter
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager
+from pathlib import Path
+from statistics import median
+
+from millstream_server.local_cluster import LocalCluster
+from tools.benchmarks.small import counted_node
+from tools.benchmarks.small.comparison import Comparison
+from tools.benchmarks.small.counted_node import FUNCTIONS_FILE, RUNNING, TOTAL, open_state
+from tools.benchmarks.small.single_records import SingleRecords, run, single_records
+from tools.benchmarks.small.versions import (
+    PARTITIONS,
+    BenchmarkError,
+    Version,
+    broker_pids,
+    create_topic,
+)
+
+TOPIC = "counted"
+_RATE = 100
+_WARM_S = 1
+_RECORDS_IN_SEQUENCE = 60
+_TIMEOUT_S = 60
+_POLL_S = 0.005
+TITLES = {
+    "calls": f"Python calls per request in three brokers, at {_RATE} records/s",
+    "calls_in_sequence": "the same, one request after another, without background work",
+}
+
+
+class CountedBrokers:
+    """The call counters of a cluster's brokers."""
+
+    def __init__(self, cluster: LocalCluster) -> None:
+        self.servers = cluster.bootstrap_servers
+        self._pids = broker_pids(cluster)
+        self._folders = [node.folder for node in cluster.plan.with_role("broker")]
+        self._states = [open_state(folder) for folder in self._folders]
+
+    def total(self) -> int:
+        """Return the calls that all brokers have counted so far."""
+        return sum(state[TOTAL] for state in self._states)
+
+    @asynccontextmanager
+    async def counting(self) -> AsyncIterator[None]:
+        """Count the calls during a block."""
+        await self._toggle(running=True)
+        yield
+        await self._toggle(running=False)
+
+    def by_function(self) -> Counter[tuple[str, str]]:
+        """Return the calls of the last ``counting`` block, by file and function."""
+        calls: Counter[tuple[str, str]] = Counter()
+        for folder in self._folders:
+            for file, function, number in json.loads((folder / FUNCTIONS_FILE).read_text()):
+                calls["/".join(Path(file).parts[-2:]), function] += number
+        return calls
+
+    async def _toggle(self, *, running: bool) -> None:
+        for pid in self._pids:
+            os.kill(pid, signal.SIGUSR2)
+        deadline = time.monotonic() + _TIMEOUT_S
+        while any(state[RUNNING] != running for state in self._states):
+            if time.monotonic() > deadline:
+                raise BenchmarkError("a broker did not react to the signal for its call counter")
+            await asyncio.sleep(_POLL_S)
+
+
+@contextmanager
+def counted_brokers(version: Version) -> Iterator[CountedBrokers]:
+    """Run three brokers that can count their calls, and create ``TOPIC``."""
+    # -P keeps the script's folder off the module path.
+    with version.cluster(3, ("-P", counted_node.__file__)) as cluster:
+        create_topic(cluster, TOPIC)
+        yield CountedBrokers(cluster)
+
+
+async def calls_in_sequence(brokers: CountedBrokers, records: SingleRecords) -> float:
+    """Return the median calls per record, when each record waits for the previous one.
+
+    Heartbeats and timers add more calls to a record the slower the machine is. Their calls are
+    therefore counted in idle periods of the same lengths, and that median is subtracted.
+    """
+    busy, idle, durations_s = [], [], []
+    async with brokers.counting():
+        for number in range(_RECORDS_IN_SEQUENCE):
+            before, begin_s = brokers.total(), time.monotonic()
+            await records.send(number % PARTITIONS)
+            # Work that follows the acknowledgement belongs to this record too.
+            await asyncio.sleep(_POLL_S)
+            busy.append(brokers.total() - before)
+            durations_s.append(time.monotonic() - begin_s)
+        for duration_s in durations_s:
+            before = brokers.total()
+            await asyncio.sleep(duration_s)
+            idle.append(brokers.total() - before)
+    return median(busy) - median(idle)
+
+
+def listing(calls: Counter[tuple[str, str]], records: int, lines: int) -> str:
+    """List the files and the functions with the most calls per record."""
+    files: Counter[str] = Counter()
+    for (file, _), number in calls.items():
+        files[file] += number
+    functions = [(f"{file}: {name}", number) for (file, name), number in calls.most_common(lines)]
+    return "\n\n".join(
+        "\n".join(f"{number / records:7.1f}  {name}" for name, number in group)
+        for group in (files.most_common(lines), functions)
+    )
+
+
+def measure(comparison: Comparison) -> None:
+    """Count once per version, because the counts hardly vary."""
+    for version in comparison.versions:
+        with counted_brokers(version) as brokers:
+            run(_count(comparison, version, brokers))
+
+
+async def _count(comparison: Comparison, version: Version, brokers: CountedBrokers) -> None:
+    async with single_records(brokers.servers, TOPIC) as records:
+        await records.send_paced(_RATE, _WARM_S)
+        async with brokers.counting():
+            sent = len(await records.send_paced(_RATE, comparison.seconds))
+        calls = brokers.by_function()
+        in_sequence = await calls_in_sequence(brokers, records)
+    comparison.add(version.name, {"calls": calls.total() / sent, "calls_in_sequence": in_sequence})
+    if comparison.functions:
+        listed = listing(calls, sent, comparison.functions)
+        comparison.notes.append(f"Calls per request in {version.name}:\n\n{listed}")

@@ -1,0 +1,77 @@
+"""The settings and the results of one run of the benchmark."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from statistics import median
+from typing import Any, TypeVar
+
+from tools.benchmarks.small.versions import CHECKOUT, Version
+from tools.benchmarks.tables import ABSENT, cell, markdown, number
+from tools.figures import progress
+
+KAFKA = "Kafka"
+_Side = TypeVar("_Side")
+
+
+@dataclass
+class Comparison:
+    """Collects the figures of every run, by row and by column."""
+
+    baseline: Version
+    repeat: int
+    seconds: int
+    megabytes: int
+    # How many of the most called files and functions to list.
+    functions: int
+    # The folder of Kafka's programs, or None to leave Kafka out.
+    kafka: Path | None
+    # Text that is printed below the table.
+    notes: list[str] = field(default_factory=list)
+    _figures: dict[str, dict[str, list[float]]] = field(default_factory=dict)
+
+    @property
+    def versions(self) -> tuple[Version, Version]:
+        return self.baseline, CHECKOUT
+
+    def alternating(self, sides: Sequence[_Side]) -> Iterator[_Side]:
+        """Yield each side ``repeat`` times. The order is reversed in every other round, so that a
+        machine that is getting faster or slower favors no side."""
+        for round_number in range(self.repeat):
+            yield from reversed(sides) if round_number % 2 else sides
+
+    def add(self, column: str, figures: Mapping[str, float]) -> None:
+        """Keep the figures of one run. Their keys name the rows."""
+        for row, value in figures.items():
+            self._figures.setdefault(row, {}).setdefault(column, []).append(value)
+        progress("  ".join([column, *(f"{row}={number(one)}" for row, one in figures.items())]))
+
+    def table(self, titles: Mapping[str, str]) -> str:
+        """Return the rows that were measured, in the order of their titles."""
+        names = [version.name for version in self.versions]
+        peers = [KAFKA] if self.kafka else []
+        rows = [["", *names, "ratio", *peers]]
+        for row, title in titles.items():
+            if runs := self._figures.get(row):
+                ratio = self._ratio(row)
+                cells = [cell(runs.get(column, ())) for column in (*names, *peers)]
+                cells.insert(len(names), ABSENT if ratio is None else number(ratio))
+                rows.append([title, *cells])
+        return markdown(rows)
+
+    def results(self) -> dict[str, Any]:
+        """Return the medians, the ratio and the single runs of each row, for the result line."""
+        keys = {self.baseline.name: "baseline", CHECKOUT.name: "checkout", KAFKA: "kafka"}
+        return {
+            row: {
+                **{keys[column]: round(median(values), 3) for column, values in runs.items()},
+                "ratio": self._ratio(row),
+                "runs": {keys[column]: [round(one, 3) for one in runs[column]] for column in runs},
+            }
+            for row, runs in self._figures.items()
+        }
+
+    def _ratio(self, row: str) -> float | None:
+        """The median of this checkout divided by that of the baseline."""
+        theirs, ours = (self._figures[row].get(version.name) for version in self.versions)
+        return round(median(ours) / median(theirs), 3) if ours and theirs else None
