@@ -27,10 +27,9 @@ def check_requests(data):
     request."""
     frames = Frames(len(data))
     frames.feed(data)
-    with suppress(MalformedRequestError):
-        while frames.has_request():
-            with suppress(MalformedRequestError):
-                _ROUTES.read(frames.take_request())
+    while frames.has_request:
+        with suppress(MalformedRequestError):
+            _ROUTES.read(frames.take_request())
 
 
 def check_records(data):

@@ -1,7 +1,7 @@
 """Generates the source of the module for one kind of request.
 
 Each structure becomes one class for all versions, and one function for each of its layouts. The
-classes are not dataclasses, because a node would compile their methods at every start.
+functions handle the common case of each field inline, because a call would cost more.
 """
 
 import re
@@ -15,26 +15,30 @@ _IMPORTS = """
 import struct
 from collections.abc import Sequence
 
+import msgspec
+
 from millstream_server.kafka.protocol.encoding import wire
 from millstream_server.kafka.protocol.encoding.api import Api, Structure
 """
 _TYPES = {"bool": "bool", "string": "str", "bytes": "bytes", "uuid": "bytes"}
+# These requests may have more elements: MirrorMaker names some 30 settings for each of its topics.
+_WITH_SETTINGS = {"AlterConfigs", "CreateTopics", "DescribeConfigs", "IncrementalAlterConfigs"}
 
 
 def _indented(lines):
     return ["    " + line for line in lines]
 
 
+def _declared(default):
+    is_structure = re.fullmatch(r"\w+\(\)", default)
+    return f"msgspec.field(default_factory={default[:-2]})" if is_structure else default
+
+
 def _class_body(fields):
-    parameters = [
-        f"{field}: {hint}{' | None' if nullable else ''} = {default}"
-        for field, (hint, nullable, default) in fields.items()
-    ]
     return [
-        f"__slots__ = {tuple(fields)}",
-        f"def __init__({', '.join(['self', *parameters])}) -> None:",
-        *_indented([f"self.{field} = {field}" for field in fields] or ["pass"]),
-    ]
+        f"{field}: {hint}{' | None' if nullable else ''} = {_declared(default)}"
+        for field, (hint, nullable, default) in fields.items()
+    ] or ["pass"]
 
 
 class Module:
@@ -62,9 +66,11 @@ class Module:
             lines += [f"class {title}(Structure):", *_indented(_class_body(self._classes[title]))]
         for (signature, *body), function in self._functions.items():
             lines += [f"def {function}{signature}:", *_indented(body)]
+        limit = ", elements_max=500_000" if name in _WITH_SETTINGS else ""
         lines.append(
             f"API: Api[{name}Request, {name}Response] = Api(key={KEYS[self._api]}, name={name!r}, "
-            f"first_flexible_version={flexible}, readers={{{readers}}}, writers={{{writers}}})"
+            f"first_flexible_version={flexible}, readers={{{readers}}}, "
+            f"writers={{{writers}}}{limit})"
         )
         return "\n".join(lines) + "\n"
 
@@ -133,7 +139,12 @@ class Module:
             each.append(f"{name}.append({one})")
             lines = [f"{name} = []", "for _ in range(size):", *_indented(each)]
         if field.array:
-            lines.insert(0, "wire.take_room(size, room)")
+            lines = [
+                "room[0] -= size",
+                "if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:",
+                "    raise wire.count_error(size, room)",
+                *lines,
+            ]
         if field.nullable:
             lines = ["if size != -1:", *_indented(lines), "else:", f"    {name} = None"]
         return _read_size(field.kind == "string" and not field.array, flexible) + lines
@@ -171,7 +182,7 @@ class Module:
         if null_elsewhere and field.tag is None:
             value = f"({value} or {'()' if field.array else field.default})"
         string = "wire.compact_string" if flexible else "wire.string"
-        size = "wire.varint({} + 1)" if flexible else "wire.INT32.pack({})"
+        size = "wire.COMPACT_LENGTHS[{}]" if flexible else "wire.INT32.pack({})"
         null = r'b"\0"' if flexible else r'b"\xff\xff\xff\xff"'
         if field.array:
             lines = [f"{out}.append({size.format(f'len({value})')})"]
@@ -184,7 +195,8 @@ class Module:
                 lines.append(f"for one_of_{field.name} in {value}:")
                 lines.append(f"    {self._writer(field.structure)}({out}, one_of_{field.name})")
         elif field.kind == "string":
-            return [f"{out}.append({string}({value}))"]
+            lines = [f"{out}.append({string}({value}))"]
+            null = r'b"\0"' if flexible else r'b"\xff\xff"'
         elif field.kind == "bytes":
             lines = [f"{out} += ({size.format(f'len({value})')}, {value})"]
         elif field.kind == "records":
@@ -207,17 +219,21 @@ def _type(field, read):
 def _read_size(of_string, flexible):
     if flexible:
         return [
-            "size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)",
-            "size -= 1",
+            "size = data[at] - 1",
+            "at += 1",
+            "if size >= 0x7F:",
+            "    size, at = wire.read_long_length(data, at - 1)",
         ]
     width = 2 if of_string else 4
     return [f"[size] = wire.INT{8 * width}.unpack_from(data, at)", f"at += {width}"]
 
 
 def _read_content(name, kind):
-    content = {
-        "string": "wire.read_string(data, at, size)",
-        "bytes": "bytes(wire.read_bytes(data, at, size))",
-        "records": "wire.read_bytes(data, at, size)",
-    }
-    return [f"{name} = {content[kind]}", "at += size"]
+    content = {"string": 'str({}, "utf-8")', "bytes": "bytes({})", "records": "{}"}[kind]
+    too_long = " or size > wire.STRING_BYTES_MAX" if kind == "string" else ""
+    return [
+        f"if not 0 <= size <= len(data) - at{too_long}:",
+        "    raise wire.size_error(data, at, size)",
+        f"{name} = {content.format('data[at : at + size]')}",
+        "at += size",
+    ]

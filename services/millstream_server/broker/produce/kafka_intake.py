@@ -34,12 +34,12 @@ from millstream_server.broker.produce.validation import TIMESTAMP_MS_MAX, check_
 from millstream_server.storage.batches import kafka_batches, kafka_records
 from millstream_server.storage.batches.kafka_batches import (
     CHECKED_FROM,
+    FIELDS,
     FRONT,
     MAGIC,
     MAGIC_AT,
     RECORDS_AT,
     UNCOUNTED_BYTES,
-    KafkaHeader,
 )
 from millstream_server.storage.model.appends import IncomingBatch
 
@@ -82,59 +82,61 @@ def wrap(records: memoryview | bytes) -> list[bytes]:
                 f"the batch header gives an invalid size of {end} bytes, with {len(rest)} bytes "
                 "available",
             )
-        covered = bytes(rest[CHECKED_FROM:end])  # google_crc32c does not accept a memoryview
+        covered = rest[CHECKED_FROM:end].tobytes()  # google_crc32c does not accept a memoryview
         if google_crc32c.value(covered) != crc:
             raise ServiceError(Reason.CORRUPT_BATCH, "crc does not match")
-        header = kafka_batches.read_header(rest, 0)
-        _check_header(header)
-        batches.append(_wrapped(header, bytes(rest[:CHECKED_FROM]), covered))
+        batches.append(_wrapped(rest[:CHECKED_FROM].tobytes(), covered))
         rest = rest[end:]
     if not batches:
         raise ServiceError(Reason.INVALID_REQUEST, "the request has no batch for the partition")
     return batches
 
 
-def _check_header(header: KafkaHeader) -> None:
-    # These bits mean the same in both formats.
-    if header.attributes & ATTRIBUTE_CONTROL:
-        raise ServiceError(Reason.INVALID_REQUEST, "clients may not write control batches")
-    if header.attributes & ATTRIBUTE_TRANSACTIONAL:
-        raise ServiceError(Reason.UNSUPPORTED, "transactions are not supported")
-    if header.attributes & ~CODEC_MASK:
+def _wrapped(front: bytes, covered: bytes) -> bytes:
+    """Check the header of a Kafka batch, which is split at ``CHECKED_FROM``, and wrap the batch."""
+    attributes, last_delta, base_ms, max_ms, producer_id, epoch, sequence, count = (
+        FIELDS.unpack_from(covered)
+    )
+    if attributes & ~CODEC_MASK:
+        raise _attributes_error(attributes)
+    if count < 1 or last_delta != count - 1:
         raise ServiceError(
-            Reason.INVALID_REQUEST,
-            f"attributes {header.attributes:#x} are not allowed in a produce request",
+            Reason.INVALID_REQUEST, f"last offset delta is {last_delta} for {count} records"
         )
-    if header.record_count < 1 or header.last_offset_delta != header.record_count - 1:
-        raise ServiceError(
-            Reason.INVALID_REQUEST,
-            f"last offset delta is {header.last_offset_delta} for {header.record_count} records",
-        )
-    if header.producer_id > 0 and (header.producer_epoch < 0 or header.base_sequence < 0):
+    if producer_id <= 0:
+        producer_id = epoch = sequence = 0
+    elif epoch < 0 or sequence < 0:
         raise ServiceError(
             Reason.INVALID_REQUEST,
             "a batch with a producer id needs a producer epoch and a sequence number",
         )
-    _check_time(header.base_timestamp_ms)
+    _check_time(base_ms)
+    return build_batch(
+        (front, covered),
+        record_count=count,
+        base_timestamp_ms=base_ms,
+        max_timestamp_ms=max_ms,
+        attributes=attributes | ATTRIBUTE_KAFKA,
+        producer_id=producer_id,
+        producer_epoch=epoch,
+        base_sequence=sequence,
+    )
+
+
+def _attributes_error(attributes: int) -> ServiceError:
+    # These bits mean the same in both formats.
+    if attributes & ATTRIBUTE_CONTROL:
+        return ServiceError(Reason.INVALID_REQUEST, "clients may not write control batches")
+    if attributes & ATTRIBUTE_TRANSACTIONAL:
+        return ServiceError(Reason.UNSUPPORTED, "transactions are not supported")
+    return ServiceError(
+        Reason.INVALID_REQUEST, f"attributes {attributes:#x} are not allowed in a produce request"
+    )
 
 
 def _check_time(timestamp_ms: int) -> None:
     if abs(timestamp_ms) > TIMESTAMP_MS_MAX:
         raise ServiceError(Reason.INVALID_REQUEST, f"timestamp {timestamp_ms} is out of range")
-
-
-def _wrapped(header: KafkaHeader, *pieces: bytes) -> bytes:
-    idempotent = header.producer_id > 0
-    return build_batch(
-        pieces,
-        record_count=header.record_count,
-        base_timestamp_ms=header.base_timestamp_ms,
-        max_timestamp_ms=header.max_timestamp_ms,
-        attributes=header.attributes | ATTRIBUTE_KAFKA,
-        producer_id=header.producer_id if idempotent else 0,
-        producer_epoch=header.producer_epoch if idempotent else 0,
-        base_sequence=header.base_sequence if idempotent else 0,
-    )
 
 
 def passes_quickly(
@@ -143,16 +145,17 @@ def passes_quickly(
     """Return True if a quick check shows that the wrapped batches can be stored unchanged.
     Otherwise the caller must run ``checked`` on a thread."""
     data, header = batches[0]
+    own_codec = header.attributes & CODEC_MASK
     if (
         len(batches) > 1
         or header.record_count > _QUICK_RECORDS
-        or header.size > (_QUICK_COMPRESSED_BYTES if header.codec else _QUICK_BYTES)
-        or codec not in (None, header.codec)
+        or header.size > (_QUICK_COMPRESSED_BYTES if own_codec else _QUICK_BYTES)
+        or codec not in (None, own_codec)
     ):
         return False
     try:
         start = header.payload_start + RECORDS_AT
-        if header.codec:
+        if own_codec:
             bytes_max = _QUICK_RATIO * header.size
             data, start = kafka_batches.records_of(data, header, bytes_max), 0
         return _is_plain(data, start, header, record_bytes_max, _QUICK_HEADERS)
@@ -232,5 +235,6 @@ def _rewritten(batch: IncomingBatch, records: bytes, codec: int, max_ms: int) ->
         return batch
     fields = kafka_batches.read_header(data, header.payload_start)
     fields = fields._replace(attributes=codec, max_timestamp_ms=max_ms)
-    data = _wrapped(fields, kafka_batches.build(fields, body))
+    rebuilt = kafka_batches.build(fields, body)
+    data = _wrapped(rebuilt[:CHECKED_FROM], rebuilt[CHECKED_FROM:])
     return IncomingBatch(data, parse_header(data))

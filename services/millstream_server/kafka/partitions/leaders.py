@@ -25,6 +25,7 @@ class Leaders:
 
     def __init__(self, replicas: Replicas) -> None:
         self._replicas = replicas
+        self.by_key = replicas.by_key
         self.context = replicas.context
         self.reader = replicas.reader
         self._no_waits_until_s = 0.0
@@ -48,7 +49,7 @@ class Leaders:
     def is_coming(self, topic_id: bytes, number: int, epoch: int = -1) -> bool:
         """Return True if this broker does not lead the partition in ``epoch``, but may do
         so soon."""
-        replica = self._replicas.by_key.get((topic_id, number))
+        replica = self.by_key.get((topic_id, number))
         if replica is not None and replica.state.leading:
             return epoch > replica.state.leader_epoch
         known = self.context.cluster.image.partition(topic_id, number)

@@ -6,10 +6,10 @@ and pushes to followers. A broker with very many requests in flight falls back t
 """
 
 import asyncio
-from collections.abc import Iterator
 from functools import partial
 
 import structlog
+from msgspec import Struct
 
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_protocol.errors import Reason, ServiceError
@@ -49,32 +49,31 @@ _ROOM_RETRY_S = 0.01
 _CHECK_MS_MAX = 600_000
 
 
-class _Pending:
+class _Pending(Struct):
     """A request with partitions that have no result yet."""
 
-    __slots__ = (
-        "exchange",
-        "left",
-        "named",
-        "next_may_follow",
-        "received_at_s",
-        "request",
-        "response",
-    )
+    exchange: Exchange
+    acks: int
+    timeout_ms: int
+    received_at_s: float
+    response: produce.ProduceResponse
+    # The pending partitions, plus one while they are still being submitted.
+    left: int = 1
+    # False if a log would accept the producer's next batch with any sequence number. That batch
+    # must then wait for the outcome of this one.
+    next_may_follow: bool = True
 
-    def __init__(
-        self, request: produce.ProduceRequest, exchange: Exchange, received_at_s: float
-    ) -> None:
-        self.request = request
-        self.exchange = exchange
-        self.received_at_s = received_at_s
-        self.response = produce.ProduceResponse()
-        # The pending partitions, plus one while they are still being submitted.
-        self.left = 1
-        self.named: set[PartitionName] = set()
-        # False if a log would accept the producer's next batch with any sequence number. That batch
-        # must then wait for the outcome of this one.
-        self.next_may_follow = True
+
+class _Part(Struct):
+    """One partition of a request."""
+
+    pending: _Pending
+    topic_id: bytes
+    name: PartitionName
+    is_named_twice: bool
+    records: memoryview | None
+    result: produce.PartitionProduceResponse
+    sequences: Sequences | None = None
 
 
 class Producing:
@@ -93,123 +92,120 @@ class Producing:
 
     def begin(self, request: produce.ProduceRequest, exchange: Exchange) -> None:
         """Begin to serve a Produce request. This is the handler of a ``DirectRoute``."""
-        pending = _Pending(request, exchange, self._time())
         if request.acks not in _ACKS:
             exchange.answer(all_refused(request, ErrorCode.INVALID_REQUIRED_ACKS))
-        elif self._budget.has_room(exchange.request_bytes) and not self._is_coming(request):
-            self._submit_all(pending)
+            return
+        response = produce.ProduceResponse()
+        pending = _Pending(exchange, request.acks, request.timeout_ms, self._time(), response)
+        parts, is_coming = self._split(request, pending)
+        if not is_coming and self._budget.has_room(exchange.request_bytes):
+            self._budget.take(exchange.request_bytes, 0)
+            self._submit(pending, parts)
         else:
-            exchange.go_on_with(self._submit_later(pending))
+            exchange.go_on_with(self._submit_later(request, pending))
             # With acks=0, a client may close the connection right after sending.
             if not request.acks:
                 exchange.on_abandoned = None
 
-    def _is_coming(self, request: produce.ProduceRequest) -> bool:
+    def _split(
+        self, request: produce.ProduceRequest, pending: _Pending
+    ) -> tuple[list[_Part], bool]:
+        """Lay out the response. Return the partitions in reverse order, and whether this broker may
+        be about to become the leader of one of them."""
+        leaders, parts, is_coming = self._leaders, [], False
+        named: set[PartitionName] = set()
+        topics: list[produce.TopicProduceResponse] = []
+        pending.response.responses = topics
         for topic in request.topic_data:
-            topic_id = self._leaders.topic_id(topic.name, topic.topic_id)
-            for partition in topic.partition_data:
-                if self._leaders.is_coming(topic_id, partition.index):
-                    return True
-        return False
+            topic_id = leaders.topic_id(topic.name, topic.topic_id)
+            results: list[produce.PartitionProduceResponse] = []
+            topics.append(produce.TopicProduceResponse(topic_id, results, topic.name))
+            for one in topic.partition_data:
+                name = (topic.name or topic_id, one.index)
+                results.append(result := produce.PartitionProduceResponse(one.index))
+                parts.append(_Part(pending, topic_id, name, name in named, one.records, result))
+                named.add(name)
+                is_coming = is_coming or leaders.is_coming(topic_id, one.index)
+        parts.reverse()
+        return parts, is_coming
 
-    async def _submit_later(self, pending: _Pending) -> None:
-        await self._leaders.wait_for_leadership(partial(self._is_coming, pending.request))
+    async def _submit_later(self, request: produce.ProduceRequest, pending: _Pending) -> None:
+        await self._leaders.wait_for_leadership(lambda: self._split(request, pending)[1])
         while not self._budget.has_room(pending.exchange.request_bytes):
             self._counters.throttle_ms += int(1000 * _ROOM_RETRY_S)
             await asyncio.sleep(_ROOM_RETRY_S)
-        self._submit_all(pending)
-
-    def _submit_all(self, pending: _Pending) -> None:
         self._budget.take(pending.exchange.request_bytes, 0)
-        self._take_turn(pending, self._submissions(pending))
+        self._submit(pending, self._split(request, pending)[0])
 
-    def _take_turn(self, pending: _Pending, submissions: Iterator[None]) -> None:
+    def _submit(self, pending: _Pending, parts: list[_Part]) -> None:
         """Submit partitions until this connection's time slice is over, and queue the rest. This
         continues even if the connection closes, so that the budget is released."""
-        share = pending.exchange.connection.share
-        for number, _ in enumerate(submissions):
-            if number and share.budget.time_is_up():
-                rest = partial(self._take_turn, pending, submissions)
-                share.queue(partial(pending.exchange.run, rest))
+        exchange = pending.exchange
+        while parts:
+            self._submit_part(pending, parts.pop())
+            if parts and (share := exchange.connection.share).budget.time_is_up():
+                share.queue(partial(exchange.run, self._submit, pending, parts))
                 return
-        pending.request.topic_data = ()  # The appends have their own copies.
         if pending.next_may_follow and self._budget.may_pipeline:
-            pending.exchange.connection.let_next_begin(pending.exchange)
-        self._count_down(pending)
+            exchange.connection.let_next_begin(exchange)
+        pending.left -= 1
+        if not pending.left:
+            self._respond(pending)
 
-    def _submissions(self, pending: _Pending) -> Iterator[None]:
-        topics: list[produce.TopicProduceResponse] = []
-        pending.response.responses = topics
-        for topic in pending.request.topic_data:
-            topic_id = self._leaders.topic_id(topic.name, topic.topic_id)
-            results: list[produce.PartitionProduceResponse] = []
-            topics.append(produce.TopicProduceResponse(topic_id, results, topic.name))
-            for partition in topic.partition_data:
-                yield
-                results.append(produce.PartitionProduceResponse(partition.index))
-                name = (topic.name or topic_id, partition.index)
-                self._submit(pending, topic_id, name, partition.records, results[-1])
-
-    def _submit(
-        self,
-        pending: _Pending,
-        topic_id: bytes,
-        name: PartitionName,
-        records: memoryview | None,
-        result: produce.PartitionProduceResponse,
-    ) -> None:
+    def _submit_part(self, pending: _Pending, part: _Part) -> None:
         pending.left += 1
-        sequences = sequences_of(records)
-        append = Append(
-            topic_id,
-            result.index,
-            (),
-            acks=_ACKS[pending.request.acks],
-            timeout_ms=max(0, pending.request.timeout_ms),
-            received_at_s=pending.received_at_s,
-            done=partial(self._done, pending, name, sequences, result),
-            from_kafka=True,
-        )
+        topic_id, number = part.topic_id, part.result.index
+        records, part.records = part.records, None  # The append gets its own copy.
+        part.sequences = sequences = sequences_of(records)
         try:
-            if name in pending.named:
+            if part.is_named_twice:
                 raise ServiceError(Reason.INVALID_REQUEST, "the request names the partition twice")
-            pending.named.add(name)
-            if sequences is not None and (earlier := self._gaps.take(name, sequences)):
+            if sequences is not None and (earlier := self._gaps.take(part.name, sequences)):
                 raise earlier
-            log = self._leaders.find(topic_id, result.index).log
-            append.encoded = wrap(records or b"")
+            try:
+                encoded = wrap(records or b"")
+            except ServiceError:
+                self._leaders.find(topic_id, number)  # An error of the partition takes precedence.
+                raise
         except ServiceError as refusal:
-            append.done(append, refusal)
+            self._done(part, None, refusal)
             return
-        if sequences is not None:
+        if sequences is not None and (replica := self._leaders.by_key.get((topic_id, number))):
             checked_by_ms = self._leaders.context.clock.monotonic_ms() + _CHECK_MS_MAX
-            pending.next_may_follow &= log.knows_producer(sequences.producer_id, checked_by_ms)
-        self._appender.submit(append)
+            pending.next_may_follow &= replica.log.knows_producer(sequences[0], checked_by_ms)
+        self._appender.submit(
+            Append(
+                topic_id,
+                number,
+                encoded,
+                acks=_ACKS[pending.acks],
+                timeout_ms=max(0, pending.timeout_ms),
+                received_at_s=pending.received_at_s,
+                done=partial(self._done, part),
+                from_kafka=True,
+            )
+        )
 
-    def _done(
-        self,
-        pending: _Pending,
-        name: PartitionName,
-        sequences: Sequences | None,
-        result: produce.PartitionProduceResponse,
-        append: Append,
-        refusal: ServiceError | None,
-    ) -> None:
+    def _done(self, part: _Part, append: Append | None, refusal: ServiceError | None) -> None:
+        pending, result = part.pending, part.result
         if refusal is not None:
-            if sequences is not None:
+            if part.sequences is not None:
                 if refusal.reason == Reason.OUT_OF_ORDER_SEQUENCE:
-                    refusal = self._gaps.take(name, sequences) or refusal
+                    refusal = self._gaps.take(part.name, part.sequences) or refusal
                 if refusal.reason not in _FINAL:
-                    self._gaps.note(name, sequences, refusal)
-            self._refuse(pending, append.topic_id, result, refusal)
+                    self._gaps.note(part.name, part.sequences, refusal)
+            self._refuse(pending, part.topic_id, result, refusal)
         else:
+            assert append is not None
             # A duplicate Kafka batch either has a known offset or is rejected.
             assert append.base_offset is not None
             result.base_offset = append.base_offset
             result.log_start_offset = append.log_start_offset
             if append.log_append_time:
                 result.log_append_time_ms = append.append_timestamp_ms
-        self._count_down(pending)
+        pending.left -= 1
+        if not pending.left:
+            self._respond(pending)
 
     def _refuse(
         self,
@@ -232,19 +228,17 @@ class Producing:
             if (place := produce.NodeEndpoint(*endpoint)) not in pending.response.node_endpoints:
                 pending.response.node_endpoints = (*pending.response.node_endpoints, place)
         # With acks=0, closing the connection is the only way to make a client look up the leader.
-        if refusal.reason in _CLOSING or not pending.request.acks:
+        if refusal.reason in _CLOSING or not pending.acks:
             pending.exchange.connection.refuse(f"a batch was rejected: {refusal.message}")
         elif refusal.reason in _FINAL and refusal.reason not in self._logged_reasons:
             self._logged_reasons.add(refusal.reason)
             host = pending.exchange.call.host
             _log.warning("refused a Kafka producer's batch", reason=refusal.message, host=host)
 
-    def _count_down(self, pending: _Pending) -> None:
-        pending.left -= 1
-        if not pending.left:
-            self._budget.give_back(pending.exchange.request_bytes)
-            self._counters.durations["produce"].observe(self._time() - pending.received_at_s)
-            pending.exchange.answer(pending.response if pending.request.acks else None)
+    def _respond(self, pending: _Pending) -> None:
+        self._budget.give_back(pending.exchange.request_bytes)
+        self._counters.durations["produce"].observe(self._time() - pending.received_at_s)
+        pending.exchange.answer(pending.response if pending.acks else None)
 
 
 def all_refused(request: produce.ProduceRequest, code: ErrorCode) -> produce.ProduceResponse:

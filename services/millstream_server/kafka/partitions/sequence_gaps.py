@@ -8,7 +8,6 @@ follows a rejected batch is rejected for the same reason.
 """
 
 from struct import Struct
-from typing import NamedTuple
 
 from millstream.record.batch import SEQUENCE_MODULUS
 from millstream_protocol.errors import ServiceError
@@ -18,23 +17,16 @@ _SEQUENCES = Struct(">43xqhii")
 _PARTITIONS_MAX = 10_000
 # The topic's name or id, whichever the client sent, and the partition number.
 PartitionName = tuple[str | bytes, int]
-
-
-class Sequences(NamedTuple):
-    """The producer id, epoch and sequence numbers of a batch."""
-
-    producer_id: int
-    epoch: int
-    first: int
-    record_count: int
+# A batch's producer id, producer epoch, first sequence number and record count.
+Sequences = tuple[int, int, int, int]
 
 
 def sequences_of(records: memoryview | None) -> Sequences | None:
     """Return a batch's sequence numbers, or None if its producer is not idempotent."""
     if records is None or len(records) < _SEQUENCES.size:
         return None
-    found = Sequences._make(_SEQUENCES.unpack_from(records))
-    return found if found.producer_id > 0 else None
+    found: Sequences = _SEQUENCES.unpack_from(records)
+    return found if found[0] > 0 else None
 
 
 class SequenceGaps:
@@ -48,10 +40,11 @@ class SequenceGaps:
         """Record that a batch was not stored, and that its producer will retry it."""
         if len(self._gaps) >= _PARTITIONS_MAX:
             del self._gaps[next(iter(self._gaps))]
-        following = (batch.first + batch.record_count) % SEQUENCE_MODULUS
+        producer_id, epoch, first, record_count = batch
+        following = (first + record_count) % SEQUENCE_MODULUS
         # A copy, since the traceback of the original holds the whole request.
         reason = ServiceError(refusal.reason, refusal.message, indeterminate=False)
-        self._gaps[partition] = (batch.producer_id, batch.epoch, following), reason
+        self._gaps[partition] = (producer_id, epoch, following), reason
 
     def take(self, partition: PartitionName, batch: Sequences) -> ServiceError | None:
         """Return the error of the preceding batch if it was rejected. Every call clears the gap."""

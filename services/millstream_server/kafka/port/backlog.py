@@ -26,29 +26,24 @@ _SLOW_S = 0.25
 class Backlog:
     """Tracks the request queue of one connection, from samples about a second apart."""
 
-    __slots__ = ("_bytes", "_request_bytes", "_requests", "_sampled_s", "_since_s")
+    __slots__ = ("_request_bytes", "_sampled_s", "_since_s", "bytes", "requests")
 
     def __init__(self, now_s: float) -> None:
         self._sampled_s = self._since_s = now_s
-        # The requests that began since the last sample.
-        self._requests = self._bytes = 0
+        #: The requests that have left the queue since the last sample. The connection counts them.
+        self.requests = self.bytes = 0
         # The mean size of recent requests.
         self._request_bytes = 0
 
-    def began(self, request_bytes: int) -> None:
-        """Record that a request has left the queue."""
-        self._requests += 1
-        self._bytes += request_bytes
-
     def sample(self, queued_bytes: int, now_s: float) -> float:
         """Return for how many seconds the queue has been both deep and slow."""
-        if self._requests:
-            self._request_bytes = self._bytes // self._requests
+        if self.requests:
+            self._request_bytes = self.bytes // self.requests
         deep = queued_bytes > _DEEP_REQUESTS * self._request_bytes
-        slow = queued_bytes * (now_s - self._sampled_s) > _SLOW_S * self._bytes
+        slow = queued_bytes * (now_s - self._sampled_s) > _SLOW_S * self.bytes
         if not (deep and slow):
             self._since_s = now_s
-        self._sampled_s, self._requests, self._bytes = now_s, 0, 0
+        self._sampled_s, self.requests, self.bytes = now_s, 0, 0
         return now_s - self._since_s
 
 

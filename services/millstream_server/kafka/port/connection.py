@@ -27,7 +27,7 @@ from millstream_server.kafka.port.frames import Frames
 from millstream_server.kafka.port.limits import Limits
 from millstream_server.kafka.port.request_memory import RequestMemory
 from millstream_server.kafka.port.routes import Routes
-from millstream_server.kafka.protocol.encoding.wire import MalformedRequestError, Pieces
+from millstream_server.kafka.protocol.encoding.wire import MalformedRequestError
 from millstream_server.kafka.protocol.messages import (
     consumer_group_heartbeat,
     heartbeat,
@@ -60,6 +60,7 @@ class Port(Protocol):
     request_memory: RequestMemory
     reconnect_pauses: ReconnectPauses
     routes: Routes
+    # The sum of the connections' ``held_bytes``, which they keep up to date.
     held_bytes: int
     # Logs and counts why a client's connection is closed; takes its address and the reason.
     on_refused: Callable[[str, str], None]
@@ -70,8 +71,8 @@ class Port(Protocol):
     def forget(self, connection: "Connection") -> None:
         """Remove a connection that has closed."""
 
-    def hold(self, more_bytes: int) -> None:
-        """Account for a change in the bytes that a connection holds. May drop any connection."""
+    def drop_largest(self) -> None:
+        """Drop the connection that holds the most bytes."""
 
 
 class Connection(asyncio.BufferedProtocol):
@@ -83,6 +84,7 @@ class Connection(asyncio.BufferedProtocol):
         self.share = port.budget.new_share()
         self._urgent = False
         self._buffer = shared_buffer(self._loop)
+        self._small_buffer = self._buffer[:SMALL_READ_BYTES]
         self._backlog = Backlog(self._loop.time())
         # Whether the client waits for the responses to its Produce requests; None before the first.
         self._acknowledged: bool | None = None
@@ -117,7 +119,7 @@ class Connection(asyncio.BufferedProtocol):
         self._address = transport.get_extra_info("peername") or ("", 0)
         identity = identity_of(transport.get_extra_info("peercert"))
         self._caller = Caller(principal_of(identity), self._address[0])
-        self._has_tls = transport.get_extra_info("ssl_object") is not None
+        self._has_tls = self._reads_far_ahead = transport.get_extra_info("ssl_object") is not None
         if (endpoint := transport.get_extra_info("socket")) is not None:
             endpoint.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if pause_s := self._port.reconnect_pauses.left_s(self._address[0], self._loop.time()):
@@ -133,13 +135,18 @@ class Connection(asyncio.BufferedProtocol):
         """See ``asyncio.BufferedProtocol``."""
         if self._closing or self._reads_far_ahead:
             return self._buffer
-        return self._buffer[: SMALL_READ_BYTES + self._frames.missing_bytes]
+        missing_bytes = self._frames.next_bytes - self._frames.held_bytes
+        return (
+            self._buffer[: SMALL_READ_BYTES + missing_bytes]
+            if missing_bytes > 0
+            else self._small_buffer
+        )
 
     def buffer_updated(self, nbytes: int) -> None:
         """See ``asyncio.BufferedProtocol``."""
         if self._closing:
             return
-        self._frames.feed(bytes(self._buffer[:nbytes]))
+        self._frames.feed(self._buffer[:nbytes].tobytes())
         if self._has_turn or self._port.budget.behind:
             self._take_stock()
         else:
@@ -184,62 +191,54 @@ class Connection(asyncio.BufferedProtocol):
 
     def _take_turn(self) -> None:
         self._has_turn = True
-        budget = self._port.budget
-        while self._has_request() and self._free():
-            try:
-                self._begin(self._frames.take_request())
-            except MalformedRequestError as error:
-                self.refuse(str(error))
-            if budget.time_is_up():
+        frames = self._frames
+        while frames.has_request and self._free():
+            self._begin(frames.take_request())
+            if frames.has_request and self._port.budget.time_is_up():
                 break
         self._has_turn = False
         self._take_stock()
 
-    def _has_request(self) -> bool:
-        try:
-            return not self._closing and self._frames.has_request()
-        except MalformedRequestError as error:
-            self.refuse(str(error))
-            return False
-
     def _take_stock(self) -> None:
         """Arrange for the next request to begin, and decide whether to read more."""
+        frames = self._frames
         self._active_s = self._loop.time()
-        waiting = self._has_request()
+        if frames.problem:
+            self.refuse(frames.problem)
         if self._closing:
             return
-        self._waiting = waiting
+        self._waiting = waiting = frames.has_request
         if waiting:
-            if not self._urgent and self._frames.next_key() in _URGENT_KEYS:
+            if not self._urgent and frames.next_key() in _URGENT_KEYS:
                 self._urgent, self.share = True, self._port.budget.new_share(urgent=True)
             if self._free():
                 self.ask_for_turn()
             else:
                 self._hurry()
-        self._growing = not waiting and self._frames.held_bytes >= SMALL_READ_BYTES
-        self._count_held()
-        if self._client_left and not waiting:
-            self._end()
-        elif not (self._client_left or self._closing):
-            self._set_reading(self._wants_input())
-
-    def _wants_input(self) -> bool:
-        if not self._waiting:
-            return not self._growing or self._port.request_memory.may_grow(self)
-        held_bytes = self._frames.held_bytes
-        if self._reads_far_ahead:
-            return held_bytes < _TLS_READ_AHEAD_BYTES
-        return held_bytes < SMALL_READ_BYTES and not self._port.budget.behind
-
-    @property
-    def _reads_far_ahead(self) -> bool:
-        return self._has_tls and not self._acknowledged
+        self._growing = not waiting and frames.held_bytes >= SMALL_READ_BYTES
+        if self.held_bytes or frames.held_bytes or self._current is not None:
+            self._count_held()
+        if self._client_left:
+            if not waiting:
+                self._end()
+        elif not self._closing:
+            if not waiting:
+                reading = not self._growing or self._port.request_memory.may_grow(self)
+            elif self._reads_far_ahead:
+                reading = frames.held_bytes < _TLS_READ_AHEAD_BYTES
+            else:
+                # Pausing costs system calls, and is useless if the client now waits for a response.
+                reading = frames.held_bytes < SMALL_READ_BYTES and (
+                    frames.held_bytes == frames.next_bytes or not self._port.budget.behind
+                )
+            if reading != self._reading:
+                self._set_reading(reading)
 
     def _free(self) -> bool:
         return (
             self._current is None
             and self._writing
-            and not self._held_back
+            and not (self._held_back or self._closing)
             and len(self._exchanges) < self._port.limits.unanswered_max
         )
 
@@ -255,10 +254,16 @@ class Connection(asyncio.BufferedProtocol):
             self._current.on_hurried()
 
     def _begin(self, data: memoryview) -> None:
-        route, version, correlation_id, client_id, request = self._port.routes.read(data)
-        self._backlog.began(len(data))
+        try:
+            route, version, correlation_id, client_id, request = self._port.routes.read(data)
+        except MalformedRequestError as error:
+            self.refuse(str(error))
+            return
+        self._backlog.requests += 1
+        self._backlog.bytes += len(data)
         if route.api is produce.API and self._acknowledged is not False:
-            self._acknowledged = bool(request.acks)
+            self._acknowledged = request.acks != 0
+            self._reads_far_ahead = self._has_tls and not self._acknowledged
         call = Call(version, client_id, self._caller)
         self._current = exchange = Exchange(self, route.api, correlation_id, call, len(data))
         self._exchanges.append(exchange)
@@ -281,19 +286,21 @@ class Connection(asyncio.BufferedProtocol):
         large responses do not pile up."""
         exchanges = self._exchanges
         while exchanges and (response := exchanges[0].response) is not None:
-            self.let_next_begin(exchanges.popleft())
-            if response and not (self._client_left or self._transport.is_closing()):
-                self._send(response)
+            if exchanges.popleft() is self._current:
+                self._current = None
+            if self._waiting:
+                self.ask_for_turn()
+            if not response or self._client_left or self._transport.is_closing():
+                continue
+            if int.from_bytes(response[0][:4]) < _PIECE_BYTES_MIN * len(response):
+                self._transport.write(b"".join(response))
+            else:
+                self._transport.writelines(response)
         self._active_s = self._loop.time()
-        self._count_held()
+        if self.held_bytes or not self._writing:
+            self._count_held()
         if self._closing and not exchanges and not self._closed:
             self._hang_up()
-
-    def _send(self, pieces: Pieces) -> None:
-        if int.from_bytes(pieces[0][:4]) < _PIECE_BYTES_MIN * len(pieces):
-            self._transport.write(b"".join(pieces))
-        else:
-            self._transport.writelines(pieces)
 
     # Limits
 
@@ -310,10 +317,13 @@ class Connection(asyncio.BufferedProtocol):
         if self._current is not None:
             requests += self._current.request_bytes
         held = requests + self._unsent_bytes
-        self._port.request_memory.note(self, requests, growing=self._growing)
+        port = self._port
+        port.request_memory.note(self, requests, growing=self._growing)
         if more := held - self.held_bytes:
             self.held_bytes = held
-            self._port.hold(more)
+            port.held_bytes += more
+            if port.held_bytes > port.limits.held_bytes_max:
+                port.drop_largest()
 
     def check_progress(self, now_s: float) -> None:
         """Close the connection if it has been idle or stuck for too long."""

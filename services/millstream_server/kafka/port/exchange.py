@@ -5,6 +5,7 @@ from collections.abc import Callable, Coroutine
 from typing import Any, Protocol
 
 import structlog
+from msgspec import Struct
 
 from millstream.transport.client_tasks import give_way, start_client_task
 from millstream.transport.time_budget import Share
@@ -41,38 +42,19 @@ class Carrier(Protocol):
         """Close at once."""
 
 
-class Exchange:
+class Exchange(Struct, eq=False):
     """One request and its response. Runs on the event loop."""
 
-    __slots__ = (
-        "_api",
-        "_correlation_id",
-        "call",
-        "connection",
-        "on_abandoned",
-        "on_hurried",
-        "request_bytes",
-        "response",
-    )
-
-    def __init__(
-        self,
-        connection: Carrier,
-        api: Api[Any, Any],
-        correlation_id: int,
-        call: Call,
-        request_bytes: int,
-    ) -> None:
-        self.connection = connection
-        self._api = api
-        self._correlation_id = correlation_id
-        self.call = call
-        self.request_bytes = request_bytes
-        self.response: Pieces | None = None
-        # Called if the connection ends before the response.
-        self.on_abandoned: Callable[[], object] | None = None
-        # Called if another request is waiting for this request to complete.
-        self.on_hurried: Callable[[], object] | None = None
+    connection: Carrier
+    api: Api[Any, Any]
+    correlation_id: int
+    call: Call
+    request_bytes: int
+    response: Pieces | None = None
+    # Called if the connection ends before the response.
+    on_abandoned: Callable[[], object] | None = None
+    # Called if another request is waiting for this request to complete.
+    on_hurried: Callable[[], object] | None = None
 
     def answer(self, response: object | None) -> None:
         """Set the response, once. With None, the request gets no response."""
@@ -81,7 +63,7 @@ class Exchange:
             self.response = []
         else:
             version = self.call.version
-            self.response = self._api.write_response(version, self._correlation_id, response)
+            self.response = self.api.write_response(version, self.correlation_id, response)
         self.connection.answered()
 
     def go_on_with(self, work: Coroutine[Any, Any, None]) -> None:
@@ -112,7 +94,7 @@ class Exchange:
 
     def _fail(self, error: BaseException) -> None:
         """Handle a bug in the handler. The protocol has no response for that case."""
-        _log.error("a Kafka request failed", request=self._api.name, exc_info=error)
+        _log.error("a Kafka request failed", request=self.api.name, exc_info=error)
         self.connection.abort()
 
 

@@ -3,70 +3,85 @@
 from collections import deque
 
 from millstream_server.kafka.protocol.encoding.api import REQUEST_HEAD
-from millstream_server.kafka.protocol.encoding.wire import INT32, MalformedRequestError
+from millstream_server.kafka.protocol.encoding.wire import INT32
 
 _HTTP = (b"PRI ", b"GET ", b"POST", b"HEAD", b"OPTI")
 _TLS = b"\x16\x03"
 # Shorter chunks are joined on arrival, because each chunk has about 200 bytes of overhead.
 _CHUNK_BYTES_MIN = 1024
+_SIZE_BYTES = INT32.size
+_REQUEST_BYTES_MIN = REQUEST_HEAD.size
 
 
 class Frames:
     """Buffers the received bytes, and never reserves memory for a size that was only announced."""
 
-    __slots__ = ("_chunks", "_request_bytes_max", "_size", "held_bytes")
+    __slots__ = (
+        "_chunks",
+        "_request_bytes_max",
+        "has_request",
+        "held_bytes",
+        "next_bytes",
+        "problem",
+    )
 
     def __init__(self, request_bytes_max: int) -> None:
         self._request_bytes_max = request_bytes_max
         self._chunks: deque[memoryview] = deque()
         self.held_bytes = 0
-        # The size of the next request, once it is known.
-        self._size = 0
+        #: The size of the next request including its size field; 0 while that is unknown.
+        self.next_bytes = 0
+        #: True if the next request is complete.
+        self.has_request = False
+        #: Why the next bytes cannot be a request; empty if they can.
+        self.problem = ""
 
     def feed(self, data: bytes) -> None:
         """Append received bytes."""
+        chunks = self._chunks
         self.held_bytes += len(data)
-        if self._chunks and len(self._chunks[-1]) < _CHUNK_BYTES_MIN:
-            data = bytes(self._chunks.pop()) + data
-        self._chunks.append(memoryview(data))
-
-    def has_request(self) -> bool:
-        """True if the next request is complete. Raises MalformedRequestError for its size."""
-        if not self._size:
-            if self.held_bytes < INT32.size:
-                return False
-            [size] = INT32.unpack(self._take(INT32.size))
-            if not REQUEST_HEAD.size <= size <= self._request_bytes_max:
-                raise MalformedRequestError(self._why_not(size))
-            self._size = size
-        return self.held_bytes >= self._size
-
-    @property
-    def missing_bytes(self) -> int:
-        """Bytes that the next request still lacks; 0 while its size is unknown."""
-        return max(0, self._size - self.held_bytes)
+        if chunks and len(chunks[-1]) < _CHUNK_BYTES_MIN:
+            data = bytes(chunks.pop()) + data
+        chunks.append(memoryview(data))
+        self._find_request()
 
     def next_key(self) -> int:
-        """The API key of the request that ``has_request`` found."""
+        """The API key of the next request, which must be complete."""
         first = self._chunks[0]
-        return first[0] << 8 | (first[1] if len(first) > 1 else self._chunks[1][0])
+        return first[_SIZE_BYTES] << 8 | first[_SIZE_BYTES + 1]
 
     def take_request(self) -> memoryview:
-        """The request that ``has_request`` found, without its size."""
-        size, self._size = self._size, 0
-        return self._take(size)
-
-    def _take(self, size: int) -> memoryview:
+        """Remove the next request, which must be complete, and return it without its size field."""
+        chunks, size = self._chunks, self.next_bytes
         self.held_bytes -= size
-        parts = []
-        while size:
-            chunk = self._chunks.popleft()
-            if len(chunk) > size:
-                self._chunks.appendleft(chunk[size:])
-                chunk = chunk[:size]
-            parts.append(chunk)
-            size -= len(chunk)
-        return parts[0] if len(parts) == 1 else memoryview(b"".join(parts))
+        self.next_bytes, self.has_request = 0, False
+        data = chunks.popleft()
+        if len(data) < size:
+            parts = [data]
+            while (size := size - len(parts[-1])) > len(chunks[0]):
+                parts.append(chunks.popleft())
+            last = chunks.popleft()
+            data, rest = memoryview(b"".join((*parts, last[:size]))), last[size:]
+        else:
+            data, rest = data[:size], data[size:]
+        if rest:
+            chunks.appendleft(rest)
+        if chunks:
+            self._find_request()
+        return data[_SIZE_BYTES:]
+
+    def _find_request(self) -> None:
+        chunks = self._chunks
+        if self.held_bytes < _SIZE_BYTES:
+            return
+        while len(chunks) > 1 and len(chunks[0]) < _SIZE_BYTES + 2:  # the size and the API key
+            chunks.appendleft(memoryview(bytes(chunks.popleft()) + chunks.popleft()))
+        [size] = INT32.unpack_from(chunks[0])
+        if _REQUEST_BYTES_MIN <= size <= self._request_bytes_max:
+            self.next_bytes = _SIZE_BYTES + size
+            self.has_request = self.held_bytes >= self.next_bytes
+        else:
+            self.problem = self._why_not(size)
 
     def _why_not(self, size: int) -> str:
         first = INT32.pack(size)

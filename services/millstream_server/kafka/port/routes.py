@@ -6,7 +6,7 @@ from typing import Any
 
 from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_server.kafka.port.exchange import DirectRoute, Exchange
-from millstream_server.kafka.protocol.encoding.api import REQUEST_HEAD, Api
+from millstream_server.kafka.protocol.encoding.api import REQUEST_HEAD
 from millstream_server.kafka.protocol.encoding.wire import ELEMENTS_MAX, MalformedRequestError
 from millstream_server.kafka.protocol.messages import api_versions, produce, sasl_handshake
 from millstream_server.kafka.protocol.messages.api_names import API_NAMES
@@ -61,7 +61,7 @@ class Routes:
             )
         if len(data) > _READ_ON_LOOP_BYTES_MAX and key in self._on_thread:
             return self._on_thread[key], version, correlation_id, "", data
-        client_id, request = _read_request(api, version, data)
+        client_id, request = api.read_request(data)
         return route, version, correlation_id, client_id, request
 
     def _list_versions(
@@ -71,24 +71,12 @@ class Routes:
         exchange.answer(api_versions.ApiVersionsResponse(error_code=code, api_keys=self._versions))
 
 
-def _read_request(api: Api[Any, Any], version: int, data: memoryview) -> tuple[str, Any]:
-    try:
-        return api.read_request(data)
-    except MalformedRequestError as error:
-        raise MalformedRequestError(
-            f"the {api.name} request of version {version} is malformed: {error}"
-        ) from None
-
-
 def _read_on_thread(route: DirectRoute) -> DirectRoute:
     """A route that takes the bytes of a request, and passes the request to the given route."""
 
     async def read(data: memoryview, exchange: Exchange) -> None:
-        call = exchange.call
         try:
-            call.client_id, request = await asyncio.to_thread(
-                _read_request, route.api, call.version, data
-            )
+            exchange.call.client_id, request = await asyncio.to_thread(route.api.read_request, data)
         except MalformedRequestError as error:
             exchange.connection.refuse(str(error))
             exchange.answer(None)

@@ -81,15 +81,13 @@ class KafkaServer(Collector):
         if not self._connections:
             self._all_closed.set()
 
-    def hold(self, more_bytes: int) -> None:
+    def drop_largest(self) -> None:
         """See ``Port``."""
-        self.held_bytes += more_bytes
-        if self.held_bytes > self.limits.held_bytes_max:
-            largest = max(self._connections, key=lambda connection: connection.held_bytes)
-            largest.drop(
-                f"Kafka connections hold more than {self.limits.held_bytes_max} bytes of memory, "
-                "and this connection holds the most"
-            )
+        largest = max(self._connections, key=lambda connection: connection.held_bytes)
+        largest.drop(
+            f"Kafka connections hold more than {self.limits.held_bytes_max} bytes of memory, "
+            "and this connection holds the most"
+        )
 
     def _check_progress(self) -> None:
         loop, limits = asyncio.get_running_loop(), self.limits

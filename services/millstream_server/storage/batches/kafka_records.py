@@ -10,7 +10,8 @@ The per-record loops decode short varints inline, because a call would cost more
 """
 
 from collections.abc import Iterable
-from typing import NamedTuple
+
+from msgspec import Struct
 
 from millstream.record import Columns, CorruptRecordsError
 from millstream.record.columns import RecordHeaders
@@ -43,7 +44,7 @@ _Headers = tuple[tuple[str, bytes | None], ...]
 Fields = tuple[int, int, bytes | None, bytes | None, RecordHeaders]
 
 
-class Record(NamedTuple):
+class Record(Struct, gc=False):
     """One record, with its timestamp and offset relative to its batch."""
 
     timestamp_delta_ms: int
@@ -95,20 +96,24 @@ def read_record(
     try:
         length, position = _number(data, position)
         end = position + length
-        time_delta_ms, position = _number(data, position + 1)
-        offset_delta, position = _number(data, position)
-        key, position = _field(data, position, end)
+        if data[position + 1] or data[position + 2]:
+            time_delta_ms, position = _number(data, position + 1)
+            offset_delta, position = _number(data, position)
+        else:  # as in the first record of most batches
+            time_delta_ms, offset_delta, position = 0, 0, position + 3
+        key, position = (None, position + 1) if data[position] == 1 else _field(data, position, end)
         value, position = _field(data, position, end)
-        count, position = _number(data, position)
-        if not 0 <= count <= min(headers_max, _RECORD_HEADERS_MAX):
-            raise CorruptRecordsError("a record or its batch has too many headers")
+        count, position = _number(data, position) if data[position] else (0, position + 1)
         headers = []
-        for _ in range(count):
-            name, position = _field(data, position, end)
-            content, position = _field(data, position, end)
-            if name is None:
-                raise CorruptRecordsError("a header of a record has no name")
-            headers.append((name.decode("utf-8", name_errors), content))
+        if count:
+            if not 0 < count <= min(headers_max, _RECORD_HEADERS_MAX):
+                raise CorruptRecordsError("a record or its batch has too many headers")
+            for _ in range(count):
+                name, position = _field(data, position, end)
+                content, position = _field(data, position, end)
+                if name is None:
+                    raise CorruptRecordsError("a header of a record has no name")
+                headers.append((name.decode("utf-8", name_errors), content))
     except IndexError:
         raise CorruptRecordsError("a record is cut off") from None
     if position != end:

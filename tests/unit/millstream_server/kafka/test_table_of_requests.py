@@ -98,7 +98,7 @@ SAMPLES: list[tuple[str, dict[str, Any], str, list[Resource]]] = [
 def message(module: ModuleType, class_name: str, values: dict[str, Any]) -> Any:
     """Build a generated message. A dictionary in a list becomes a nested message."""
     message_type = getattr(module, class_name)
-    types = {name: str(hint) for name, hint in message_type.__init__.__annotations__.items()}
+    types = {name: str(hint) for name, hint in message_type.__annotations__.items()}
 
     def built(name: str, value: Any) -> Any:
         if isinstance(value, list):

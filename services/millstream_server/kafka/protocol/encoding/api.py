@@ -11,7 +11,7 @@ from millstream_server.kafka.protocol.encoding.wire import (
     MalformedRequestError,
     Pieces,
     Room,
-    read_bytes,
+    size_error,
     skip_tagged_fields,
 )
 
@@ -24,26 +24,11 @@ _RESPONSE_HEAD = struct.Struct(">ii")
 # ApiVersions responses always have the old header, because the client does not know the supported
 # versions yet.
 _API_VERSIONS_KEY = 18
-# These requests may have more elements: MirrorMaker names some 30 settings for each of its topics.
-_WITH_SETTINGS = frozenset(
-    {"AlterConfigs", "CreateTopics", "DescribeConfigs", "IncrementalAlterConfigs"}
-)
-_SETTINGS_MAX = 500_000
 
 
-class Structure:
-    """The base class of the generated requests and responses, and of their parts."""
-
-    __slots__: tuple[str, ...] = ()
-
-    def __eq__(self, other: object) -> bool:
-        return type(other) is type(self) and all(
-            getattr(self, name) == getattr(other, name) for name in self.__slots__
-        )
-
-    def __repr__(self) -> str:
-        fields = ", ".join(f"{name}={getattr(self, name)!r}" for name in self.__slots__)
-        return f"{type(self).__name__}({fields})"
+class Structure(Struct, gc=False):
+    """The base class of the generated requests and responses, and of their parts. They form trees,
+    so the garbage collector need not track them."""
 
 
 class Api(Struct, Generic[Request, Response], frozen=True):
@@ -54,30 +39,35 @@ class Api(Struct, Generic[Request, Response], frozen=True):
     first_flexible_version: int
     readers: Mapping[int, Callable[[memoryview, int, Room], tuple[Request, int]]]
     writers: Mapping[int, Callable[[Pieces, Response], None]]
-
-    @property
-    def elements_max(self) -> int:
-        """The most elements that all arrays of a request may have together."""
-        return _SETTINGS_MAX if self.name in _WITH_SETTINGS else ELEMENTS_MAX
+    # The most elements that all arrays of a request may have together.
+    elements_max: int = ELEMENTS_MAX
 
     def read_request(self, data: memoryview) -> tuple[str, Request]:
         """Decode the bytes after a request's size field, and return the client id and the request.
         The version must be in ``readers``. Raises MalformedRequestError."""
-        room = [self.elements_max] * 2
+        room = [self.elements_max, self.elements_max]
+        version = None
         try:
             _, version, _, size = REQUEST_HEAD.unpack_from(data)
             at, client_id = REQUEST_HEAD.size, ""
             if size != -1:
-                client_id = str(read_bytes(data, at, size), "utf-8", "replace")
+                if not 0 <= size <= len(data) - at:
+                    raise size_error(data, at, size)
+                client_id = str(data[at : at + size], "utf-8", "replace")
                 at += size
             if version >= self.first_flexible_version:
                 at = skip_tagged_fields(data, at, room) if data[at] else at + 1
             # Ignore trailing bytes, as Kafka does. librdkafka sends some.
             return client_id, self.readers[version](data, at, room)[0]
+        except MalformedRequestError as error:
+            reason = str(error)
         except (struct.error, IndexError):
-            raise MalformedRequestError("it is truncated") from None
+            reason = "it is truncated"
         except UnicodeDecodeError:
-            raise MalformedRequestError("a string is not UTF-8") from None
+            reason = "a string is not UTF-8"
+        raise MalformedRequestError(
+            f"the {self.name} request of version {version} is malformed: {reason}"
+        )
 
     def write_response(self, version: int, correlation_id: int, response: Response) -> Pieces:
         """Encode a response, including its size field and header."""

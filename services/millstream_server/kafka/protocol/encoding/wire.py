@@ -18,10 +18,10 @@ Room = list[int]
 # applies to each array and, for most requests, also to all arrays together.
 ELEMENTS_MAX = 25_000
 NO_UUID = bytes(16)
-_STRING_BYTES_MAX = 0x7FFF
+# A longer string could not be encoded in every version.
+STRING_BYTES_MAX = 0x7FFF
 INT16 = Struct(">h")
 INT32 = Struct(">i")
-_ONE_BYTE = [bytes((number,)) for number in range(0x80)]
 
 
 class MalformedRequestError(ValueError):
@@ -40,69 +40,83 @@ def read_varint(data: memoryview, at: int) -> tuple[int, int]:
     raise MalformedRequestError("a varint is longer than five bytes")
 
 
-def take_room(count: int, room: Room) -> None:
-    """Charge an array's elements to the request's limit before they are read."""
+def read_long_length(data: memoryview, at: int) -> tuple[int, int]:
+    """Read a compact length of more than one byte."""
+    if (high := data[at + 1]) < 0x80:
+        return data[at] - 0x81 + (high << 7), at + 2
+    number, at = read_varint(data, at)
+    return number - 1, at
+
+
+def count_error(count: int, room: Room) -> MalformedRequestError:
+    """Return the error for an array whose number of elements is negative or exceeds a limit."""
     if count < 0:
-        raise MalformedRequestError(f"an array has {count} elements")
-    room[0] -= count
-    if room[0] < 0 or count > ELEMENTS_MAX:
-        limit = ELEMENTS_MAX if count > ELEMENTS_MAX else room[1]
-        raise MalformedRequestError(f"it has more than {limit} elements")
+        return MalformedRequestError(f"an array has {count} elements")
+    limit = ELEMENTS_MAX if count > ELEMENTS_MAX else room[1]
+    return MalformedRequestError(f"it has more than {limit} elements")
 
 
-def read_bytes(data: memoryview, at: int, size: int) -> memoryview:
-    """Return ``size`` bytes without copying them."""
-    if size < 0 or at + size > len(data):
-        raise MalformedRequestError(f"a field has {size} bytes, and {len(data) - at} are left")
-    return data[at : at + size]
-
-
-def read_string(data: memoryview, at: int, size: int) -> str:
-    """Read a string of ``size`` bytes. It must be short enough to be encoded in every version."""
-    if size > _STRING_BYTES_MAX:
-        raise MalformedRequestError(f"a string has {size} bytes")
-    return str(read_bytes(data, at, size), "utf-8")
+def size_error(data: memoryview, at: int, size: int) -> MalformedRequestError:
+    """Return the error for a field that does not fit into the data, or for too long a string."""
+    if 0 <= size <= len(data) - at:
+        return MalformedRequestError(f"a string has {size} bytes")
+    return MalformedRequestError(f"a field has {size} bytes, and {len(data) - at} are left")
 
 
 def skip_tagged_fields(data: memoryview, at: int, room: Room) -> int:
     """Skip tagged fields. So far, requests use them only for Kafka's own followers."""
     count, at = read_varint(data, at)
-    take_room(count, room)
+    room[0] -= count
+    if room[0] < 0 or count > ELEMENTS_MAX:
+        raise count_error(count, room)
     for _ in range(count):
         _, at = read_varint(data, at)
         size, at = read_varint(data, at)
-        at += len(read_bytes(data, at, size))
+        if size > len(data) - at:
+            raise size_error(data, at, size)
+        at += size
     return at
 
 
 def varint(number: int) -> bytes:
     """Encode an unsigned varint."""
-    if number < 0x80:
-        return _ONE_BYTE[number]
-    return bytes((number & 0x7F | 0x80,)) + varint(number >> 7)
+    encoded = []
+    while number >= 0x80:
+        encoded.append(number & 0x7F | 0x80)
+        number >>= 7
+    encoded.append(number)
+    return bytes(encoded)
 
 
-def string(text: str | None) -> bytes:
+class _CompactLengths(dict[int, bytes]):
+    def __missing__(self, length: int) -> bytes:
+        encoded = varint(length + 1)
+        if length < 1024:
+            self[length] = encoded
+        return encoded
+
+
+#: Maps every length to its compact encoding, and caches the small ones.
+COMPACT_LENGTHS = _CompactLengths()
+
+
+def string(text: str) -> bytes:
     """Encode a string with a two-byte length."""
-    if text is None:
-        return b"\xff\xff"
-    encoded = _encoded(text)
+    if len(encoded := text.encode()) > STRING_BYTES_MAX:
+        encoded = _shortened(encoded)
     return INT16.pack(len(encoded)) + encoded
 
 
-def compact_string(text: str | None) -> bytes:
+def compact_string(text: str) -> bytes:
     """Encode a compact string, for a flexible version."""
-    if text is None:
-        return b"\0"
-    encoded = _encoded(text)
-    return varint(len(encoded) + 1) + encoded
+    if len(encoded := text.encode()) > STRING_BYTES_MAX:
+        encoded = _shortened(encoded)
+    return COMPACT_LENGTHS[len(encoded)] + encoded
 
 
-def _encoded(text: str) -> bytes:
-    encoded = text.encode()
-    if len(encoded) > _STRING_BYTES_MAX:  # an error message that quotes a very long name
-        return encoded[:_STRING_BYTES_MAX].decode(errors="ignore").encode()
-    return encoded
+def _shortened(encoded: bytes) -> bytes:
+    """Truncate a string, such as an error message that quotes a very long name."""
+    return encoded[:STRING_BYTES_MAX].decode(errors="ignore").encode()
 
 
 def tagged_fields(fields: Sequence[tuple[int, Pieces]]) -> bytes:

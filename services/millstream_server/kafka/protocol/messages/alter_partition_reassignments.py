@@ -3,6 +3,7 @@
 import struct
 from collections.abc import Sequence
 
+
 from millstream_server.kafka.protocol.encoding import wire
 from millstream_server.kafka.protocol.encoding.api import Api, Structure
 
@@ -13,78 +14,38 @@ _LAYOUT_3 = struct.Struct(">i?h")
 
 
 class ReassignablePartition(Structure):
-    __slots__ = ("partition_index", "replicas")
-
-    def __init__(self, partition_index: int = 0, replicas: Sequence[int] | None = None) -> None:
-        self.partition_index = partition_index
-        self.replicas = replicas
+    partition_index: int = 0
+    replicas: Sequence[int] | None = None
 
 
 class ReassignablePartitionResponse(Structure):
-    __slots__ = ("partition_index", "error_code", "error_message")
-
-    def __init__(
-        self, partition_index: int = 0, error_code: int = 0, error_message: str | None = None
-    ) -> None:
-        self.partition_index = partition_index
-        self.error_code = error_code
-        self.error_message = error_message
+    partition_index: int = 0
+    error_code: int = 0
+    error_message: str | None = None
 
 
 class ReassignableTopic(Structure):
-    __slots__ = ("name", "partitions")
-
-    def __init__(self, name: str = "", partitions: Sequence[ReassignablePartition] = ()) -> None:
-        self.name = name
-        self.partitions = partitions
+    name: str = ""
+    partitions: Sequence[ReassignablePartition] = ()
 
 
 class ReassignableTopicResponse(Structure):
-    __slots__ = ("name", "partitions")
-
-    def __init__(
-        self, name: str = "", partitions: Sequence[ReassignablePartitionResponse] = ()
-    ) -> None:
-        self.name = name
-        self.partitions = partitions
+    name: str = ""
+    partitions: Sequence[ReassignablePartitionResponse] = ()
 
 
 class AlterPartitionReassignmentsRequest(Structure):
-    __slots__ = ("timeout_ms", "allow_replication_factor_change", "topics")
-
-    def __init__(
-        self,
-        timeout_ms: int = 60000,
-        allow_replication_factor_change: bool = True,
-        topics: Sequence[ReassignableTopic] = (),
-    ) -> None:
-        self.timeout_ms = timeout_ms
-        self.allow_replication_factor_change = allow_replication_factor_change
-        self.topics = topics
+    timeout_ms: int = 60000
+    allow_replication_factor_change: bool = True
+    topics: Sequence[ReassignableTopic] = ()
 
 
 class AlterPartitionReassignmentsResponse(Structure):
-    __slots__ = (
-        "throttle_time_ms",
-        "allow_replication_factor_change",
-        "error_code",
-        "error_message",
-        "responses",
-    )
-
-    def __init__(
-        self,
-        throttle_time_ms: int = 0,
-        allow_replication_factor_change: bool = True,
-        error_code: int = 0,
-        error_message: str | None = None,
-        responses: Sequence[ReassignableTopicResponse] = (),
-    ) -> None:
-        self.throttle_time_ms = throttle_time_ms
-        self.allow_replication_factor_change = allow_replication_factor_change
-        self.error_code = error_code
-        self.error_message = error_message
-        self.responses = responses
+    throttle_time_ms: int = 0
+    allow_replication_factor_change: bool = True
+    error_code: int = 0
+    error_message: str | None = None
+    responses: Sequence[ReassignableTopicResponse] = ()
 
 
 def _read_reassignable_partition_v0(
@@ -92,10 +53,14 @@ def _read_reassignable_partition_v0(
 ) -> tuple[ReassignablePartition, int]:
     [partition_index] = _LAYOUT_0.unpack_from(data, at)
     at += 4
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        wire.take_room(size, room)
+        room[0] -= size
+        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+            raise wire.count_error(size, room)
         replicas = struct.unpack_from(f">{size}i", data, at)
         at += 4 * size
     else:
@@ -107,13 +72,21 @@ def _read_reassignable_partition_v0(
 def _read_reassignable_topic_v0(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[ReassignableTopic, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    name = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    name = str(data[at : at + size], "utf-8")
     at += size
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     partitions = []
     for _ in range(size):
         one_of_partitions, at = _read_reassignable_partition_v0(data, at, room)
@@ -127,9 +100,13 @@ def _read_alter_partition_reassignments_request_v0(
 ) -> tuple[AlterPartitionReassignmentsRequest, int]:
     [timeout_ms] = _LAYOUT_0.unpack_from(data, at)
     at += 4
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     topics = []
     for _ in range(size):
         one_of_topics, at = _read_reassignable_topic_v0(data, at, room)
@@ -143,9 +120,13 @@ def _read_alter_partition_reassignments_request_v1(
 ) -> tuple[AlterPartitionReassignmentsRequest, int]:
     [timeout_ms, allow_replication_factor_change] = _LAYOUT_1.unpack_from(data, at)
     at += 5
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     topics = []
     for _ in range(size):
         one_of_topics, at = _read_reassignable_topic_v0(data, at, room)
@@ -160,7 +141,10 @@ def _write_reassignable_partition_response_v0(
     out: wire.Pieces, message: ReassignablePartitionResponse
 ) -> None:
     out.append(_LAYOUT_2.pack(message.partition_index, message.error_code))
-    out.append(wire.compact_string(message.error_message))
+    if message.error_message is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.error_message))
     out.append(b"\0")
 
 
@@ -168,7 +152,7 @@ def _write_reassignable_topic_response_v0(
     out: wire.Pieces, message: ReassignableTopicResponse
 ) -> None:
     out.append(wire.compact_string(message.name))
-    out.append(wire.varint(len(message.partitions) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.partitions)])
     for one_of_partitions in message.partitions:
         _write_reassignable_partition_response_v0(out, one_of_partitions)
     out.append(b"\0")
@@ -178,8 +162,11 @@ def _write_alter_partition_reassignments_response_v0(
     out: wire.Pieces, message: AlterPartitionReassignmentsResponse
 ) -> None:
     out.append(_LAYOUT_2.pack(message.throttle_time_ms, message.error_code))
-    out.append(wire.compact_string(message.error_message))
-    out.append(wire.varint(len(message.responses) + 1))
+    if message.error_message is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.error_message))
+    out.append(wire.COMPACT_LENGTHS[len(message.responses)])
     for one_of_responses in message.responses:
         _write_reassignable_topic_response_v0(out, one_of_responses)
     out.append(b"\0")
@@ -193,8 +180,11 @@ def _write_alter_partition_reassignments_response_v1(
             message.throttle_time_ms, message.allow_replication_factor_change, message.error_code
         )
     )
-    out.append(wire.compact_string(message.error_message))
-    out.append(wire.varint(len(message.responses) + 1))
+    if message.error_message is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.error_message))
+    out.append(wire.COMPACT_LENGTHS[len(message.responses)])
     for one_of_responses in message.responses:
         _write_reassignable_topic_response_v0(out, one_of_responses)
     out.append(b"\0")

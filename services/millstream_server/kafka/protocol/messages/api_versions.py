@@ -3,6 +3,7 @@
 import struct
 from collections.abc import Sequence
 
+
 from millstream_server.kafka.protocol.encoding import wire
 from millstream_server.kafka.protocol.encoding.api import Api, Structure
 
@@ -15,70 +16,36 @@ _LAYOUT_5 = struct.Struct(">?")
 
 
 class ApiVersionsRequest(Structure):
-    __slots__ = ("client_software_name", "client_software_version")
-
-    def __init__(self, client_software_name: str = "", client_software_version: str = "") -> None:
-        self.client_software_name = client_software_name
-        self.client_software_version = client_software_version
+    client_software_name: str = ""
+    client_software_version: str = ""
 
 
 class ApiVersion(Structure):
-    __slots__ = ("api_key", "min_version", "max_version")
-
-    def __init__(self, api_key: int = 0, min_version: int = 0, max_version: int = 0) -> None:
-        self.api_key = api_key
-        self.min_version = min_version
-        self.max_version = max_version
+    api_key: int = 0
+    min_version: int = 0
+    max_version: int = 0
 
 
 class SupportedFeatureKey(Structure):
-    __slots__ = ("name", "min_version", "max_version")
-
-    def __init__(self, name: str = "", min_version: int = 0, max_version: int = 0) -> None:
-        self.name = name
-        self.min_version = min_version
-        self.max_version = max_version
+    name: str = ""
+    min_version: int = 0
+    max_version: int = 0
 
 
 class FinalizedFeatureKey(Structure):
-    __slots__ = ("name", "max_version_level", "min_version_level")
-
-    def __init__(
-        self, name: str = "", max_version_level: int = 0, min_version_level: int = 0
-    ) -> None:
-        self.name = name
-        self.max_version_level = max_version_level
-        self.min_version_level = min_version_level
+    name: str = ""
+    max_version_level: int = 0
+    min_version_level: int = 0
 
 
 class ApiVersionsResponse(Structure):
-    __slots__ = (
-        "error_code",
-        "api_keys",
-        "throttle_time_ms",
-        "supported_features",
-        "finalized_features_epoch",
-        "finalized_features",
-        "zk_migration_ready",
-    )
-
-    def __init__(
-        self,
-        error_code: int = 0,
-        api_keys: Sequence[ApiVersion] = (),
-        throttle_time_ms: int = 0,
-        supported_features: Sequence[SupportedFeatureKey] = (),
-        finalized_features_epoch: int = -1,
-        finalized_features: Sequence[FinalizedFeatureKey] = (),
-        zk_migration_ready: bool = False,
-    ) -> None:
-        self.error_code = error_code
-        self.api_keys = api_keys
-        self.throttle_time_ms = throttle_time_ms
-        self.supported_features = supported_features
-        self.finalized_features_epoch = finalized_features_epoch
-        self.finalized_features = finalized_features
-        self.zk_migration_ready = zk_migration_ready
+    error_code: int = 0
+    api_keys: Sequence[ApiVersion] = ()
+    throttle_time_ms: int = 0
+    supported_features: Sequence[SupportedFeatureKey] = ()
+    finalized_features_epoch: int = -1
+    finalized_features: Sequence[FinalizedFeatureKey] = ()
+    zk_migration_ready: bool = False
 
 
 def _read_api_versions_request_v0(
@@ -90,13 +57,21 @@ def _read_api_versions_request_v0(
 def _read_api_versions_request_v3(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[ApiVersionsRequest, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    client_software_name = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    client_software_name = str(data[at : at + size], "utf-8")
     at += size
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    client_software_version = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    client_software_version = str(data[at : at + size], "utf-8")
     at += size
     at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
     return ApiVersionsRequest(client_software_name, client_software_version), at
@@ -140,14 +115,14 @@ def _write_finalized_feature_key_v3(out: wire.Pieces, message: FinalizedFeatureK
 
 def _write_api_versions_response_v3(out: wire.Pieces, message: ApiVersionsResponse) -> None:
     out.append(_LAYOUT_0.pack(message.error_code))
-    out.append(wire.varint(len(message.api_keys) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.api_keys)])
     for one_of_api_keys in message.api_keys:
         _write_api_version_v3(out, one_of_api_keys)
     out.append(_LAYOUT_2.pack(message.throttle_time_ms))
     tagged = []
     if message.supported_features:
         supported_features: wire.Pieces = []
-        supported_features.append(wire.varint(len(message.supported_features) + 1))
+        supported_features.append(wire.COMPACT_LENGTHS[len(message.supported_features)])
         for one_of_supported_features in message.supported_features:
             _write_supported_feature_key_v3(supported_features, one_of_supported_features)
         tagged.append((0, supported_features))
@@ -157,7 +132,7 @@ def _write_api_versions_response_v3(out: wire.Pieces, message: ApiVersionsRespon
         tagged.append((1, finalized_features_epoch))
     if message.finalized_features:
         finalized_features: wire.Pieces = []
-        finalized_features.append(wire.varint(len(message.finalized_features) + 1))
+        finalized_features.append(wire.COMPACT_LENGTHS[len(message.finalized_features)])
         for one_of_finalized_features in message.finalized_features:
             _write_finalized_feature_key_v3(finalized_features, one_of_finalized_features)
         tagged.append((2, finalized_features))

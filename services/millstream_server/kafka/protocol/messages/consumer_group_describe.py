@@ -3,6 +3,8 @@
 import struct
 from collections.abc import Sequence
 
+import msgspec
+
 from millstream_server.kafka.protocol.encoding import wire
 from millstream_server.kafka.protocol.encoding.api import Api, Structure
 
@@ -15,130 +17,70 @@ _LAYOUT_5 = struct.Struct(">b")
 
 
 class ConsumerGroupDescribeRequest(Structure):
-    __slots__ = ("group_ids", "include_authorized_operations")
-
-    def __init__(
-        self, group_ids: Sequence[str] = (), include_authorized_operations: bool = False
-    ) -> None:
-        self.group_ids = group_ids
-        self.include_authorized_operations = include_authorized_operations
+    group_ids: Sequence[str] = ()
+    include_authorized_operations: bool = False
 
 
 class TopicPartitions(Structure):
-    __slots__ = ("topic_id", "topic_name", "partitions")
-
-    def __init__(
-        self, topic_id: bytes = wire.NO_UUID, topic_name: str = "", partitions: Sequence[int] = ()
-    ) -> None:
-        self.topic_id = topic_id
-        self.topic_name = topic_name
-        self.partitions = partitions
+    topic_id: bytes = wire.NO_UUID
+    topic_name: str = ""
+    partitions: Sequence[int] = ()
 
 
 class Assignment(Structure):
-    __slots__ = ("topic_partitions",)
-
-    def __init__(self, topic_partitions: Sequence[TopicPartitions] = ()) -> None:
-        self.topic_partitions = topic_partitions
+    topic_partitions: Sequence[TopicPartitions] = ()
 
 
 class Member(Structure):
-    __slots__ = (
-        "member_id",
-        "instance_id",
-        "rack_id",
-        "member_epoch",
-        "client_id",
-        "client_host",
-        "subscribed_topic_names",
-        "subscribed_topic_regex",
-        "assignment",
-        "target_assignment",
-        "member_type",
-    )
-
-    def __init__(
-        self,
-        member_id: str = "",
-        instance_id: str | None = None,
-        rack_id: str | None = None,
-        member_epoch: int = 0,
-        client_id: str = "",
-        client_host: str = "",
-        subscribed_topic_names: Sequence[str] = (),
-        subscribed_topic_regex: str | None = None,
-        assignment: Assignment = Assignment(),
-        target_assignment: Assignment = Assignment(),
-        member_type: int = -1,
-    ) -> None:
-        self.member_id = member_id
-        self.instance_id = instance_id
-        self.rack_id = rack_id
-        self.member_epoch = member_epoch
-        self.client_id = client_id
-        self.client_host = client_host
-        self.subscribed_topic_names = subscribed_topic_names
-        self.subscribed_topic_regex = subscribed_topic_regex
-        self.assignment = assignment
-        self.target_assignment = target_assignment
-        self.member_type = member_type
+    member_id: str = ""
+    instance_id: str | None = None
+    rack_id: str | None = None
+    member_epoch: int = 0
+    client_id: str = ""
+    client_host: str = ""
+    subscribed_topic_names: Sequence[str] = ()
+    subscribed_topic_regex: str | None = None
+    assignment: Assignment = msgspec.field(default_factory=Assignment)
+    target_assignment: Assignment = msgspec.field(default_factory=Assignment)
+    member_type: int = -1
 
 
 class DescribedGroup(Structure):
-    __slots__ = (
-        "error_code",
-        "error_message",
-        "group_id",
-        "group_state",
-        "group_epoch",
-        "assignment_epoch",
-        "assignor_name",
-        "members",
-        "authorized_operations",
-    )
-
-    def __init__(
-        self,
-        error_code: int = 0,
-        error_message: str | None = None,
-        group_id: str = "",
-        group_state: str = "",
-        group_epoch: int = 0,
-        assignment_epoch: int = 0,
-        assignor_name: str = "",
-        members: Sequence[Member] = (),
-        authorized_operations: int = -2147483648,
-    ) -> None:
-        self.error_code = error_code
-        self.error_message = error_message
-        self.group_id = group_id
-        self.group_state = group_state
-        self.group_epoch = group_epoch
-        self.assignment_epoch = assignment_epoch
-        self.assignor_name = assignor_name
-        self.members = members
-        self.authorized_operations = authorized_operations
+    error_code: int = 0
+    error_message: str | None = None
+    group_id: str = ""
+    group_state: str = ""
+    group_epoch: int = 0
+    assignment_epoch: int = 0
+    assignor_name: str = ""
+    members: Sequence[Member] = ()
+    authorized_operations: int = -2147483648
 
 
 class ConsumerGroupDescribeResponse(Structure):
-    __slots__ = ("throttle_time_ms", "groups")
-
-    def __init__(self, throttle_time_ms: int = 0, groups: Sequence[DescribedGroup] = ()) -> None:
-        self.throttle_time_ms = throttle_time_ms
-        self.groups = groups
+    throttle_time_ms: int = 0
+    groups: Sequence[DescribedGroup] = ()
 
 
 def _read_consumer_group_describe_request_v0(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[ConsumerGroupDescribeRequest, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     group_ids = []
     for _ in range(size):
-        size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-        size -= 1
-        one_of_group_ids = wire.read_string(data, at, size)
+        size = data[at] - 1
+        at += 1
+        if size >= 0x7F:
+            size, at = wire.read_long_length(data, at - 1)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        one_of_group_ids = str(data[at : at + size], "utf-8")
         at += size
         group_ids.append(one_of_group_ids)
     [include_authorized_operations] = _LAYOUT_0.unpack_from(data, at)
@@ -150,13 +92,13 @@ def _read_consumer_group_describe_request_v0(
 def _write_topic_partitions_v0(out: wire.Pieces, message: TopicPartitions) -> None:
     out.append(_LAYOUT_4.pack(message.topic_id))
     out.append(wire.compact_string(message.topic_name))
-    out.append(wire.varint(len(message.partitions) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.partitions)])
     out.append(struct.pack(f">{len(message.partitions)}i", *message.partitions))
     out.append(b"\0")
 
 
 def _write_assignment_v0(out: wire.Pieces, message: Assignment) -> None:
-    out.append(wire.varint(len(message.topic_partitions) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.topic_partitions)])
     for one_of_topic_partitions in message.topic_partitions:
         _write_topic_partitions_v0(out, one_of_topic_partitions)
     out.append(b"\0")
@@ -164,14 +106,23 @@ def _write_assignment_v0(out: wire.Pieces, message: Assignment) -> None:
 
 def _write_member_v0(out: wire.Pieces, message: Member) -> None:
     out.append(wire.compact_string(message.member_id))
-    out.append(wire.compact_string(message.instance_id))
-    out.append(wire.compact_string(message.rack_id))
+    if message.instance_id is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.instance_id))
+    if message.rack_id is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.rack_id))
     out.append(_LAYOUT_1.pack(message.member_epoch))
     out.append(wire.compact_string(message.client_id))
     out.append(wire.compact_string(message.client_host))
-    out.append(wire.varint(len(message.subscribed_topic_names) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.subscribed_topic_names)])
     out += map(wire.compact_string, message.subscribed_topic_names)
-    out.append(wire.compact_string(message.subscribed_topic_regex))
+    if message.subscribed_topic_regex is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.subscribed_topic_regex))
     _write_assignment_v0(out, message.assignment)
     _write_assignment_v0(out, message.target_assignment)
     out.append(b"\0")
@@ -179,12 +130,15 @@ def _write_member_v0(out: wire.Pieces, message: Member) -> None:
 
 def _write_described_group_v0(out: wire.Pieces, message: DescribedGroup) -> None:
     out.append(_LAYOUT_2.pack(message.error_code))
-    out.append(wire.compact_string(message.error_message))
+    if message.error_message is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.error_message))
     out.append(wire.compact_string(message.group_id))
     out.append(wire.compact_string(message.group_state))
     out.append(_LAYOUT_3.pack(message.group_epoch, message.assignment_epoch))
     out.append(wire.compact_string(message.assignor_name))
-    out.append(wire.varint(len(message.members) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.members)])
     for one_of_members in message.members:
         _write_member_v0(out, one_of_members)
     out.append(_LAYOUT_1.pack(message.authorized_operations))
@@ -195,7 +149,7 @@ def _write_consumer_group_describe_response_v0(
     out: wire.Pieces, message: ConsumerGroupDescribeResponse
 ) -> None:
     out.append(_LAYOUT_1.pack(message.throttle_time_ms))
-    out.append(wire.varint(len(message.groups) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.groups)])
     for one_of_groups in message.groups:
         _write_described_group_v0(out, one_of_groups)
     out.append(b"\0")
@@ -203,14 +157,23 @@ def _write_consumer_group_describe_response_v0(
 
 def _write_member_v1(out: wire.Pieces, message: Member) -> None:
     out.append(wire.compact_string(message.member_id))
-    out.append(wire.compact_string(message.instance_id))
-    out.append(wire.compact_string(message.rack_id))
+    if message.instance_id is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.instance_id))
+    if message.rack_id is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.rack_id))
     out.append(_LAYOUT_1.pack(message.member_epoch))
     out.append(wire.compact_string(message.client_id))
     out.append(wire.compact_string(message.client_host))
-    out.append(wire.varint(len(message.subscribed_topic_names) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.subscribed_topic_names)])
     out += map(wire.compact_string, message.subscribed_topic_names)
-    out.append(wire.compact_string(message.subscribed_topic_regex))
+    if message.subscribed_topic_regex is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.subscribed_topic_regex))
     _write_assignment_v0(out, message.assignment)
     _write_assignment_v0(out, message.target_assignment)
     out.append(_LAYOUT_5.pack(message.member_type))
@@ -219,12 +182,15 @@ def _write_member_v1(out: wire.Pieces, message: Member) -> None:
 
 def _write_described_group_v1(out: wire.Pieces, message: DescribedGroup) -> None:
     out.append(_LAYOUT_2.pack(message.error_code))
-    out.append(wire.compact_string(message.error_message))
+    if message.error_message is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.error_message))
     out.append(wire.compact_string(message.group_id))
     out.append(wire.compact_string(message.group_state))
     out.append(_LAYOUT_3.pack(message.group_epoch, message.assignment_epoch))
     out.append(wire.compact_string(message.assignor_name))
-    out.append(wire.varint(len(message.members) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.members)])
     for one_of_members in message.members:
         _write_member_v1(out, one_of_members)
     out.append(_LAYOUT_1.pack(message.authorized_operations))
@@ -235,7 +201,7 @@ def _write_consumer_group_describe_response_v1(
     out: wire.Pieces, message: ConsumerGroupDescribeResponse
 ) -> None:
     out.append(_LAYOUT_1.pack(message.throttle_time_ms))
-    out.append(wire.varint(len(message.groups) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.groups)])
     for one_of_groups in message.groups:
         _write_described_group_v1(out, one_of_groups)
     out.append(b"\0")

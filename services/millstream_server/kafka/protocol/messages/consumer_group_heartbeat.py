@@ -3,6 +3,7 @@
 import struct
 from collections.abc import Sequence
 
+
 from millstream_server.kafka.protocol.encoding import wire
 from millstream_server.kafka.protocol.encoding.api import Api, Structure
 
@@ -13,87 +14,35 @@ _LAYOUT_3 = struct.Struct(">ii")
 
 
 class TopicPartitions(Structure):
-    __slots__ = ("topic_id", "partitions")
-
-    def __init__(self, topic_id: bytes = wire.NO_UUID, partitions: Sequence[int] = ()) -> None:
-        self.topic_id = topic_id
-        self.partitions = partitions
+    topic_id: bytes = wire.NO_UUID
+    partitions: Sequence[int] = ()
 
 
 class ConsumerGroupHeartbeatRequest(Structure):
-    __slots__ = (
-        "group_id",
-        "member_id",
-        "member_epoch",
-        "instance_id",
-        "rack_id",
-        "rebalance_timeout_ms",
-        "subscribed_topic_names",
-        "subscribed_topic_regex",
-        "server_assignor",
-        "topic_partitions",
-    )
-
-    def __init__(
-        self,
-        group_id: str = "",
-        member_id: str = "",
-        member_epoch: int = 0,
-        instance_id: str | None = None,
-        rack_id: str | None = None,
-        rebalance_timeout_ms: int = -1,
-        subscribed_topic_names: Sequence[str] | None = None,
-        subscribed_topic_regex: str | None = None,
-        server_assignor: str | None = None,
-        topic_partitions: Sequence[TopicPartitions] | None = (),
-    ) -> None:
-        self.group_id = group_id
-        self.member_id = member_id
-        self.member_epoch = member_epoch
-        self.instance_id = instance_id
-        self.rack_id = rack_id
-        self.rebalance_timeout_ms = rebalance_timeout_ms
-        self.subscribed_topic_names = subscribed_topic_names
-        self.subscribed_topic_regex = subscribed_topic_regex
-        self.server_assignor = server_assignor
-        self.topic_partitions = topic_partitions
+    group_id: str = ""
+    member_id: str = ""
+    member_epoch: int = 0
+    instance_id: str | None = None
+    rack_id: str | None = None
+    rebalance_timeout_ms: int = -1
+    subscribed_topic_names: Sequence[str] | None = None
+    subscribed_topic_regex: str | None = None
+    server_assignor: str | None = None
+    topic_partitions: Sequence[TopicPartitions] | None = ()
 
 
 class Assignment(Structure):
-    __slots__ = ("topic_partitions",)
-
-    def __init__(self, topic_partitions: Sequence[TopicPartitions] = ()) -> None:
-        self.topic_partitions = topic_partitions
+    topic_partitions: Sequence[TopicPartitions] = ()
 
 
 class ConsumerGroupHeartbeatResponse(Structure):
-    __slots__ = (
-        "throttle_time_ms",
-        "error_code",
-        "error_message",
-        "member_id",
-        "member_epoch",
-        "heartbeat_interval_ms",
-        "assignment",
-    )
-
-    def __init__(
-        self,
-        throttle_time_ms: int = 0,
-        error_code: int = 0,
-        error_message: str | None = None,
-        member_id: str | None = None,
-        member_epoch: int = 0,
-        heartbeat_interval_ms: int = 0,
-        assignment: Assignment | None = None,
-    ) -> None:
-        self.throttle_time_ms = throttle_time_ms
-        self.error_code = error_code
-        self.error_message = error_message
-        self.member_id = member_id
-        self.member_epoch = member_epoch
-        self.heartbeat_interval_ms = heartbeat_interval_ms
-        self.assignment = assignment
+    throttle_time_ms: int = 0
+    error_code: int = 0
+    error_message: str | None = None
+    member_id: str | None = None
+    member_epoch: int = 0
+    heartbeat_interval_ms: int = 0
+    assignment: Assignment | None = None
 
 
 def _read_topic_partitions_v0(
@@ -101,9 +50,13 @@ def _read_topic_partitions_v0(
 ) -> tuple[TopicPartitions, int]:
     [topic_id] = _LAYOUT_1.unpack_from(data, at)
     at += 16
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     partitions = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
     at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
@@ -113,56 +66,88 @@ def _read_topic_partitions_v0(
 def _read_consumer_group_heartbeat_request_v0(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[ConsumerGroupHeartbeatRequest, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    group_id = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    group_id = str(data[at : at + size], "utf-8")
     at += size
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    member_id = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    member_id = str(data[at : at + size], "utf-8")
     at += size
     [member_epoch] = _LAYOUT_0.unpack_from(data, at)
     at += 4
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        instance_id = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        instance_id = str(data[at : at + size], "utf-8")
         at += size
     else:
         instance_id = None
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        rack_id = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        rack_id = str(data[at : at + size], "utf-8")
         at += size
     else:
         rack_id = None
     [rebalance_timeout_ms] = _LAYOUT_0.unpack_from(data, at)
     at += 4
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        wire.take_room(size, room)
+        room[0] -= size
+        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+            raise wire.count_error(size, room)
         subscribed_topic_names = []
         for _ in range(size):
-            size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-            size -= 1
-            one_of_subscribed_topic_names = wire.read_string(data, at, size)
+            size = data[at] - 1
+            at += 1
+            if size >= 0x7F:
+                size, at = wire.read_long_length(data, at - 1)
+            if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+                raise wire.size_error(data, at, size)
+            one_of_subscribed_topic_names = str(data[at : at + size], "utf-8")
             at += size
             subscribed_topic_names.append(one_of_subscribed_topic_names)
     else:
         subscribed_topic_names = None
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        server_assignor = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        server_assignor = str(data[at : at + size], "utf-8")
         at += size
     else:
         server_assignor = None
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        wire.take_room(size, room)
+        room[0] -= size
+        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+            raise wire.count_error(size, room)
         topic_partitions = []
         for _ in range(size):
             one_of_topic_partitions, at = _read_topic_partitions_v0(data, at, room)
@@ -187,63 +172,99 @@ def _read_consumer_group_heartbeat_request_v0(
 def _read_consumer_group_heartbeat_request_v1(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[ConsumerGroupHeartbeatRequest, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    group_id = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    group_id = str(data[at : at + size], "utf-8")
     at += size
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    member_id = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    member_id = str(data[at : at + size], "utf-8")
     at += size
     [member_epoch] = _LAYOUT_0.unpack_from(data, at)
     at += 4
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        instance_id = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        instance_id = str(data[at : at + size], "utf-8")
         at += size
     else:
         instance_id = None
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        rack_id = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        rack_id = str(data[at : at + size], "utf-8")
         at += size
     else:
         rack_id = None
     [rebalance_timeout_ms] = _LAYOUT_0.unpack_from(data, at)
     at += 4
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        wire.take_room(size, room)
+        room[0] -= size
+        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+            raise wire.count_error(size, room)
         subscribed_topic_names = []
         for _ in range(size):
-            size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-            size -= 1
-            one_of_subscribed_topic_names = wire.read_string(data, at, size)
+            size = data[at] - 1
+            at += 1
+            if size >= 0x7F:
+                size, at = wire.read_long_length(data, at - 1)
+            if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+                raise wire.size_error(data, at, size)
+            one_of_subscribed_topic_names = str(data[at : at + size], "utf-8")
             at += size
             subscribed_topic_names.append(one_of_subscribed_topic_names)
     else:
         subscribed_topic_names = None
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        subscribed_topic_regex = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        subscribed_topic_regex = str(data[at : at + size], "utf-8")
         at += size
     else:
         subscribed_topic_regex = None
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        server_assignor = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        server_assignor = str(data[at : at + size], "utf-8")
         at += size
     else:
         server_assignor = None
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        wire.take_room(size, room)
+        room[0] -= size
+        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+            raise wire.count_error(size, room)
         topic_partitions = []
         for _ in range(size):
             one_of_topic_partitions, at = _read_topic_partitions_v0(data, at, room)
@@ -267,13 +288,13 @@ def _read_consumer_group_heartbeat_request_v1(
 
 def _write_topic_partitions_v0(out: wire.Pieces, message: TopicPartitions) -> None:
     out.append(_LAYOUT_1.pack(message.topic_id))
-    out.append(wire.varint(len(message.partitions) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.partitions)])
     out.append(struct.pack(f">{len(message.partitions)}i", *message.partitions))
     out.append(b"\0")
 
 
 def _write_assignment_v0(out: wire.Pieces, message: Assignment) -> None:
-    out.append(wire.varint(len(message.topic_partitions) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.topic_partitions)])
     for one_of_topic_partitions in message.topic_partitions:
         _write_topic_partitions_v0(out, one_of_topic_partitions)
     out.append(b"\0")
@@ -283,8 +304,14 @@ def _write_consumer_group_heartbeat_response_v0(
     out: wire.Pieces, message: ConsumerGroupHeartbeatResponse
 ) -> None:
     out.append(_LAYOUT_2.pack(message.throttle_time_ms, message.error_code))
-    out.append(wire.compact_string(message.error_message))
-    out.append(wire.compact_string(message.member_id))
+    if message.error_message is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.error_message))
+    if message.member_id is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.member_id))
     out.append(_LAYOUT_3.pack(message.member_epoch, message.heartbeat_interval_ms))
     if message.assignment is None:
         out.append(b"\xff")

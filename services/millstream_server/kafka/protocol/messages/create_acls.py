@@ -3,6 +3,7 @@
 import struct
 from collections.abc import Sequence
 
+
 from millstream_server.kafka.protocol.encoding import wire
 from millstream_server.kafka.protocol.encoding.api import Api, Structure
 
@@ -13,58 +14,27 @@ _LAYOUT_3 = struct.Struct(">h")
 
 
 class AclCreation(Structure):
-    __slots__ = (
-        "resource_type",
-        "resource_name",
-        "resource_pattern_type",
-        "principal",
-        "host",
-        "operation",
-        "permission_type",
-    )
-
-    def __init__(
-        self,
-        resource_type: int = 0,
-        resource_name: str = "",
-        resource_pattern_type: int = 3,
-        principal: str = "",
-        host: str = "",
-        operation: int = 0,
-        permission_type: int = 0,
-    ) -> None:
-        self.resource_type = resource_type
-        self.resource_name = resource_name
-        self.resource_pattern_type = resource_pattern_type
-        self.principal = principal
-        self.host = host
-        self.operation = operation
-        self.permission_type = permission_type
+    resource_type: int = 0
+    resource_name: str = ""
+    resource_pattern_type: int = 3
+    principal: str = ""
+    host: str = ""
+    operation: int = 0
+    permission_type: int = 0
 
 
 class AclCreationResult(Structure):
-    __slots__ = ("error_code", "error_message")
-
-    def __init__(self, error_code: int = 0, error_message: str | None = None) -> None:
-        self.error_code = error_code
-        self.error_message = error_message
+    error_code: int = 0
+    error_message: str | None = None
 
 
 class CreateAclsRequest(Structure):
-    __slots__ = ("creations",)
-
-    def __init__(self, creations: Sequence[AclCreation] = ()) -> None:
-        self.creations = creations
+    creations: Sequence[AclCreation] = ()
 
 
 class CreateAclsResponse(Structure):
-    __slots__ = ("throttle_time_ms", "results")
-
-    def __init__(
-        self, throttle_time_ms: int = 0, results: Sequence[AclCreationResult] = ()
-    ) -> None:
-        self.throttle_time_ms = throttle_time_ms
-        self.results = results
+    throttle_time_ms: int = 0
+    results: Sequence[AclCreationResult] = ()
 
 
 def _read_acl_creation_v1(data: memoryview, at: int, room: wire.Room) -> tuple[AclCreation, int]:
@@ -72,17 +42,23 @@ def _read_acl_creation_v1(data: memoryview, at: int, room: wire.Room) -> tuple[A
     at += 1
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    resource_name = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    resource_name = str(data[at : at + size], "utf-8")
     at += size
     [resource_pattern_type] = _LAYOUT_0.unpack_from(data, at)
     at += 1
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    principal = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    principal = str(data[at : at + size], "utf-8")
     at += size
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    host = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    host = str(data[at : at + size], "utf-8")
     at += size
     [operation, permission_type] = _LAYOUT_1.unpack_from(data, at)
     at += 2
@@ -102,7 +78,9 @@ def _read_create_acls_request_v1(
 ) -> tuple[CreateAclsRequest, int]:
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     creations = []
     for _ in range(size):
         one_of_creations, at = _read_acl_creation_v1(data, at, room)
@@ -113,19 +91,31 @@ def _read_create_acls_request_v1(
 def _read_acl_creation_v2(data: memoryview, at: int, room: wire.Room) -> tuple[AclCreation, int]:
     [resource_type] = _LAYOUT_0.unpack_from(data, at)
     at += 1
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    resource_name = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    resource_name = str(data[at : at + size], "utf-8")
     at += size
     [resource_pattern_type] = _LAYOUT_0.unpack_from(data, at)
     at += 1
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    principal = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    principal = str(data[at : at + size], "utf-8")
     at += size
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    host = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    host = str(data[at : at + size], "utf-8")
     at += size
     [operation, permission_type] = _LAYOUT_1.unpack_from(data, at)
     at += 2
@@ -144,9 +134,13 @@ def _read_acl_creation_v2(data: memoryview, at: int, room: wire.Room) -> tuple[A
 def _read_create_acls_request_v2(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[CreateAclsRequest, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     creations = []
     for _ in range(size):
         one_of_creations, at = _read_acl_creation_v2(data, at, room)
@@ -157,7 +151,10 @@ def _read_create_acls_request_v2(
 
 def _write_acl_creation_result_v1(out: wire.Pieces, message: AclCreationResult) -> None:
     out.append(_LAYOUT_3.pack(message.error_code))
-    out.append(wire.string(message.error_message))
+    if message.error_message is None:
+        out.append(b"\xff\xff")
+    else:
+        out.append(wire.string(message.error_message))
 
 
 def _write_create_acls_response_v1(out: wire.Pieces, message: CreateAclsResponse) -> None:
@@ -169,13 +166,16 @@ def _write_create_acls_response_v1(out: wire.Pieces, message: CreateAclsResponse
 
 def _write_acl_creation_result_v2(out: wire.Pieces, message: AclCreationResult) -> None:
     out.append(_LAYOUT_3.pack(message.error_code))
-    out.append(wire.compact_string(message.error_message))
+    if message.error_message is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.error_message))
     out.append(b"\0")
 
 
 def _write_create_acls_response_v2(out: wire.Pieces, message: CreateAclsResponse) -> None:
     out.append(_LAYOUT_2.pack(message.throttle_time_ms))
-    out.append(wire.varint(len(message.results) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.results)])
     for one_of_results in message.results:
         _write_acl_creation_result_v2(out, one_of_results)
     out.append(b"\0")

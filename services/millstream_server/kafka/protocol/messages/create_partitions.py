@@ -3,6 +3,7 @@
 import struct
 from collections.abc import Sequence
 
+
 from millstream_server.kafka.protocol.encoding import wire
 from millstream_server.kafka.protocol.encoding.api import Api, Structure
 
@@ -12,59 +13,30 @@ _LAYOUT_2 = struct.Struct(">h")
 
 
 class CreatePartitionsAssignment(Structure):
-    __slots__ = ("broker_ids",)
-
-    def __init__(self, broker_ids: Sequence[int] = ()) -> None:
-        self.broker_ids = broker_ids
+    broker_ids: Sequence[int] = ()
 
 
 class CreatePartitionsTopicResult(Structure):
-    __slots__ = ("name", "error_code", "error_message")
-
-    def __init__(
-        self, name: str = "", error_code: int = 0, error_message: str | None = None
-    ) -> None:
-        self.name = name
-        self.error_code = error_code
-        self.error_message = error_message
+    name: str = ""
+    error_code: int = 0
+    error_message: str | None = None
 
 
 class CreatePartitionsTopic(Structure):
-    __slots__ = ("name", "count", "assignments")
-
-    def __init__(
-        self,
-        name: str = "",
-        count: int = 0,
-        assignments: Sequence[CreatePartitionsAssignment] | None = (),
-    ) -> None:
-        self.name = name
-        self.count = count
-        self.assignments = assignments
+    name: str = ""
+    count: int = 0
+    assignments: Sequence[CreatePartitionsAssignment] | None = ()
 
 
 class CreatePartitionsResponse(Structure):
-    __slots__ = ("throttle_time_ms", "results")
-
-    def __init__(
-        self, throttle_time_ms: int = 0, results: Sequence[CreatePartitionsTopicResult] = ()
-    ) -> None:
-        self.throttle_time_ms = throttle_time_ms
-        self.results = results
+    throttle_time_ms: int = 0
+    results: Sequence[CreatePartitionsTopicResult] = ()
 
 
 class CreatePartitionsRequest(Structure):
-    __slots__ = ("topics", "timeout_ms", "validate_only")
-
-    def __init__(
-        self,
-        topics: Sequence[CreatePartitionsTopic] = (),
-        timeout_ms: int = 0,
-        validate_only: bool = False,
-    ) -> None:
-        self.topics = topics
-        self.timeout_ms = timeout_ms
-        self.validate_only = validate_only
+    topics: Sequence[CreatePartitionsTopic] = ()
+    timeout_ms: int = 0
+    validate_only: bool = False
 
 
 def _read_create_partitions_assignment_v0(
@@ -72,7 +44,9 @@ def _read_create_partitions_assignment_v0(
 ) -> tuple[CreatePartitionsAssignment, int]:
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     broker_ids = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
     return CreatePartitionsAssignment(broker_ids), at
@@ -83,14 +57,18 @@ def _read_create_partitions_topic_v0(
 ) -> tuple[CreatePartitionsTopic, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    name = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    name = str(data[at : at + size], "utf-8")
     at += size
     [count] = _LAYOUT_0.unpack_from(data, at)
     at += 4
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     if size != -1:
-        wire.take_room(size, room)
+        room[0] -= size
+        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+            raise wire.count_error(size, room)
         assignments = []
         for _ in range(size):
             one_of_assignments, at = _read_create_partitions_assignment_v0(data, at, room)
@@ -105,7 +83,9 @@ def _read_create_partitions_request_v0(
 ) -> tuple[CreatePartitionsRequest, int]:
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     topics = []
     for _ in range(size):
         one_of_topics, at = _read_create_partitions_topic_v0(data, at, room)
@@ -118,9 +98,13 @@ def _read_create_partitions_request_v0(
 def _read_create_partitions_assignment_v2(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[CreatePartitionsAssignment, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     broker_ids = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
     at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
@@ -130,16 +114,24 @@ def _read_create_partitions_assignment_v2(
 def _read_create_partitions_topic_v2(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[CreatePartitionsTopic, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    name = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    name = str(data[at : at + size], "utf-8")
     at += size
     [count] = _LAYOUT_0.unpack_from(data, at)
     at += 4
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        wire.take_room(size, room)
+        room[0] -= size
+        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+            raise wire.count_error(size, room)
         assignments = []
         for _ in range(size):
             one_of_assignments, at = _read_create_partitions_assignment_v2(data, at, room)
@@ -153,9 +145,13 @@ def _read_create_partitions_topic_v2(
 def _read_create_partitions_request_v2(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[CreatePartitionsRequest, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     topics = []
     for _ in range(size):
         one_of_topics, at = _read_create_partitions_topic_v2(data, at, room)
@@ -171,7 +167,10 @@ def _write_create_partitions_topic_result_v0(
 ) -> None:
     out.append(wire.string(message.name))
     out.append(_LAYOUT_2.pack(message.error_code))
-    out.append(wire.string(message.error_message))
+    if message.error_message is None:
+        out.append(b"\xff\xff")
+    else:
+        out.append(wire.string(message.error_message))
 
 
 def _write_create_partitions_response_v0(
@@ -188,7 +187,10 @@ def _write_create_partitions_topic_result_v2(
 ) -> None:
     out.append(wire.compact_string(message.name))
     out.append(_LAYOUT_2.pack(message.error_code))
-    out.append(wire.compact_string(message.error_message))
+    if message.error_message is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.error_message))
     out.append(b"\0")
 
 
@@ -196,7 +198,7 @@ def _write_create_partitions_response_v2(
     out: wire.Pieces, message: CreatePartitionsResponse
 ) -> None:
     out.append(_LAYOUT_0.pack(message.throttle_time_ms))
-    out.append(wire.varint(len(message.results) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.results)])
     for one_of_results in message.results:
         _write_create_partitions_topic_result_v2(out, one_of_results)
     out.append(b"\0")

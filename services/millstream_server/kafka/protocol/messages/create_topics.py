@@ -3,6 +3,7 @@
 import struct
 from collections.abc import Sequence
 
+
 from millstream_server.kafka.protocol.encoding import wire
 from millstream_server.kafka.protocol.encoding.api import Api, Structure
 
@@ -15,112 +16,51 @@ _LAYOUT_5 = struct.Struct(">16sh")
 
 
 class CreatableReplicaAssignment(Structure):
-    __slots__ = ("partition_index", "broker_ids")
-
-    def __init__(self, partition_index: int = 0, broker_ids: Sequence[int] = ()) -> None:
-        self.partition_index = partition_index
-        self.broker_ids = broker_ids
+    partition_index: int = 0
+    broker_ids: Sequence[int] = ()
 
 
 class CreatableTopicConfig(Structure):
-    __slots__ = ("name", "value")
-
-    def __init__(self, name: str = "", value: str | None = None) -> None:
-        self.name = name
-        self.value = value
+    name: str = ""
+    value: str | None = None
 
 
 class CreatableTopicConfigs(Structure):
-    __slots__ = ("name", "value", "read_only", "config_source", "is_sensitive")
-
-    def __init__(
-        self,
-        name: str = "",
-        value: str | None = None,
-        read_only: bool = False,
-        config_source: int = -1,
-        is_sensitive: bool = False,
-    ) -> None:
-        self.name = name
-        self.value = value
-        self.read_only = read_only
-        self.config_source = config_source
-        self.is_sensitive = is_sensitive
+    name: str = ""
+    value: str | None = None
+    read_only: bool = False
+    config_source: int = -1
+    is_sensitive: bool = False
 
 
 class CreatableTopic(Structure):
-    __slots__ = ("name", "num_partitions", "replication_factor", "assignments", "configs")
-
-    def __init__(
-        self,
-        name: str = "",
-        num_partitions: int = 0,
-        replication_factor: int = 0,
-        assignments: Sequence[CreatableReplicaAssignment] = (),
-        configs: Sequence[CreatableTopicConfig] = (),
-    ) -> None:
-        self.name = name
-        self.num_partitions = num_partitions
-        self.replication_factor = replication_factor
-        self.assignments = assignments
-        self.configs = configs
+    name: str = ""
+    num_partitions: int = 0
+    replication_factor: int = 0
+    assignments: Sequence[CreatableReplicaAssignment] = ()
+    configs: Sequence[CreatableTopicConfig] = ()
 
 
 class CreatableTopicResult(Structure):
-    __slots__ = (
-        "name",
-        "topic_id",
-        "error_code",
-        "error_message",
-        "topic_config_error_code",
-        "num_partitions",
-        "replication_factor",
-        "configs",
-    )
-
-    def __init__(
-        self,
-        name: str = "",
-        topic_id: bytes = wire.NO_UUID,
-        error_code: int = 0,
-        error_message: str | None = None,
-        topic_config_error_code: int = 0,
-        num_partitions: int = -1,
-        replication_factor: int = -1,
-        configs: Sequence[CreatableTopicConfigs] | None = (),
-    ) -> None:
-        self.name = name
-        self.topic_id = topic_id
-        self.error_code = error_code
-        self.error_message = error_message
-        self.topic_config_error_code = topic_config_error_code
-        self.num_partitions = num_partitions
-        self.replication_factor = replication_factor
-        self.configs = configs
+    name: str = ""
+    topic_id: bytes = wire.NO_UUID
+    error_code: int = 0
+    error_message: str | None = None
+    topic_config_error_code: int = 0
+    num_partitions: int = -1
+    replication_factor: int = -1
+    configs: Sequence[CreatableTopicConfigs] | None = ()
 
 
 class CreateTopicsRequest(Structure):
-    __slots__ = ("topics", "timeout_ms", "validate_only")
-
-    def __init__(
-        self,
-        topics: Sequence[CreatableTopic] = (),
-        timeout_ms: int = 60000,
-        validate_only: bool = False,
-    ) -> None:
-        self.topics = topics
-        self.timeout_ms = timeout_ms
-        self.validate_only = validate_only
+    topics: Sequence[CreatableTopic] = ()
+    timeout_ms: int = 60000
+    validate_only: bool = False
 
 
 class CreateTopicsResponse(Structure):
-    __slots__ = ("throttle_time_ms", "topics")
-
-    def __init__(
-        self, throttle_time_ms: int = 0, topics: Sequence[CreatableTopicResult] = ()
-    ) -> None:
-        self.throttle_time_ms = throttle_time_ms
-        self.topics = topics
+    throttle_time_ms: int = 0
+    topics: Sequence[CreatableTopicResult] = ()
 
 
 def _read_creatable_replica_assignment_v2(
@@ -130,7 +70,9 @@ def _read_creatable_replica_assignment_v2(
     at += 4
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     broker_ids = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
     return CreatableReplicaAssignment(partition_index, broker_ids), at
@@ -141,12 +83,16 @@ def _read_creatable_topic_config_v2(
 ) -> tuple[CreatableTopicConfig, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    name = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    name = str(data[at : at + size], "utf-8")
     at += size
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
     if size != -1:
-        value = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        value = str(data[at : at + size], "utf-8")
         at += size
     else:
         value = None
@@ -158,20 +104,26 @@ def _read_creatable_topic_v2(
 ) -> tuple[CreatableTopic, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    name = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    name = str(data[at : at + size], "utf-8")
     at += size
     [num_partitions, replication_factor] = _LAYOUT_0.unpack_from(data, at)
     at += 6
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     assignments = []
     for _ in range(size):
         one_of_assignments, at = _read_creatable_replica_assignment_v2(data, at, room)
         assignments.append(one_of_assignments)
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     configs = []
     for _ in range(size):
         one_of_configs, at = _read_creatable_topic_config_v2(data, at, room)
@@ -184,7 +136,9 @@ def _read_create_topics_request_v2(
 ) -> tuple[CreateTopicsRequest, int]:
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     topics = []
     for _ in range(size):
         one_of_topics, at = _read_creatable_topic_v2(data, at, room)
@@ -199,9 +153,13 @@ def _read_creatable_replica_assignment_v5(
 ) -> tuple[CreatableReplicaAssignment, int]:
     [partition_index] = _LAYOUT_1.unpack_from(data, at)
     at += 4
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     broker_ids = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
     at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
@@ -211,14 +169,22 @@ def _read_creatable_replica_assignment_v5(
 def _read_creatable_topic_config_v5(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[CreatableTopicConfig, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    name = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    name = str(data[at : at + size], "utf-8")
     at += size
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        value = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        value = str(data[at : at + size], "utf-8")
         at += size
     else:
         value = None
@@ -229,22 +195,34 @@ def _read_creatable_topic_config_v5(
 def _read_creatable_topic_v5(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[CreatableTopic, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    name = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    name = str(data[at : at + size], "utf-8")
     at += size
     [num_partitions, replication_factor] = _LAYOUT_0.unpack_from(data, at)
     at += 6
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     assignments = []
     for _ in range(size):
         one_of_assignments, at = _read_creatable_replica_assignment_v5(data, at, room)
         assignments.append(one_of_assignments)
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     configs = []
     for _ in range(size):
         one_of_configs, at = _read_creatable_topic_config_v5(data, at, room)
@@ -256,9 +234,13 @@ def _read_creatable_topic_v5(
 def _read_create_topics_request_v5(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[CreateTopicsRequest, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     topics = []
     for _ in range(size):
         one_of_topics, at = _read_creatable_topic_v5(data, at, room)
@@ -272,7 +254,10 @@ def _read_create_topics_request_v5(
 def _write_creatable_topic_result_v2(out: wire.Pieces, message: CreatableTopicResult) -> None:
     out.append(wire.string(message.name))
     out.append(_LAYOUT_3.pack(message.error_code))
-    out.append(wire.string(message.error_message))
+    if message.error_message is None:
+        out.append(b"\xff\xff")
+    else:
+        out.append(wire.string(message.error_message))
 
 
 def _write_create_topics_response_v2(out: wire.Pieces, message: CreateTopicsResponse) -> None:
@@ -284,7 +269,10 @@ def _write_create_topics_response_v2(out: wire.Pieces, message: CreateTopicsResp
 
 def _write_creatable_topic_configs_v5(out: wire.Pieces, message: CreatableTopicConfigs) -> None:
     out.append(wire.compact_string(message.name))
-    out.append(wire.compact_string(message.value))
+    if message.value is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.value))
     out.append(_LAYOUT_4.pack(message.read_only, message.config_source, message.is_sensitive))
     out.append(b"\0")
 
@@ -292,12 +280,15 @@ def _write_creatable_topic_configs_v5(out: wire.Pieces, message: CreatableTopicC
 def _write_creatable_topic_result_v5(out: wire.Pieces, message: CreatableTopicResult) -> None:
     out.append(wire.compact_string(message.name))
     out.append(_LAYOUT_3.pack(message.error_code))
-    out.append(wire.compact_string(message.error_message))
+    if message.error_message is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.error_message))
     out.append(_LAYOUT_0.pack(message.num_partitions, message.replication_factor))
     if message.configs is None:
         out.append(b"\0")
     else:
-        out.append(wire.varint(len(message.configs) + 1))
+        out.append(wire.COMPACT_LENGTHS[len(message.configs)])
         for one_of_configs in message.configs:
             _write_creatable_topic_configs_v5(out, one_of_configs)
     tagged = []
@@ -310,7 +301,7 @@ def _write_creatable_topic_result_v5(out: wire.Pieces, message: CreatableTopicRe
 
 def _write_create_topics_response_v5(out: wire.Pieces, message: CreateTopicsResponse) -> None:
     out.append(_LAYOUT_1.pack(message.throttle_time_ms))
-    out.append(wire.varint(len(message.topics) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.topics)])
     for one_of_topics in message.topics:
         _write_creatable_topic_result_v5(out, one_of_topics)
     out.append(b"\0")
@@ -319,12 +310,15 @@ def _write_create_topics_response_v5(out: wire.Pieces, message: CreateTopicsResp
 def _write_creatable_topic_result_v7(out: wire.Pieces, message: CreatableTopicResult) -> None:
     out.append(wire.compact_string(message.name))
     out.append(_LAYOUT_5.pack(message.topic_id, message.error_code))
-    out.append(wire.compact_string(message.error_message))
+    if message.error_message is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.error_message))
     out.append(_LAYOUT_0.pack(message.num_partitions, message.replication_factor))
     if message.configs is None:
         out.append(b"\0")
     else:
-        out.append(wire.varint(len(message.configs) + 1))
+        out.append(wire.COMPACT_LENGTHS[len(message.configs)])
         for one_of_configs in message.configs:
             _write_creatable_topic_configs_v5(out, one_of_configs)
     tagged = []
@@ -337,7 +331,7 @@ def _write_creatable_topic_result_v7(out: wire.Pieces, message: CreatableTopicRe
 
 def _write_create_topics_response_v7(out: wire.Pieces, message: CreateTopicsResponse) -> None:
     out.append(_LAYOUT_1.pack(message.throttle_time_ms))
-    out.append(wire.varint(len(message.topics) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.topics)])
     for one_of_topics in message.topics:
         _write_creatable_topic_result_v7(out, one_of_topics)
     out.append(b"\0")
@@ -363,4 +357,5 @@ API: Api[CreateTopicsRequest, CreateTopicsResponse] = Api(
         6: _write_create_topics_response_v5,
         7: _write_create_topics_response_v7,
     },
+    elements_max=500_000,
 )

@@ -3,6 +3,7 @@
 import struct
 from collections.abc import Sequence
 
+
 from millstream_server.kafka.protocol.encoding import wire
 from millstream_server.kafka.protocol.encoding.api import Api, Structure
 
@@ -13,100 +14,40 @@ _LAYOUT_3 = struct.Struct(">h")
 
 
 class DeleteAclsFilter(Structure):
-    __slots__ = (
-        "resource_type_filter",
-        "resource_name_filter",
-        "pattern_type_filter",
-        "principal_filter",
-        "host_filter",
-        "operation",
-        "permission_type",
-    )
-
-    def __init__(
-        self,
-        resource_type_filter: int = 0,
-        resource_name_filter: str | None = None,
-        pattern_type_filter: int = 3,
-        principal_filter: str | None = None,
-        host_filter: str | None = None,
-        operation: int = 0,
-        permission_type: int = 0,
-    ) -> None:
-        self.resource_type_filter = resource_type_filter
-        self.resource_name_filter = resource_name_filter
-        self.pattern_type_filter = pattern_type_filter
-        self.principal_filter = principal_filter
-        self.host_filter = host_filter
-        self.operation = operation
-        self.permission_type = permission_type
+    resource_type_filter: int = 0
+    resource_name_filter: str | None = None
+    pattern_type_filter: int = 3
+    principal_filter: str | None = None
+    host_filter: str | None = None
+    operation: int = 0
+    permission_type: int = 0
 
 
 class DeleteAclsMatchingAcl(Structure):
-    __slots__ = (
-        "error_code",
-        "error_message",
-        "resource_type",
-        "resource_name",
-        "pattern_type",
-        "principal",
-        "host",
-        "operation",
-        "permission_type",
-    )
-
-    def __init__(
-        self,
-        error_code: int = 0,
-        error_message: str | None = None,
-        resource_type: int = 0,
-        resource_name: str = "",
-        pattern_type: int = 3,
-        principal: str = "",
-        host: str = "",
-        operation: int = 0,
-        permission_type: int = 0,
-    ) -> None:
-        self.error_code = error_code
-        self.error_message = error_message
-        self.resource_type = resource_type
-        self.resource_name = resource_name
-        self.pattern_type = pattern_type
-        self.principal = principal
-        self.host = host
-        self.operation = operation
-        self.permission_type = permission_type
+    error_code: int = 0
+    error_message: str | None = None
+    resource_type: int = 0
+    resource_name: str = ""
+    pattern_type: int = 3
+    principal: str = ""
+    host: str = ""
+    operation: int = 0
+    permission_type: int = 0
 
 
 class DeleteAclsRequest(Structure):
-    __slots__ = ("filters",)
-
-    def __init__(self, filters: Sequence[DeleteAclsFilter] = ()) -> None:
-        self.filters = filters
+    filters: Sequence[DeleteAclsFilter] = ()
 
 
 class DeleteAclsFilterResult(Structure):
-    __slots__ = ("error_code", "error_message", "matching_acls")
-
-    def __init__(
-        self,
-        error_code: int = 0,
-        error_message: str | None = None,
-        matching_acls: Sequence[DeleteAclsMatchingAcl] = (),
-    ) -> None:
-        self.error_code = error_code
-        self.error_message = error_message
-        self.matching_acls = matching_acls
+    error_code: int = 0
+    error_message: str | None = None
+    matching_acls: Sequence[DeleteAclsMatchingAcl] = ()
 
 
 class DeleteAclsResponse(Structure):
-    __slots__ = ("throttle_time_ms", "filter_results")
-
-    def __init__(
-        self, throttle_time_ms: int = 0, filter_results: Sequence[DeleteAclsFilterResult] = ()
-    ) -> None:
-        self.throttle_time_ms = throttle_time_ms
-        self.filter_results = filter_results
+    throttle_time_ms: int = 0
+    filter_results: Sequence[DeleteAclsFilterResult] = ()
 
 
 def _read_delete_acls_filter_v1(
@@ -117,7 +58,9 @@ def _read_delete_acls_filter_v1(
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
     if size != -1:
-        resource_name_filter = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        resource_name_filter = str(data[at : at + size], "utf-8")
         at += size
     else:
         resource_name_filter = None
@@ -126,14 +69,18 @@ def _read_delete_acls_filter_v1(
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
     if size != -1:
-        principal_filter = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        principal_filter = str(data[at : at + size], "utf-8")
         at += size
     else:
         principal_filter = None
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
     if size != -1:
-        host_filter = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        host_filter = str(data[at : at + size], "utf-8")
         at += size
     else:
         host_filter = None
@@ -155,7 +102,9 @@ def _read_delete_acls_request_v1(
 ) -> tuple[DeleteAclsRequest, int]:
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     filters = []
     for _ in range(size):
         one_of_filters, at = _read_delete_acls_filter_v1(data, at, room)
@@ -168,26 +117,38 @@ def _read_delete_acls_filter_v2(
 ) -> tuple[DeleteAclsFilter, int]:
     [resource_type_filter] = _LAYOUT_0.unpack_from(data, at)
     at += 1
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        resource_name_filter = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        resource_name_filter = str(data[at : at + size], "utf-8")
         at += size
     else:
         resource_name_filter = None
     [pattern_type_filter] = _LAYOUT_0.unpack_from(data, at)
     at += 1
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        principal_filter = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        principal_filter = str(data[at : at + size], "utf-8")
         at += size
     else:
         principal_filter = None
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        host_filter = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        host_filter = str(data[at : at + size], "utf-8")
         at += size
     else:
         host_filter = None
@@ -208,9 +169,13 @@ def _read_delete_acls_filter_v2(
 def _read_delete_acls_request_v2(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[DeleteAclsRequest, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     filters = []
     for _ in range(size):
         one_of_filters, at = _read_delete_acls_filter_v2(data, at, room)
@@ -221,7 +186,10 @@ def _read_delete_acls_request_v2(
 
 def _write_delete_acls_matching_acl_v1(out: wire.Pieces, message: DeleteAclsMatchingAcl) -> None:
     out.append(_LAYOUT_3.pack(message.error_code))
-    out.append(wire.string(message.error_message))
+    if message.error_message is None:
+        out.append(b"\xff\xff")
+    else:
+        out.append(wire.string(message.error_message))
     out.append(_LAYOUT_0.pack(message.resource_type))
     out.append(wire.string(message.resource_name))
     out.append(_LAYOUT_0.pack(message.pattern_type))
@@ -232,7 +200,10 @@ def _write_delete_acls_matching_acl_v1(out: wire.Pieces, message: DeleteAclsMatc
 
 def _write_delete_acls_filter_result_v1(out: wire.Pieces, message: DeleteAclsFilterResult) -> None:
     out.append(_LAYOUT_3.pack(message.error_code))
-    out.append(wire.string(message.error_message))
+    if message.error_message is None:
+        out.append(b"\xff\xff")
+    else:
+        out.append(wire.string(message.error_message))
     out.append(wire.INT32.pack(len(message.matching_acls)))
     for one_of_matching_acls in message.matching_acls:
         _write_delete_acls_matching_acl_v1(out, one_of_matching_acls)
@@ -247,7 +218,10 @@ def _write_delete_acls_response_v1(out: wire.Pieces, message: DeleteAclsResponse
 
 def _write_delete_acls_matching_acl_v2(out: wire.Pieces, message: DeleteAclsMatchingAcl) -> None:
     out.append(_LAYOUT_3.pack(message.error_code))
-    out.append(wire.compact_string(message.error_message))
+    if message.error_message is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.error_message))
     out.append(_LAYOUT_0.pack(message.resource_type))
     out.append(wire.compact_string(message.resource_name))
     out.append(_LAYOUT_0.pack(message.pattern_type))
@@ -259,8 +233,11 @@ def _write_delete_acls_matching_acl_v2(out: wire.Pieces, message: DeleteAclsMatc
 
 def _write_delete_acls_filter_result_v2(out: wire.Pieces, message: DeleteAclsFilterResult) -> None:
     out.append(_LAYOUT_3.pack(message.error_code))
-    out.append(wire.compact_string(message.error_message))
-    out.append(wire.varint(len(message.matching_acls) + 1))
+    if message.error_message is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.error_message))
+    out.append(wire.COMPACT_LENGTHS[len(message.matching_acls)])
     for one_of_matching_acls in message.matching_acls:
         _write_delete_acls_matching_acl_v2(out, one_of_matching_acls)
     out.append(b"\0")
@@ -268,7 +245,7 @@ def _write_delete_acls_filter_result_v2(out: wire.Pieces, message: DeleteAclsFil
 
 def _write_delete_acls_response_v2(out: wire.Pieces, message: DeleteAclsResponse) -> None:
     out.append(_LAYOUT_2.pack(message.throttle_time_ms))
-    out.append(wire.varint(len(message.filter_results) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.filter_results)])
     for one_of_filter_results in message.filter_results:
         _write_delete_acls_filter_result_v2(out, one_of_filter_results)
     out.append(b"\0")

@@ -3,6 +3,7 @@
 import struct
 from collections.abc import Sequence
 
+
 from millstream_server.kafka.protocol.encoding import wire
 from millstream_server.kafka.protocol.encoding.api import Api, Structure
 
@@ -11,28 +12,17 @@ _LAYOUT_1 = struct.Struct(">h")
 
 
 class DeleteGroupsRequest(Structure):
-    __slots__ = ("groups_names",)
-
-    def __init__(self, groups_names: Sequence[str] = ()) -> None:
-        self.groups_names = groups_names
+    groups_names: Sequence[str] = ()
 
 
 class DeletableGroupResult(Structure):
-    __slots__ = ("group_id", "error_code")
-
-    def __init__(self, group_id: str = "", error_code: int = 0) -> None:
-        self.group_id = group_id
-        self.error_code = error_code
+    group_id: str = ""
+    error_code: int = 0
 
 
 class DeleteGroupsResponse(Structure):
-    __slots__ = ("throttle_time_ms", "results")
-
-    def __init__(
-        self, throttle_time_ms: int = 0, results: Sequence[DeletableGroupResult] = ()
-    ) -> None:
-        self.throttle_time_ms = throttle_time_ms
-        self.results = results
+    throttle_time_ms: int = 0
+    results: Sequence[DeletableGroupResult] = ()
 
 
 def _read_delete_groups_request_v0(
@@ -40,12 +30,16 @@ def _read_delete_groups_request_v0(
 ) -> tuple[DeleteGroupsRequest, int]:
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     groups_names = []
     for _ in range(size):
         [size] = wire.INT16.unpack_from(data, at)
         at += 2
-        one_of_groups_names = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        one_of_groups_names = str(data[at : at + size], "utf-8")
         at += size
         groups_names.append(one_of_groups_names)
     return DeleteGroupsRequest(groups_names), at
@@ -54,14 +48,22 @@ def _read_delete_groups_request_v0(
 def _read_delete_groups_request_v2(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[DeleteGroupsRequest, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     groups_names = []
     for _ in range(size):
-        size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-        size -= 1
-        one_of_groups_names = wire.read_string(data, at, size)
+        size = data[at] - 1
+        at += 1
+        if size >= 0x7F:
+            size, at = wire.read_long_length(data, at - 1)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        one_of_groups_names = str(data[at : at + size], "utf-8")
         at += size
         groups_names.append(one_of_groups_names)
     at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
@@ -88,7 +90,7 @@ def _write_deletable_group_result_v2(out: wire.Pieces, message: DeletableGroupRe
 
 def _write_delete_groups_response_v2(out: wire.Pieces, message: DeleteGroupsResponse) -> None:
     out.append(_LAYOUT_0.pack(message.throttle_time_ms))
-    out.append(wire.varint(len(message.results) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.results)])
     for one_of_results in message.results:
         _write_deletable_group_result_v2(out, one_of_results)
     out.append(b"\0")

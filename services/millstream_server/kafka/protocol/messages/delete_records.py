@@ -3,6 +3,7 @@
 import struct
 from collections.abc import Sequence
 
+
 from millstream_server.kafka.protocol.encoding import wire
 from millstream_server.kafka.protocol.encoding.api import Api, Structure
 
@@ -12,58 +13,34 @@ _LAYOUT_2 = struct.Struct(">iqh")
 
 
 class DeleteRecordsPartition(Structure):
-    __slots__ = ("partition_index", "offset")
-
-    def __init__(self, partition_index: int = 0, offset: int = 0) -> None:
-        self.partition_index = partition_index
-        self.offset = offset
+    partition_index: int = 0
+    offset: int = 0
 
 
 class DeleteRecordsPartitionResult(Structure):
-    __slots__ = ("partition_index", "low_watermark", "error_code")
-
-    def __init__(
-        self, partition_index: int = 0, low_watermark: int = 0, error_code: int = 0
-    ) -> None:
-        self.partition_index = partition_index
-        self.low_watermark = low_watermark
-        self.error_code = error_code
+    partition_index: int = 0
+    low_watermark: int = 0
+    error_code: int = 0
 
 
 class DeleteRecordsTopic(Structure):
-    __slots__ = ("name", "partitions")
-
-    def __init__(self, name: str = "", partitions: Sequence[DeleteRecordsPartition] = ()) -> None:
-        self.name = name
-        self.partitions = partitions
+    name: str = ""
+    partitions: Sequence[DeleteRecordsPartition] = ()
 
 
 class DeleteRecordsTopicResult(Structure):
-    __slots__ = ("name", "partitions")
-
-    def __init__(
-        self, name: str = "", partitions: Sequence[DeleteRecordsPartitionResult] = ()
-    ) -> None:
-        self.name = name
-        self.partitions = partitions
+    name: str = ""
+    partitions: Sequence[DeleteRecordsPartitionResult] = ()
 
 
 class DeleteRecordsRequest(Structure):
-    __slots__ = ("topics", "timeout_ms")
-
-    def __init__(self, topics: Sequence[DeleteRecordsTopic] = (), timeout_ms: int = 0) -> None:
-        self.topics = topics
-        self.timeout_ms = timeout_ms
+    topics: Sequence[DeleteRecordsTopic] = ()
+    timeout_ms: int = 0
 
 
 class DeleteRecordsResponse(Structure):
-    __slots__ = ("throttle_time_ms", "topics")
-
-    def __init__(
-        self, throttle_time_ms: int = 0, topics: Sequence[DeleteRecordsTopicResult] = ()
-    ) -> None:
-        self.throttle_time_ms = throttle_time_ms
-        self.topics = topics
+    throttle_time_ms: int = 0
+    topics: Sequence[DeleteRecordsTopicResult] = ()
 
 
 def _read_delete_records_partition_v0(
@@ -79,11 +56,15 @@ def _read_delete_records_topic_v0(
 ) -> tuple[DeleteRecordsTopic, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    name = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    name = str(data[at : at + size], "utf-8")
     at += size
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     partitions = []
     for _ in range(size):
         one_of_partitions, at = _read_delete_records_partition_v0(data, at, room)
@@ -96,7 +77,9 @@ def _read_delete_records_request_v0(
 ) -> tuple[DeleteRecordsRequest, int]:
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     topics = []
     for _ in range(size):
         one_of_topics, at = _read_delete_records_topic_v0(data, at, room)
@@ -118,13 +101,21 @@ def _read_delete_records_partition_v2(
 def _read_delete_records_topic_v2(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[DeleteRecordsTopic, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    name = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    name = str(data[at : at + size], "utf-8")
     at += size
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     partitions = []
     for _ in range(size):
         one_of_partitions, at = _read_delete_records_partition_v2(data, at, room)
@@ -136,9 +127,13 @@ def _read_delete_records_topic_v2(
 def _read_delete_records_request_v2(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[DeleteRecordsRequest, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     topics = []
     for _ in range(size):
         one_of_topics, at = _read_delete_records_topic_v2(data, at, room)
@@ -182,7 +177,7 @@ def _write_delete_records_topic_result_v2(
     out: wire.Pieces, message: DeleteRecordsTopicResult
 ) -> None:
     out.append(wire.compact_string(message.name))
-    out.append(wire.varint(len(message.partitions) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.partitions)])
     for one_of_partitions in message.partitions:
         _write_delete_records_partition_result_v2(out, one_of_partitions)
     out.append(b"\0")
@@ -190,7 +185,7 @@ def _write_delete_records_topic_result_v2(
 
 def _write_delete_records_response_v2(out: wire.Pieces, message: DeleteRecordsResponse) -> None:
     out.append(_LAYOUT_1.pack(message.throttle_time_ms))
-    out.append(wire.varint(len(message.topics) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.topics)])
     for one_of_topics in message.topics:
         _write_delete_records_topic_result_v2(out, one_of_topics)
     out.append(b"\0")

@@ -3,6 +3,7 @@
 import struct
 from collections.abc import Sequence
 
+
 from millstream_server.kafka.protocol.encoding import wire
 from millstream_server.kafka.protocol.encoding.api import Api, Structure
 
@@ -13,51 +14,26 @@ _LAYOUT_3 = struct.Struct(">16sh")
 
 
 class DeleteTopicState(Structure):
-    __slots__ = ("name", "topic_id")
-
-    def __init__(self, name: str | None = None, topic_id: bytes = wire.NO_UUID) -> None:
-        self.name = name
-        self.topic_id = topic_id
+    name: str | None = None
+    topic_id: bytes = wire.NO_UUID
 
 
 class DeletableTopicResult(Structure):
-    __slots__ = ("name", "topic_id", "error_code", "error_message")
-
-    def __init__(
-        self,
-        name: str | None = None,
-        topic_id: bytes = wire.NO_UUID,
-        error_code: int = 0,
-        error_message: str | None = None,
-    ) -> None:
-        self.name = name
-        self.topic_id = topic_id
-        self.error_code = error_code
-        self.error_message = error_message
+    name: str | None = None
+    topic_id: bytes = wire.NO_UUID
+    error_code: int = 0
+    error_message: str | None = None
 
 
 class DeleteTopicsRequest(Structure):
-    __slots__ = ("topics", "timeout_ms", "topic_names")
-
-    def __init__(
-        self,
-        topics: Sequence[DeleteTopicState] = (),
-        timeout_ms: int = 0,
-        topic_names: Sequence[str] = (),
-    ) -> None:
-        self.topics = topics
-        self.timeout_ms = timeout_ms
-        self.topic_names = topic_names
+    topics: Sequence[DeleteTopicState] = ()
+    timeout_ms: int = 0
+    topic_names: Sequence[str] = ()
 
 
 class DeleteTopicsResponse(Structure):
-    __slots__ = ("throttle_time_ms", "responses")
-
-    def __init__(
-        self, throttle_time_ms: int = 0, responses: Sequence[DeletableTopicResult] = ()
-    ) -> None:
-        self.throttle_time_ms = throttle_time_ms
-        self.responses = responses
+    throttle_time_ms: int = 0
+    responses: Sequence[DeletableTopicResult] = ()
 
 
 def _read_delete_topics_request_v1(
@@ -65,12 +41,16 @@ def _read_delete_topics_request_v1(
 ) -> tuple[DeleteTopicsRequest, int]:
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     topic_names = []
     for _ in range(size):
         [size] = wire.INT16.unpack_from(data, at)
         at += 2
-        one_of_topic_names = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        one_of_topic_names = str(data[at : at + size], "utf-8")
         at += size
         topic_names.append(one_of_topic_names)
     [timeout_ms] = _LAYOUT_0.unpack_from(data, at)
@@ -81,14 +61,22 @@ def _read_delete_topics_request_v1(
 def _read_delete_topics_request_v4(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[DeleteTopicsRequest, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     topic_names = []
     for _ in range(size):
-        size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-        size -= 1
-        one_of_topic_names = wire.read_string(data, at, size)
+        size = data[at] - 1
+        at += 1
+        if size >= 0x7F:
+            size, at = wire.read_long_length(data, at - 1)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        one_of_topic_names = str(data[at : at + size], "utf-8")
         at += size
         topic_names.append(one_of_topic_names)
     [timeout_ms] = _LAYOUT_0.unpack_from(data, at)
@@ -100,10 +88,14 @@ def _read_delete_topics_request_v4(
 def _read_delete_topic_state_v6(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[DeleteTopicState, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        name = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        name = str(data[at : at + size], "utf-8")
         at += size
     else:
         name = None
@@ -116,9 +108,13 @@ def _read_delete_topic_state_v6(
 def _read_delete_topics_request_v6(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[DeleteTopicsRequest, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     topics = []
     for _ in range(size):
         one_of_topics, at = _read_delete_topic_state_v6(data, at, room)
@@ -149,7 +145,7 @@ def _write_deletable_topic_result_v4(out: wire.Pieces, message: DeletableTopicRe
 
 def _write_delete_topics_response_v4(out: wire.Pieces, message: DeleteTopicsResponse) -> None:
     out.append(_LAYOUT_0.pack(message.throttle_time_ms))
-    out.append(wire.varint(len(message.responses) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.responses)])
     for one_of_responses in message.responses:
         _write_deletable_topic_result_v4(out, one_of_responses)
     out.append(b"\0")
@@ -158,28 +154,37 @@ def _write_delete_topics_response_v4(out: wire.Pieces, message: DeleteTopicsResp
 def _write_deletable_topic_result_v5(out: wire.Pieces, message: DeletableTopicResult) -> None:
     out.append(wire.compact_string((message.name or "")))
     out.append(_LAYOUT_2.pack(message.error_code))
-    out.append(wire.compact_string(message.error_message))
+    if message.error_message is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.error_message))
     out.append(b"\0")
 
 
 def _write_delete_topics_response_v5(out: wire.Pieces, message: DeleteTopicsResponse) -> None:
     out.append(_LAYOUT_0.pack(message.throttle_time_ms))
-    out.append(wire.varint(len(message.responses) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.responses)])
     for one_of_responses in message.responses:
         _write_deletable_topic_result_v5(out, one_of_responses)
     out.append(b"\0")
 
 
 def _write_deletable_topic_result_v6(out: wire.Pieces, message: DeletableTopicResult) -> None:
-    out.append(wire.compact_string(message.name))
+    if message.name is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.name))
     out.append(_LAYOUT_3.pack(message.topic_id, message.error_code))
-    out.append(wire.compact_string(message.error_message))
+    if message.error_message is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.error_message))
     out.append(b"\0")
 
 
 def _write_delete_topics_response_v6(out: wire.Pieces, message: DeleteTopicsResponse) -> None:
     out.append(_LAYOUT_0.pack(message.throttle_time_ms))
-    out.append(wire.varint(len(message.responses) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.responses)])
     for one_of_responses in message.responses:
         _write_deletable_topic_result_v6(out, one_of_responses)
     out.append(b"\0")

@@ -3,6 +3,7 @@
 import struct
 from collections.abc import Sequence
 
+
 from millstream_server.kafka.protocol.encoding import wire
 from millstream_server.kafka.protocol.encoding.api import Api, Structure
 
@@ -12,77 +13,34 @@ _LAYOUT_2 = struct.Struct(">ih")
 
 
 class DescribeAclsRequest(Structure):
-    __slots__ = (
-        "resource_type_filter",
-        "resource_name_filter",
-        "pattern_type_filter",
-        "principal_filter",
-        "host_filter",
-        "operation",
-        "permission_type",
-    )
-
-    def __init__(
-        self,
-        resource_type_filter: int = 0,
-        resource_name_filter: str | None = None,
-        pattern_type_filter: int = 3,
-        principal_filter: str | None = None,
-        host_filter: str | None = None,
-        operation: int = 0,
-        permission_type: int = 0,
-    ) -> None:
-        self.resource_type_filter = resource_type_filter
-        self.resource_name_filter = resource_name_filter
-        self.pattern_type_filter = pattern_type_filter
-        self.principal_filter = principal_filter
-        self.host_filter = host_filter
-        self.operation = operation
-        self.permission_type = permission_type
+    resource_type_filter: int = 0
+    resource_name_filter: str | None = None
+    pattern_type_filter: int = 3
+    principal_filter: str | None = None
+    host_filter: str | None = None
+    operation: int = 0
+    permission_type: int = 0
 
 
 class AclDescription(Structure):
-    __slots__ = ("principal", "host", "operation", "permission_type")
-
-    def __init__(
-        self, principal: str = "", host: str = "", operation: int = 0, permission_type: int = 0
-    ) -> None:
-        self.principal = principal
-        self.host = host
-        self.operation = operation
-        self.permission_type = permission_type
+    principal: str = ""
+    host: str = ""
+    operation: int = 0
+    permission_type: int = 0
 
 
 class DescribeAclsResource(Structure):
-    __slots__ = ("resource_type", "resource_name", "pattern_type", "acls")
-
-    def __init__(
-        self,
-        resource_type: int = 0,
-        resource_name: str = "",
-        pattern_type: int = 3,
-        acls: Sequence[AclDescription] = (),
-    ) -> None:
-        self.resource_type = resource_type
-        self.resource_name = resource_name
-        self.pattern_type = pattern_type
-        self.acls = acls
+    resource_type: int = 0
+    resource_name: str = ""
+    pattern_type: int = 3
+    acls: Sequence[AclDescription] = ()
 
 
 class DescribeAclsResponse(Structure):
-    __slots__ = ("throttle_time_ms", "error_code", "error_message", "resources")
-
-    def __init__(
-        self,
-        throttle_time_ms: int = 0,
-        error_code: int = 0,
-        error_message: str | None = None,
-        resources: Sequence[DescribeAclsResource] = (),
-    ) -> None:
-        self.throttle_time_ms = throttle_time_ms
-        self.error_code = error_code
-        self.error_message = error_message
-        self.resources = resources
+    throttle_time_ms: int = 0
+    error_code: int = 0
+    error_message: str | None = None
+    resources: Sequence[DescribeAclsResource] = ()
 
 
 def _read_describe_acls_request_v1(
@@ -93,7 +51,9 @@ def _read_describe_acls_request_v1(
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
     if size != -1:
-        resource_name_filter = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        resource_name_filter = str(data[at : at + size], "utf-8")
         at += size
     else:
         resource_name_filter = None
@@ -102,14 +62,18 @@ def _read_describe_acls_request_v1(
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
     if size != -1:
-        principal_filter = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        principal_filter = str(data[at : at + size], "utf-8")
         at += size
     else:
         principal_filter = None
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
     if size != -1:
-        host_filter = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        host_filter = str(data[at : at + size], "utf-8")
         at += size
     else:
         host_filter = None
@@ -131,26 +95,38 @@ def _read_describe_acls_request_v2(
 ) -> tuple[DescribeAclsRequest, int]:
     [resource_type_filter] = _LAYOUT_0.unpack_from(data, at)
     at += 1
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        resource_name_filter = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        resource_name_filter = str(data[at : at + size], "utf-8")
         at += size
     else:
         resource_name_filter = None
     [pattern_type_filter] = _LAYOUT_0.unpack_from(data, at)
     at += 1
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        principal_filter = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        principal_filter = str(data[at : at + size], "utf-8")
         at += size
     else:
         principal_filter = None
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        host_filter = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        host_filter = str(data[at : at + size], "utf-8")
         at += size
     else:
         host_filter = None
@@ -185,7 +161,10 @@ def _write_describe_acls_resource_v1(out: wire.Pieces, message: DescribeAclsReso
 
 def _write_describe_acls_response_v1(out: wire.Pieces, message: DescribeAclsResponse) -> None:
     out.append(_LAYOUT_2.pack(message.throttle_time_ms, message.error_code))
-    out.append(wire.string(message.error_message))
+    if message.error_message is None:
+        out.append(b"\xff\xff")
+    else:
+        out.append(wire.string(message.error_message))
     out.append(wire.INT32.pack(len(message.resources)))
     for one_of_resources in message.resources:
         _write_describe_acls_resource_v1(out, one_of_resources)
@@ -202,7 +181,7 @@ def _write_describe_acls_resource_v2(out: wire.Pieces, message: DescribeAclsReso
     out.append(_LAYOUT_0.pack(message.resource_type))
     out.append(wire.compact_string(message.resource_name))
     out.append(_LAYOUT_0.pack(message.pattern_type))
-    out.append(wire.varint(len(message.acls) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.acls)])
     for one_of_acls in message.acls:
         _write_acl_description_v2(out, one_of_acls)
     out.append(b"\0")
@@ -210,8 +189,11 @@ def _write_describe_acls_resource_v2(out: wire.Pieces, message: DescribeAclsReso
 
 def _write_describe_acls_response_v2(out: wire.Pieces, message: DescribeAclsResponse) -> None:
     out.append(_LAYOUT_2.pack(message.throttle_time_ms, message.error_code))
-    out.append(wire.compact_string(message.error_message))
-    out.append(wire.varint(len(message.resources) + 1))
+    if message.error_message is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.error_message))
+    out.append(wire.COMPACT_LENGTHS[len(message.resources)])
     for one_of_resources in message.resources:
         _write_describe_acls_resource_v2(out, one_of_resources)
     out.append(b"\0")

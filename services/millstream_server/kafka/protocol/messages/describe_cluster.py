@@ -3,6 +3,7 @@
 import struct
 from collections.abc import Sequence
 
+
 from millstream_server.kafka.protocol.encoding import wire
 from millstream_server.kafka.protocol.encoding.api import Api, Structure
 
@@ -15,68 +16,28 @@ _LAYOUT_5 = struct.Struct(">b")
 
 
 class DescribeClusterRequest(Structure):
-    __slots__ = ("include_cluster_authorized_operations", "endpoint_type", "include_fenced_brokers")
-
-    def __init__(
-        self,
-        include_cluster_authorized_operations: bool = False,
-        endpoint_type: int = 1,
-        include_fenced_brokers: bool = False,
-    ) -> None:
-        self.include_cluster_authorized_operations = include_cluster_authorized_operations
-        self.endpoint_type = endpoint_type
-        self.include_fenced_brokers = include_fenced_brokers
+    include_cluster_authorized_operations: bool = False
+    endpoint_type: int = 1
+    include_fenced_brokers: bool = False
 
 
 class DescribeClusterBroker(Structure):
-    __slots__ = ("broker_id", "host", "port", "rack", "is_fenced")
-
-    def __init__(
-        self,
-        broker_id: int = 0,
-        host: str = "",
-        port: int = 0,
-        rack: str | None = None,
-        is_fenced: bool = False,
-    ) -> None:
-        self.broker_id = broker_id
-        self.host = host
-        self.port = port
-        self.rack = rack
-        self.is_fenced = is_fenced
+    broker_id: int = 0
+    host: str = ""
+    port: int = 0
+    rack: str | None = None
+    is_fenced: bool = False
 
 
 class DescribeClusterResponse(Structure):
-    __slots__ = (
-        "throttle_time_ms",
-        "error_code",
-        "error_message",
-        "endpoint_type",
-        "cluster_id",
-        "controller_id",
-        "brokers",
-        "cluster_authorized_operations",
-    )
-
-    def __init__(
-        self,
-        throttle_time_ms: int = 0,
-        error_code: int = 0,
-        error_message: str | None = None,
-        endpoint_type: int = 1,
-        cluster_id: str = "",
-        controller_id: int = -1,
-        brokers: Sequence[DescribeClusterBroker] = (),
-        cluster_authorized_operations: int = -2147483648,
-    ) -> None:
-        self.throttle_time_ms = throttle_time_ms
-        self.error_code = error_code
-        self.error_message = error_message
-        self.endpoint_type = endpoint_type
-        self.cluster_id = cluster_id
-        self.controller_id = controller_id
-        self.brokers = brokers
-        self.cluster_authorized_operations = cluster_authorized_operations
+    throttle_time_ms: int = 0
+    error_code: int = 0
+    error_message: str | None = None
+    endpoint_type: int = 1
+    cluster_id: str = ""
+    controller_id: int = -1
+    brokers: Sequence[DescribeClusterBroker] = ()
+    cluster_authorized_operations: int = -2147483648
 
 
 def _read_describe_cluster_request_v0(
@@ -114,16 +75,22 @@ def _write_describe_cluster_broker_v0(out: wire.Pieces, message: DescribeCluster
     out.append(_LAYOUT_4.pack(message.broker_id))
     out.append(wire.compact_string(message.host))
     out.append(_LAYOUT_4.pack(message.port))
-    out.append(wire.compact_string(message.rack))
+    if message.rack is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.rack))
     out.append(b"\0")
 
 
 def _write_describe_cluster_response_v0(out: wire.Pieces, message: DescribeClusterResponse) -> None:
     out.append(_LAYOUT_3.pack(message.throttle_time_ms, message.error_code))
-    out.append(wire.compact_string(message.error_message))
+    if message.error_message is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.error_message))
     out.append(wire.compact_string(message.cluster_id))
     out.append(_LAYOUT_4.pack(message.controller_id))
-    out.append(wire.varint(len(message.brokers) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.brokers)])
     for one_of_brokers in message.brokers:
         _write_describe_cluster_broker_v0(out, one_of_brokers)
     out.append(_LAYOUT_4.pack(message.cluster_authorized_operations))
@@ -132,11 +99,14 @@ def _write_describe_cluster_response_v0(out: wire.Pieces, message: DescribeClust
 
 def _write_describe_cluster_response_v1(out: wire.Pieces, message: DescribeClusterResponse) -> None:
     out.append(_LAYOUT_3.pack(message.throttle_time_ms, message.error_code))
-    out.append(wire.compact_string(message.error_message))
+    if message.error_message is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.error_message))
     out.append(_LAYOUT_5.pack(message.endpoint_type))
     out.append(wire.compact_string(message.cluster_id))
     out.append(_LAYOUT_4.pack(message.controller_id))
-    out.append(wire.varint(len(message.brokers) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.brokers)])
     for one_of_brokers in message.brokers:
         _write_describe_cluster_broker_v0(out, one_of_brokers)
     out.append(_LAYOUT_4.pack(message.cluster_authorized_operations))
@@ -147,18 +117,24 @@ def _write_describe_cluster_broker_v2(out: wire.Pieces, message: DescribeCluster
     out.append(_LAYOUT_4.pack(message.broker_id))
     out.append(wire.compact_string(message.host))
     out.append(_LAYOUT_4.pack(message.port))
-    out.append(wire.compact_string(message.rack))
+    if message.rack is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.rack))
     out.append(_LAYOUT_0.pack(message.is_fenced))
     out.append(b"\0")
 
 
 def _write_describe_cluster_response_v2(out: wire.Pieces, message: DescribeClusterResponse) -> None:
     out.append(_LAYOUT_3.pack(message.throttle_time_ms, message.error_code))
-    out.append(wire.compact_string(message.error_message))
+    if message.error_message is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.error_message))
     out.append(_LAYOUT_5.pack(message.endpoint_type))
     out.append(wire.compact_string(message.cluster_id))
     out.append(_LAYOUT_4.pack(message.controller_id))
-    out.append(wire.varint(len(message.brokers) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.brokers)])
     for one_of_brokers in message.brokers:
         _write_describe_cluster_broker_v2(out, one_of_brokers)
     out.append(_LAYOUT_4.pack(message.cluster_authorized_operations))

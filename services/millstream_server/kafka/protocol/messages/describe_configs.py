@@ -3,6 +3,7 @@
 import struct
 from collections.abc import Sequence
 
+
 from millstream_server.kafka.protocol.encoding import wire
 from millstream_server.kafka.protocol.encoding.api import Api, Structure
 
@@ -15,101 +16,45 @@ _LAYOUT_5 = struct.Struct(">?b?")
 
 
 class DescribeConfigsResource(Structure):
-    __slots__ = ("resource_type", "resource_name", "configuration_keys")
-
-    def __init__(
-        self,
-        resource_type: int = 0,
-        resource_name: str = "",
-        configuration_keys: Sequence[str] | None = (),
-    ) -> None:
-        self.resource_type = resource_type
-        self.resource_name = resource_name
-        self.configuration_keys = configuration_keys
+    resource_type: int = 0
+    resource_name: str = ""
+    configuration_keys: Sequence[str] | None = ()
 
 
 class DescribeConfigsSynonym(Structure):
-    __slots__ = ("name", "value", "source")
-
-    def __init__(self, name: str = "", value: str | None = None, source: int = 0) -> None:
-        self.name = name
-        self.value = value
-        self.source = source
+    name: str = ""
+    value: str | None = None
+    source: int = 0
 
 
 class DescribeConfigsRequest(Structure):
-    __slots__ = ("resources", "include_synonyms", "include_documentation")
-
-    def __init__(
-        self,
-        resources: Sequence[DescribeConfigsResource] = (),
-        include_synonyms: bool = False,
-        include_documentation: bool = False,
-    ) -> None:
-        self.resources = resources
-        self.include_synonyms = include_synonyms
-        self.include_documentation = include_documentation
+    resources: Sequence[DescribeConfigsResource] = ()
+    include_synonyms: bool = False
+    include_documentation: bool = False
 
 
 class DescribeConfigsResourceResult(Structure):
-    __slots__ = (
-        "name",
-        "value",
-        "read_only",
-        "config_source",
-        "is_sensitive",
-        "synonyms",
-        "config_type",
-        "documentation",
-    )
-
-    def __init__(
-        self,
-        name: str = "",
-        value: str | None = None,
-        read_only: bool = False,
-        config_source: int = -1,
-        is_sensitive: bool = False,
-        synonyms: Sequence[DescribeConfigsSynonym] = (),
-        config_type: int = 0,
-        documentation: str | None = None,
-    ) -> None:
-        self.name = name
-        self.value = value
-        self.read_only = read_only
-        self.config_source = config_source
-        self.is_sensitive = is_sensitive
-        self.synonyms = synonyms
-        self.config_type = config_type
-        self.documentation = documentation
+    name: str = ""
+    value: str | None = None
+    read_only: bool = False
+    config_source: int = -1
+    is_sensitive: bool = False
+    synonyms: Sequence[DescribeConfigsSynonym] = ()
+    config_type: int = 0
+    documentation: str | None = None
 
 
 class DescribeConfigsResult(Structure):
-    __slots__ = ("error_code", "error_message", "resource_type", "resource_name", "configs")
-
-    def __init__(
-        self,
-        error_code: int = 0,
-        error_message: str | None = None,
-        resource_type: int = 0,
-        resource_name: str = "",
-        configs: Sequence[DescribeConfigsResourceResult] = (),
-    ) -> None:
-        self.error_code = error_code
-        self.error_message = error_message
-        self.resource_type = resource_type
-        self.resource_name = resource_name
-        self.configs = configs
+    error_code: int = 0
+    error_message: str | None = None
+    resource_type: int = 0
+    resource_name: str = ""
+    configs: Sequence[DescribeConfigsResourceResult] = ()
 
 
 class DescribeConfigsResponse(Structure):
-    __slots__ = ("throttle_time_ms", "results")
-
-    def __init__(
-        self, throttle_time_ms: int = 0, results: Sequence[DescribeConfigsResult] = ()
-    ) -> None:
-        self.throttle_time_ms = throttle_time_ms
-        self.results = results
+    throttle_time_ms: int = 0
+    results: Sequence[DescribeConfigsResult] = ()
 
 
 def _read_describe_configs_resource_v1(
@@ -119,17 +64,23 @@ def _read_describe_configs_resource_v1(
     at += 1
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    resource_name = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    resource_name = str(data[at : at + size], "utf-8")
     at += size
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     if size != -1:
-        wire.take_room(size, room)
+        room[0] -= size
+        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+            raise wire.count_error(size, room)
         configuration_keys = []
         for _ in range(size):
             [size] = wire.INT16.unpack_from(data, at)
             at += 2
-            one_of_configuration_keys = wire.read_string(data, at, size)
+            if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+                raise wire.size_error(data, at, size)
+            one_of_configuration_keys = str(data[at : at + size], "utf-8")
             at += size
             configuration_keys.append(one_of_configuration_keys)
     else:
@@ -142,7 +93,9 @@ def _read_describe_configs_request_v1(
 ) -> tuple[DescribeConfigsRequest, int]:
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     resources = []
     for _ in range(size):
         one_of_resources, at = _read_describe_configs_resource_v1(data, at, room)
@@ -157,7 +110,9 @@ def _read_describe_configs_request_v3(
 ) -> tuple[DescribeConfigsRequest, int]:
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     resources = []
     for _ in range(size):
         one_of_resources, at = _read_describe_configs_resource_v1(data, at, room)
@@ -172,19 +127,31 @@ def _read_describe_configs_resource_v4(
 ) -> tuple[DescribeConfigsResource, int]:
     [resource_type] = _LAYOUT_0.unpack_from(data, at)
     at += 1
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    resource_name = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    resource_name = str(data[at : at + size], "utf-8")
     at += size
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        wire.take_room(size, room)
+        room[0] -= size
+        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+            raise wire.count_error(size, room)
         configuration_keys = []
         for _ in range(size):
-            size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-            size -= 1
-            one_of_configuration_keys = wire.read_string(data, at, size)
+            size = data[at] - 1
+            at += 1
+            if size >= 0x7F:
+                size, at = wire.read_long_length(data, at - 1)
+            if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+                raise wire.size_error(data, at, size)
+            one_of_configuration_keys = str(data[at : at + size], "utf-8")
             at += size
             configuration_keys.append(one_of_configuration_keys)
     else:
@@ -196,9 +163,13 @@ def _read_describe_configs_resource_v4(
 def _read_describe_configs_request_v4(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[DescribeConfigsRequest, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     resources = []
     for _ in range(size):
         one_of_resources, at = _read_describe_configs_resource_v4(data, at, room)
@@ -211,7 +182,10 @@ def _read_describe_configs_request_v4(
 
 def _write_describe_configs_synonym_v1(out: wire.Pieces, message: DescribeConfigsSynonym) -> None:
     out.append(wire.string(message.name))
-    out.append(wire.string(message.value))
+    if message.value is None:
+        out.append(b"\xff\xff")
+    else:
+        out.append(wire.string(message.value))
     out.append(_LAYOUT_0.pack(message.source))
 
 
@@ -219,7 +193,10 @@ def _write_describe_configs_resource_result_v1(
     out: wire.Pieces, message: DescribeConfigsResourceResult
 ) -> None:
     out.append(wire.string(message.name))
-    out.append(wire.string(message.value))
+    if message.value is None:
+        out.append(b"\xff\xff")
+    else:
+        out.append(wire.string(message.value))
     out.append(_LAYOUT_5.pack(message.read_only, message.config_source, message.is_sensitive))
     out.append(wire.INT32.pack(len(message.synonyms)))
     for one_of_synonyms in message.synonyms:
@@ -228,7 +205,10 @@ def _write_describe_configs_resource_result_v1(
 
 def _write_describe_configs_result_v1(out: wire.Pieces, message: DescribeConfigsResult) -> None:
     out.append(_LAYOUT_4.pack(message.error_code))
-    out.append(wire.string(message.error_message))
+    if message.error_message is None:
+        out.append(b"\xff\xff")
+    else:
+        out.append(wire.string(message.error_message))
     out.append(_LAYOUT_0.pack(message.resource_type))
     out.append(wire.string(message.resource_name))
     out.append(wire.INT32.pack(len(message.configs)))
@@ -247,18 +227,27 @@ def _write_describe_configs_resource_result_v3(
     out: wire.Pieces, message: DescribeConfigsResourceResult
 ) -> None:
     out.append(wire.string(message.name))
-    out.append(wire.string(message.value))
+    if message.value is None:
+        out.append(b"\xff\xff")
+    else:
+        out.append(wire.string(message.value))
     out.append(_LAYOUT_5.pack(message.read_only, message.config_source, message.is_sensitive))
     out.append(wire.INT32.pack(len(message.synonyms)))
     for one_of_synonyms in message.synonyms:
         _write_describe_configs_synonym_v1(out, one_of_synonyms)
     out.append(_LAYOUT_0.pack(message.config_type))
-    out.append(wire.string(message.documentation))
+    if message.documentation is None:
+        out.append(b"\xff\xff")
+    else:
+        out.append(wire.string(message.documentation))
 
 
 def _write_describe_configs_result_v3(out: wire.Pieces, message: DescribeConfigsResult) -> None:
     out.append(_LAYOUT_4.pack(message.error_code))
-    out.append(wire.string(message.error_message))
+    if message.error_message is None:
+        out.append(b"\xff\xff")
+    else:
+        out.append(wire.string(message.error_message))
     out.append(_LAYOUT_0.pack(message.resource_type))
     out.append(wire.string(message.resource_name))
     out.append(wire.INT32.pack(len(message.configs)))
@@ -275,7 +264,10 @@ def _write_describe_configs_response_v3(out: wire.Pieces, message: DescribeConfi
 
 def _write_describe_configs_synonym_v4(out: wire.Pieces, message: DescribeConfigsSynonym) -> None:
     out.append(wire.compact_string(message.name))
-    out.append(wire.compact_string(message.value))
+    if message.value is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.value))
     out.append(_LAYOUT_0.pack(message.source))
     out.append(b"\0")
 
@@ -284,22 +276,31 @@ def _write_describe_configs_resource_result_v4(
     out: wire.Pieces, message: DescribeConfigsResourceResult
 ) -> None:
     out.append(wire.compact_string(message.name))
-    out.append(wire.compact_string(message.value))
+    if message.value is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.value))
     out.append(_LAYOUT_5.pack(message.read_only, message.config_source, message.is_sensitive))
-    out.append(wire.varint(len(message.synonyms) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.synonyms)])
     for one_of_synonyms in message.synonyms:
         _write_describe_configs_synonym_v4(out, one_of_synonyms)
     out.append(_LAYOUT_0.pack(message.config_type))
-    out.append(wire.compact_string(message.documentation))
+    if message.documentation is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.documentation))
     out.append(b"\0")
 
 
 def _write_describe_configs_result_v4(out: wire.Pieces, message: DescribeConfigsResult) -> None:
     out.append(_LAYOUT_4.pack(message.error_code))
-    out.append(wire.compact_string(message.error_message))
+    if message.error_message is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.error_message))
     out.append(_LAYOUT_0.pack(message.resource_type))
     out.append(wire.compact_string(message.resource_name))
-    out.append(wire.varint(len(message.configs) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.configs)])
     for one_of_configs in message.configs:
         _write_describe_configs_resource_result_v4(out, one_of_configs)
     out.append(b"\0")
@@ -307,7 +308,7 @@ def _write_describe_configs_result_v4(out: wire.Pieces, message: DescribeConfigs
 
 def _write_describe_configs_response_v4(out: wire.Pieces, message: DescribeConfigsResponse) -> None:
     out.append(_LAYOUT_3.pack(message.throttle_time_ms))
-    out.append(wire.varint(len(message.results) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.results)])
     for one_of_results in message.results:
         _write_describe_configs_result_v4(out, one_of_results)
     out.append(b"\0")
@@ -329,4 +330,5 @@ API: Api[DescribeConfigsRequest, DescribeConfigsResponse] = Api(
         3: _write_describe_configs_response_v3,
         4: _write_describe_configs_response_v4,
     },
+    elements_max=500_000,
 )

@@ -3,6 +3,7 @@
 import struct
 from collections.abc import Sequence
 
+
 from millstream_server.kafka.protocol.encoding import wire
 from millstream_server.kafka.protocol.encoding.api import Api, Structure
 
@@ -12,81 +13,33 @@ _LAYOUT_2 = struct.Struct(">i")
 
 
 class DescribeGroupsRequest(Structure):
-    __slots__ = ("groups", "include_authorized_operations")
-
-    def __init__(
-        self, groups: Sequence[str] = (), include_authorized_operations: bool = False
-    ) -> None:
-        self.groups = groups
-        self.include_authorized_operations = include_authorized_operations
+    groups: Sequence[str] = ()
+    include_authorized_operations: bool = False
 
 
 class DescribedGroupMember(Structure):
-    __slots__ = (
-        "member_id",
-        "group_instance_id",
-        "client_id",
-        "client_host",
-        "member_metadata",
-        "member_assignment",
-    )
-
-    def __init__(
-        self,
-        member_id: str = "",
-        group_instance_id: str | None = None,
-        client_id: str = "",
-        client_host: str = "",
-        member_metadata: bytes = b"",
-        member_assignment: bytes = b"",
-    ) -> None:
-        self.member_id = member_id
-        self.group_instance_id = group_instance_id
-        self.client_id = client_id
-        self.client_host = client_host
-        self.member_metadata = member_metadata
-        self.member_assignment = member_assignment
+    member_id: str = ""
+    group_instance_id: str | None = None
+    client_id: str = ""
+    client_host: str = ""
+    member_metadata: bytes = b""
+    member_assignment: bytes = b""
 
 
 class DescribedGroup(Structure):
-    __slots__ = (
-        "error_code",
-        "error_message",
-        "group_id",
-        "group_state",
-        "protocol_type",
-        "protocol_data",
-        "members",
-        "authorized_operations",
-    )
-
-    def __init__(
-        self,
-        error_code: int = 0,
-        error_message: str | None = None,
-        group_id: str = "",
-        group_state: str = "",
-        protocol_type: str = "",
-        protocol_data: str = "",
-        members: Sequence[DescribedGroupMember] = (),
-        authorized_operations: int = -2147483648,
-    ) -> None:
-        self.error_code = error_code
-        self.error_message = error_message
-        self.group_id = group_id
-        self.group_state = group_state
-        self.protocol_type = protocol_type
-        self.protocol_data = protocol_data
-        self.members = members
-        self.authorized_operations = authorized_operations
+    error_code: int = 0
+    error_message: str | None = None
+    group_id: str = ""
+    group_state: str = ""
+    protocol_type: str = ""
+    protocol_data: str = ""
+    members: Sequence[DescribedGroupMember] = ()
+    authorized_operations: int = -2147483648
 
 
 class DescribeGroupsResponse(Structure):
-    __slots__ = ("throttle_time_ms", "groups")
-
-    def __init__(self, throttle_time_ms: int = 0, groups: Sequence[DescribedGroup] = ()) -> None:
-        self.throttle_time_ms = throttle_time_ms
-        self.groups = groups
+    throttle_time_ms: int = 0
+    groups: Sequence[DescribedGroup] = ()
 
 
 def _read_describe_groups_request_v0(
@@ -94,12 +47,16 @@ def _read_describe_groups_request_v0(
 ) -> tuple[DescribeGroupsRequest, int]:
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     groups = []
     for _ in range(size):
         [size] = wire.INT16.unpack_from(data, at)
         at += 2
-        one_of_groups = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        one_of_groups = str(data[at : at + size], "utf-8")
         at += size
         groups.append(one_of_groups)
     return DescribeGroupsRequest(groups, False), at
@@ -110,12 +67,16 @@ def _read_describe_groups_request_v3(
 ) -> tuple[DescribeGroupsRequest, int]:
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     groups = []
     for _ in range(size):
         [size] = wire.INT16.unpack_from(data, at)
         at += 2
-        one_of_groups = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        one_of_groups = str(data[at : at + size], "utf-8")
         at += size
         groups.append(one_of_groups)
     [include_authorized_operations] = _LAYOUT_0.unpack_from(data, at)
@@ -126,14 +87,22 @@ def _read_describe_groups_request_v3(
 def _read_describe_groups_request_v5(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[DescribeGroupsRequest, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     groups = []
     for _ in range(size):
-        size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-        size -= 1
-        one_of_groups = wire.read_string(data, at, size)
+        size = data[at] - 1
+        at += 1
+        if size >= 0x7F:
+            size, at = wire.read_long_length(data, at - 1)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        one_of_groups = str(data[at : at + size], "utf-8")
         at += size
         groups.append(one_of_groups)
     [include_authorized_operations] = _LAYOUT_0.unpack_from(data, at)
@@ -195,7 +164,10 @@ def _write_describe_groups_response_v3(out: wire.Pieces, message: DescribeGroups
 
 def _write_described_group_member_v4(out: wire.Pieces, message: DescribedGroupMember) -> None:
     out.append(wire.string(message.member_id))
-    out.append(wire.string(message.group_instance_id))
+    if message.group_instance_id is None:
+        out.append(b"\xff\xff")
+    else:
+        out.append(wire.string(message.group_instance_id))
     out.append(wire.string(message.client_id))
     out.append(wire.string(message.client_host))
     out += (wire.INT32.pack(len(message.member_metadata)), message.member_metadata)
@@ -223,11 +195,14 @@ def _write_describe_groups_response_v4(out: wire.Pieces, message: DescribeGroups
 
 def _write_described_group_member_v5(out: wire.Pieces, message: DescribedGroupMember) -> None:
     out.append(wire.compact_string(message.member_id))
-    out.append(wire.compact_string(message.group_instance_id))
+    if message.group_instance_id is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.group_instance_id))
     out.append(wire.compact_string(message.client_id))
     out.append(wire.compact_string(message.client_host))
-    out += (wire.varint(len(message.member_metadata) + 1), message.member_metadata)
-    out += (wire.varint(len(message.member_assignment) + 1), message.member_assignment)
+    out += (wire.COMPACT_LENGTHS[len(message.member_metadata)], message.member_metadata)
+    out += (wire.COMPACT_LENGTHS[len(message.member_assignment)], message.member_assignment)
     out.append(b"\0")
 
 
@@ -237,7 +212,7 @@ def _write_described_group_v5(out: wire.Pieces, message: DescribedGroup) -> None
     out.append(wire.compact_string(message.group_state))
     out.append(wire.compact_string(message.protocol_type))
     out.append(wire.compact_string(message.protocol_data))
-    out.append(wire.varint(len(message.members) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.members)])
     for one_of_members in message.members:
         _write_described_group_member_v5(out, one_of_members)
     out.append(_LAYOUT_2.pack(message.authorized_operations))
@@ -246,7 +221,7 @@ def _write_described_group_v5(out: wire.Pieces, message: DescribedGroup) -> None
 
 def _write_describe_groups_response_v5(out: wire.Pieces, message: DescribeGroupsResponse) -> None:
     out.append(_LAYOUT_2.pack(message.throttle_time_ms))
-    out.append(wire.varint(len(message.groups) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.groups)])
     for one_of_groups in message.groups:
         _write_described_group_v5(out, one_of_groups)
     out.append(b"\0")
@@ -254,12 +229,15 @@ def _write_describe_groups_response_v5(out: wire.Pieces, message: DescribeGroups
 
 def _write_described_group_v6(out: wire.Pieces, message: DescribedGroup) -> None:
     out.append(_LAYOUT_1.pack(message.error_code))
-    out.append(wire.compact_string(message.error_message))
+    if message.error_message is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.error_message))
     out.append(wire.compact_string(message.group_id))
     out.append(wire.compact_string(message.group_state))
     out.append(wire.compact_string(message.protocol_type))
     out.append(wire.compact_string(message.protocol_data))
-    out.append(wire.varint(len(message.members) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.members)])
     for one_of_members in message.members:
         _write_described_group_member_v5(out, one_of_members)
     out.append(_LAYOUT_2.pack(message.authorized_operations))
@@ -268,7 +246,7 @@ def _write_described_group_v6(out: wire.Pieces, message: DescribedGroup) -> None
 
 def _write_describe_groups_response_v6(out: wire.Pieces, message: DescribeGroupsResponse) -> None:
     out.append(_LAYOUT_2.pack(message.throttle_time_ms))
-    out.append(wire.varint(len(message.groups) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.groups)])
     for one_of_groups in message.groups:
         _write_described_group_v6(out, one_of_groups)
     out.append(b"\0")

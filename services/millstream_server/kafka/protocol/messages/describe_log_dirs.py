@@ -3,6 +3,7 @@
 import struct
 from collections.abc import Sequence
 
+
 from millstream_server.kafka.protocol.encoding import wire
 from millstream_server.kafka.protocol.encoding.api import Api, Structure
 
@@ -14,74 +15,38 @@ _LAYOUT_4 = struct.Struct(">qq")
 
 
 class DescribableLogDirTopic(Structure):
-    __slots__ = ("topic", "partitions")
-
-    def __init__(self, topic: str = "", partitions: Sequence[int] = ()) -> None:
-        self.topic = topic
-        self.partitions = partitions
+    topic: str = ""
+    partitions: Sequence[int] = ()
 
 
 class DescribeLogDirsPartition(Structure):
-    __slots__ = ("partition_index", "partition_size", "offset_lag", "is_future_key")
-
-    def __init__(
-        self,
-        partition_index: int = 0,
-        partition_size: int = 0,
-        offset_lag: int = 0,
-        is_future_key: bool = False,
-    ) -> None:
-        self.partition_index = partition_index
-        self.partition_size = partition_size
-        self.offset_lag = offset_lag
-        self.is_future_key = is_future_key
+    partition_index: int = 0
+    partition_size: int = 0
+    offset_lag: int = 0
+    is_future_key: bool = False
 
 
 class DescribeLogDirsRequest(Structure):
-    __slots__ = ("topics",)
-
-    def __init__(self, topics: Sequence[DescribableLogDirTopic] | None = ()) -> None:
-        self.topics = topics
+    topics: Sequence[DescribableLogDirTopic] | None = ()
 
 
 class DescribeLogDirsTopic(Structure):
-    __slots__ = ("name", "partitions")
-
-    def __init__(self, name: str = "", partitions: Sequence[DescribeLogDirsPartition] = ()) -> None:
-        self.name = name
-        self.partitions = partitions
+    name: str = ""
+    partitions: Sequence[DescribeLogDirsPartition] = ()
 
 
 class DescribeLogDirsResult(Structure):
-    __slots__ = ("error_code", "log_dir", "topics", "total_bytes", "usable_bytes")
-
-    def __init__(
-        self,
-        error_code: int = 0,
-        log_dir: str = "",
-        topics: Sequence[DescribeLogDirsTopic] = (),
-        total_bytes: int = -1,
-        usable_bytes: int = -1,
-    ) -> None:
-        self.error_code = error_code
-        self.log_dir = log_dir
-        self.topics = topics
-        self.total_bytes = total_bytes
-        self.usable_bytes = usable_bytes
+    error_code: int = 0
+    log_dir: str = ""
+    topics: Sequence[DescribeLogDirsTopic] = ()
+    total_bytes: int = -1
+    usable_bytes: int = -1
 
 
 class DescribeLogDirsResponse(Structure):
-    __slots__ = ("throttle_time_ms", "error_code", "results")
-
-    def __init__(
-        self,
-        throttle_time_ms: int = 0,
-        error_code: int = 0,
-        results: Sequence[DescribeLogDirsResult] = (),
-    ) -> None:
-        self.throttle_time_ms = throttle_time_ms
-        self.error_code = error_code
-        self.results = results
+    throttle_time_ms: int = 0
+    error_code: int = 0
+    results: Sequence[DescribeLogDirsResult] = ()
 
 
 def _read_describable_log_dir_topic_v1(
@@ -89,11 +54,15 @@ def _read_describable_log_dir_topic_v1(
 ) -> tuple[DescribableLogDirTopic, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    topic = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    topic = str(data[at : at + size], "utf-8")
     at += size
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     partitions = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
     return DescribableLogDirTopic(topic, partitions), at
@@ -105,7 +74,9 @@ def _read_describe_log_dirs_request_v1(
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     if size != -1:
-        wire.take_room(size, room)
+        room[0] -= size
+        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+            raise wire.count_error(size, room)
         topics = []
         for _ in range(size):
             one_of_topics, at = _read_describable_log_dir_topic_v1(data, at, room)
@@ -118,13 +89,21 @@ def _read_describe_log_dirs_request_v1(
 def _read_describable_log_dir_topic_v2(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[DescribableLogDirTopic, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    topic = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    topic = str(data[at : at + size], "utf-8")
     at += size
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     partitions = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
     at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
@@ -134,10 +113,14 @@ def _read_describable_log_dir_topic_v2(
 def _read_describe_log_dirs_request_v2(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[DescribeLogDirsRequest, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        wire.take_room(size, room)
+        room[0] -= size
+        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+            raise wire.count_error(size, room)
         topics = []
         for _ in range(size):
             one_of_topics, at = _read_describable_log_dir_topic_v2(data, at, room)
@@ -201,7 +184,7 @@ def _write_describe_log_dirs_partition_v2(
 
 def _write_describe_log_dirs_topic_v2(out: wire.Pieces, message: DescribeLogDirsTopic) -> None:
     out.append(wire.compact_string(message.name))
-    out.append(wire.varint(len(message.partitions) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.partitions)])
     for one_of_partitions in message.partitions:
         _write_describe_log_dirs_partition_v2(out, one_of_partitions)
     out.append(b"\0")
@@ -210,7 +193,7 @@ def _write_describe_log_dirs_topic_v2(out: wire.Pieces, message: DescribeLogDirs
 def _write_describe_log_dirs_result_v2(out: wire.Pieces, message: DescribeLogDirsResult) -> None:
     out.append(_LAYOUT_1.pack(message.error_code))
     out.append(wire.compact_string(message.log_dir))
-    out.append(wire.varint(len(message.topics) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.topics)])
     for one_of_topics in message.topics:
         _write_describe_log_dirs_topic_v2(out, one_of_topics)
     out.append(b"\0")
@@ -220,7 +203,7 @@ def _write_describe_log_dirs_response_v2(
     out: wire.Pieces, message: DescribeLogDirsResponse
 ) -> None:
     out.append(_LAYOUT_0.pack(message.throttle_time_ms))
-    out.append(wire.varint(len(message.results) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.results)])
     for one_of_results in message.results:
         _write_describe_log_dirs_result_v2(out, one_of_results)
     out.append(b"\0")
@@ -230,7 +213,7 @@ def _write_describe_log_dirs_response_v3(
     out: wire.Pieces, message: DescribeLogDirsResponse
 ) -> None:
     out.append(_LAYOUT_3.pack(message.throttle_time_ms, message.error_code))
-    out.append(wire.varint(len(message.results) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.results)])
     for one_of_results in message.results:
         _write_describe_log_dirs_result_v2(out, one_of_results)
     out.append(b"\0")
@@ -239,7 +222,7 @@ def _write_describe_log_dirs_response_v3(
 def _write_describe_log_dirs_result_v4(out: wire.Pieces, message: DescribeLogDirsResult) -> None:
     out.append(_LAYOUT_1.pack(message.error_code))
     out.append(wire.compact_string(message.log_dir))
-    out.append(wire.varint(len(message.topics) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.topics)])
     for one_of_topics in message.topics:
         _write_describe_log_dirs_topic_v2(out, one_of_topics)
     out.append(_LAYOUT_4.pack(message.total_bytes, message.usable_bytes))
@@ -250,7 +233,7 @@ def _write_describe_log_dirs_response_v4(
     out: wire.Pieces, message: DescribeLogDirsResponse
 ) -> None:
     out.append(_LAYOUT_3.pack(message.throttle_time_ms, message.error_code))
-    out.append(wire.varint(len(message.results) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.results)])
     for one_of_results in message.results:
         _write_describe_log_dirs_result_v4(out, one_of_results)
     out.append(b"\0")

@@ -3,6 +3,7 @@
 import struct
 from collections.abc import Sequence
 
+
 from millstream_server.kafka.protocol.encoding import wire
 from millstream_server.kafka.protocol.encoding.api import Api, Structure
 
@@ -12,87 +13,56 @@ _LAYOUT_2 = struct.Struct(">qiiqiq")
 
 
 class TopicRequest(Structure):
-    __slots__ = ("name", "partition_indexes")
-
-    def __init__(self, name: str = "", partition_indexes: Sequence[int] = ()) -> None:
-        self.name = name
-        self.partition_indexes = partition_indexes
+    name: str = ""
+    partition_indexes: Sequence[int] = ()
 
 
 class ProducerState(Structure):
-    __slots__ = (
-        "producer_id",
-        "producer_epoch",
-        "last_sequence",
-        "last_timestamp",
-        "coordinator_epoch",
-        "current_txn_start_offset",
-    )
-
-    def __init__(
-        self,
-        producer_id: int = 0,
-        producer_epoch: int = 0,
-        last_sequence: int = -1,
-        last_timestamp: int = -1,
-        coordinator_epoch: int = 0,
-        current_txn_start_offset: int = -1,
-    ) -> None:
-        self.producer_id = producer_id
-        self.producer_epoch = producer_epoch
-        self.last_sequence = last_sequence
-        self.last_timestamp = last_timestamp
-        self.coordinator_epoch = coordinator_epoch
-        self.current_txn_start_offset = current_txn_start_offset
+    producer_id: int = 0
+    producer_epoch: int = 0
+    last_sequence: int = -1
+    last_timestamp: int = -1
+    coordinator_epoch: int = 0
+    current_txn_start_offset: int = -1
 
 
 class DescribeProducersRequest(Structure):
-    __slots__ = ("topics",)
-
-    def __init__(self, topics: Sequence[TopicRequest] = ()) -> None:
-        self.topics = topics
+    topics: Sequence[TopicRequest] = ()
 
 
 class PartitionResponse(Structure):
-    __slots__ = ("partition_index", "error_code", "error_message", "active_producers")
-
-    def __init__(
-        self,
-        partition_index: int = 0,
-        error_code: int = 0,
-        error_message: str | None = None,
-        active_producers: Sequence[ProducerState] = (),
-    ) -> None:
-        self.partition_index = partition_index
-        self.error_code = error_code
-        self.error_message = error_message
-        self.active_producers = active_producers
+    partition_index: int = 0
+    error_code: int = 0
+    error_message: str | None = None
+    active_producers: Sequence[ProducerState] = ()
 
 
 class TopicResponse(Structure):
-    __slots__ = ("name", "partitions")
-
-    def __init__(self, name: str = "", partitions: Sequence[PartitionResponse] = ()) -> None:
-        self.name = name
-        self.partitions = partitions
+    name: str = ""
+    partitions: Sequence[PartitionResponse] = ()
 
 
 class DescribeProducersResponse(Structure):
-    __slots__ = ("throttle_time_ms", "topics")
-
-    def __init__(self, throttle_time_ms: int = 0, topics: Sequence[TopicResponse] = ()) -> None:
-        self.throttle_time_ms = throttle_time_ms
-        self.topics = topics
+    throttle_time_ms: int = 0
+    topics: Sequence[TopicResponse] = ()
 
 
 def _read_topic_request_v0(data: memoryview, at: int, room: wire.Room) -> tuple[TopicRequest, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    name = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    name = str(data[at : at + size], "utf-8")
     at += size
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     partition_indexes = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
     at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
@@ -102,9 +72,13 @@ def _read_topic_request_v0(data: memoryview, at: int, room: wire.Room) -> tuple[
 def _read_describe_producers_request_v0(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[DescribeProducersRequest, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     topics = []
     for _ in range(size):
         one_of_topics, at = _read_topic_request_v0(data, at, room)
@@ -129,8 +103,11 @@ def _write_producer_state_v0(out: wire.Pieces, message: ProducerState) -> None:
 
 def _write_partition_response_v0(out: wire.Pieces, message: PartitionResponse) -> None:
     out.append(_LAYOUT_1.pack(message.partition_index, message.error_code))
-    out.append(wire.compact_string(message.error_message))
-    out.append(wire.varint(len(message.active_producers) + 1))
+    if message.error_message is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.error_message))
+    out.append(wire.COMPACT_LENGTHS[len(message.active_producers)])
     for one_of_active_producers in message.active_producers:
         _write_producer_state_v0(out, one_of_active_producers)
     out.append(b"\0")
@@ -138,7 +115,7 @@ def _write_partition_response_v0(out: wire.Pieces, message: PartitionResponse) -
 
 def _write_topic_response_v0(out: wire.Pieces, message: TopicResponse) -> None:
     out.append(wire.compact_string(message.name))
-    out.append(wire.varint(len(message.partitions) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.partitions)])
     for one_of_partitions in message.partitions:
         _write_partition_response_v0(out, one_of_partitions)
     out.append(b"\0")
@@ -148,7 +125,7 @@ def _write_describe_producers_response_v0(
     out: wire.Pieces, message: DescribeProducersResponse
 ) -> None:
     out.append(_LAYOUT_0.pack(message.throttle_time_ms))
-    out.append(wire.varint(len(message.topics) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.topics)])
     for one_of_topics in message.topics:
         _write_topic_response_v0(out, one_of_topics)
     out.append(b"\0")

@@ -3,6 +3,7 @@
 import struct
 from collections.abc import Sequence
 
+
 from millstream_server.kafka.protocol.encoding import wire
 from millstream_server.kafka.protocol.encoding.api import Api, Structure
 
@@ -18,108 +19,49 @@ _LAYOUT_8 = struct.Struct(">H")
 
 
 class ReplicaState(Structure):
-    __slots__ = (
-        "replica_id",
-        "replica_directory_id",
-        "log_end_offset",
-        "last_fetch_timestamp",
-        "last_caught_up_timestamp",
-    )
-
-    def __init__(
-        self,
-        replica_id: int = 0,
-        replica_directory_id: bytes = wire.NO_UUID,
-        log_end_offset: int = 0,
-        last_fetch_timestamp: int = -1,
-        last_caught_up_timestamp: int = -1,
-    ) -> None:
-        self.replica_id = replica_id
-        self.replica_directory_id = replica_directory_id
-        self.log_end_offset = log_end_offset
-        self.last_fetch_timestamp = last_fetch_timestamp
-        self.last_caught_up_timestamp = last_caught_up_timestamp
+    replica_id: int = 0
+    replica_directory_id: bytes = wire.NO_UUID
+    log_end_offset: int = 0
+    last_fetch_timestamp: int = -1
+    last_caught_up_timestamp: int = -1
 
 
 class Listener(Structure):
-    __slots__ = ("name", "host", "port")
-
-    def __init__(self, name: str = "", host: str = "", port: int = 0) -> None:
-        self.name = name
-        self.host = host
-        self.port = port
+    name: str = ""
+    host: str = ""
+    port: int = 0
 
 
 class PartitionData(Structure):
-    __slots__ = (
-        "partition_index",
-        "error_code",
-        "error_message",
-        "leader_id",
-        "leader_epoch",
-        "high_watermark",
-        "current_voters",
-        "observers",
-    )
-
-    def __init__(
-        self,
-        partition_index: int = 0,
-        error_code: int = 0,
-        error_message: str | None = None,
-        leader_id: int = 0,
-        leader_epoch: int = 0,
-        high_watermark: int = 0,
-        current_voters: Sequence[ReplicaState] = (),
-        observers: Sequence[ReplicaState] = (),
-    ) -> None:
-        self.partition_index = partition_index
-        self.error_code = error_code
-        self.error_message = error_message
-        self.leader_id = leader_id
-        self.leader_epoch = leader_epoch
-        self.high_watermark = high_watermark
-        self.current_voters = current_voters
-        self.observers = observers
+    partition_index: int = 0
+    error_code: int = 0
+    error_message: str | None = None
+    leader_id: int = 0
+    leader_epoch: int = 0
+    high_watermark: int = 0
+    current_voters: Sequence[ReplicaState] = ()
+    observers: Sequence[ReplicaState] = ()
 
 
 class Node(Structure):
-    __slots__ = ("node_id", "listeners")
-
-    def __init__(self, node_id: int = 0, listeners: Sequence[Listener] = ()) -> None:
-        self.node_id = node_id
-        self.listeners = listeners
+    node_id: int = 0
+    listeners: Sequence[Listener] = ()
 
 
 class TopicData(Structure):
-    __slots__ = ("topic_name", "partitions")
-
-    def __init__(self, topic_name: str = "", partitions: Sequence[PartitionData] = ()) -> None:
-        self.topic_name = topic_name
-        self.partitions = partitions
+    topic_name: str = ""
+    partitions: Sequence[PartitionData] = ()
 
 
 class DescribeQuorumRequest(Structure):
-    __slots__ = ("topics",)
-
-    def __init__(self, topics: Sequence[TopicData] = ()) -> None:
-        self.topics = topics
+    topics: Sequence[TopicData] = ()
 
 
 class DescribeQuorumResponse(Structure):
-    __slots__ = ("error_code", "error_message", "topics", "nodes")
-
-    def __init__(
-        self,
-        error_code: int = 0,
-        error_message: str | None = None,
-        topics: Sequence[TopicData] = (),
-        nodes: Sequence[Node] = (),
-    ) -> None:
-        self.error_code = error_code
-        self.error_message = error_message
-        self.topics = topics
-        self.nodes = nodes
+    error_code: int = 0
+    error_message: str | None = None
+    topics: Sequence[TopicData] = ()
+    nodes: Sequence[Node] = ()
 
 
 def _read_partition_data_v0(
@@ -132,13 +74,21 @@ def _read_partition_data_v0(
 
 
 def _read_topic_data_v0(data: memoryview, at: int, room: wire.Room) -> tuple[TopicData, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    topic_name = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    topic_name = str(data[at : at + size], "utf-8")
     at += size
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     partitions = []
     for _ in range(size):
         one_of_partitions, at = _read_partition_data_v0(data, at, room)
@@ -150,9 +100,13 @@ def _read_topic_data_v0(data: memoryview, at: int, room: wire.Room) -> tuple[Top
 def _read_describe_quorum_request_v0(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[DescribeQuorumRequest, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     topics = []
     for _ in range(size):
         one_of_topics, at = _read_topic_data_v0(data, at, room)
@@ -176,10 +130,10 @@ def _write_partition_data_v0(out: wire.Pieces, message: PartitionData) -> None:
             message.high_watermark,
         )
     )
-    out.append(wire.varint(len(message.current_voters) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.current_voters)])
     for one_of_current_voters in message.current_voters:
         _write_replica_state_v0(out, one_of_current_voters)
-    out.append(wire.varint(len(message.observers) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.observers)])
     for one_of_observers in message.observers:
         _write_replica_state_v0(out, one_of_observers)
     out.append(b"\0")
@@ -187,7 +141,7 @@ def _write_partition_data_v0(out: wire.Pieces, message: PartitionData) -> None:
 
 def _write_topic_data_v0(out: wire.Pieces, message: TopicData) -> None:
     out.append(wire.compact_string(message.topic_name))
-    out.append(wire.varint(len(message.partitions) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.partitions)])
     for one_of_partitions in message.partitions:
         _write_partition_data_v0(out, one_of_partitions)
     out.append(b"\0")
@@ -195,7 +149,7 @@ def _write_topic_data_v0(out: wire.Pieces, message: TopicData) -> None:
 
 def _write_describe_quorum_response_v0(out: wire.Pieces, message: DescribeQuorumResponse) -> None:
     out.append(_LAYOUT_1.pack(message.error_code))
-    out.append(wire.varint(len(message.topics) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.topics)])
     for one_of_topics in message.topics:
         _write_topic_data_v0(out, one_of_topics)
     out.append(b"\0")
@@ -223,10 +177,10 @@ def _write_partition_data_v1(out: wire.Pieces, message: PartitionData) -> None:
             message.high_watermark,
         )
     )
-    out.append(wire.varint(len(message.current_voters) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.current_voters)])
     for one_of_current_voters in message.current_voters:
         _write_replica_state_v1(out, one_of_current_voters)
-    out.append(wire.varint(len(message.observers) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.observers)])
     for one_of_observers in message.observers:
         _write_replica_state_v1(out, one_of_observers)
     out.append(b"\0")
@@ -234,7 +188,7 @@ def _write_partition_data_v1(out: wire.Pieces, message: PartitionData) -> None:
 
 def _write_topic_data_v1(out: wire.Pieces, message: TopicData) -> None:
     out.append(wire.compact_string(message.topic_name))
-    out.append(wire.varint(len(message.partitions) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.partitions)])
     for one_of_partitions in message.partitions:
         _write_partition_data_v1(out, one_of_partitions)
     out.append(b"\0")
@@ -242,7 +196,7 @@ def _write_topic_data_v1(out: wire.Pieces, message: TopicData) -> None:
 
 def _write_describe_quorum_response_v1(out: wire.Pieces, message: DescribeQuorumResponse) -> None:
     out.append(_LAYOUT_1.pack(message.error_code))
-    out.append(wire.varint(len(message.topics) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.topics)])
     for one_of_topics in message.topics:
         _write_topic_data_v1(out, one_of_topics)
     out.append(b"\0")
@@ -263,12 +217,15 @@ def _write_replica_state_v2(out: wire.Pieces, message: ReplicaState) -> None:
 
 def _write_partition_data_v2(out: wire.Pieces, message: PartitionData) -> None:
     out.append(_LAYOUT_5.pack(message.partition_index, message.error_code))
-    out.append(wire.compact_string(message.error_message))
+    if message.error_message is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.error_message))
     out.append(_LAYOUT_6.pack(message.leader_id, message.leader_epoch, message.high_watermark))
-    out.append(wire.varint(len(message.current_voters) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.current_voters)])
     for one_of_current_voters in message.current_voters:
         _write_replica_state_v2(out, one_of_current_voters)
-    out.append(wire.varint(len(message.observers) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.observers)])
     for one_of_observers in message.observers:
         _write_replica_state_v2(out, one_of_observers)
     out.append(b"\0")
@@ -276,7 +233,7 @@ def _write_partition_data_v2(out: wire.Pieces, message: PartitionData) -> None:
 
 def _write_topic_data_v2(out: wire.Pieces, message: TopicData) -> None:
     out.append(wire.compact_string(message.topic_name))
-    out.append(wire.varint(len(message.partitions) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.partitions)])
     for one_of_partitions in message.partitions:
         _write_partition_data_v2(out, one_of_partitions)
     out.append(b"\0")
@@ -291,7 +248,7 @@ def _write_listener_v2(out: wire.Pieces, message: Listener) -> None:
 
 def _write_node_v2(out: wire.Pieces, message: Node) -> None:
     out.append(_LAYOUT_0.pack(message.node_id))
-    out.append(wire.varint(len(message.listeners) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.listeners)])
     for one_of_listeners in message.listeners:
         _write_listener_v2(out, one_of_listeners)
     out.append(b"\0")
@@ -299,11 +256,14 @@ def _write_node_v2(out: wire.Pieces, message: Node) -> None:
 
 def _write_describe_quorum_response_v2(out: wire.Pieces, message: DescribeQuorumResponse) -> None:
     out.append(_LAYOUT_1.pack(message.error_code))
-    out.append(wire.compact_string(message.error_message))
-    out.append(wire.varint(len(message.topics) + 1))
+    if message.error_message is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.error_message))
+    out.append(wire.COMPACT_LENGTHS[len(message.topics)])
     for one_of_topics in message.topics:
         _write_topic_data_v2(out, one_of_topics)
-    out.append(wire.varint(len(message.nodes) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.nodes)])
     for one_of_nodes in message.nodes:
         _write_node_v2(out, one_of_nodes)
     out.append(b"\0")

@@ -3,6 +3,7 @@
 import struct
 from collections.abc import Sequence
 
+
 from millstream_server.kafka.protocol.encoding import wire
 from millstream_server.kafka.protocol.encoding.api import Api, Structure
 
@@ -12,58 +13,31 @@ _LAYOUT_2 = struct.Struct(">ih")
 
 
 class TopicPartitions(Structure):
-    __slots__ = ("topic", "partitions")
-
-    def __init__(self, topic: str = "", partitions: Sequence[int] = ()) -> None:
-        self.topic = topic
-        self.partitions = partitions
+    topic: str = ""
+    partitions: Sequence[int] = ()
 
 
 class PartitionResult(Structure):
-    __slots__ = ("partition_id", "error_code", "error_message")
-
-    def __init__(
-        self, partition_id: int = 0, error_code: int = 0, error_message: str | None = None
-    ) -> None:
-        self.partition_id = partition_id
-        self.error_code = error_code
-        self.error_message = error_message
+    partition_id: int = 0
+    error_code: int = 0
+    error_message: str | None = None
 
 
 class ElectLeadersRequest(Structure):
-    __slots__ = ("election_type", "topic_partitions", "timeout_ms")
-
-    def __init__(
-        self,
-        election_type: int = 0,
-        topic_partitions: Sequence[TopicPartitions] | None = (),
-        timeout_ms: int = 60000,
-    ) -> None:
-        self.election_type = election_type
-        self.topic_partitions = topic_partitions
-        self.timeout_ms = timeout_ms
+    election_type: int = 0
+    topic_partitions: Sequence[TopicPartitions] | None = ()
+    timeout_ms: int = 60000
 
 
 class ReplicaElectionResult(Structure):
-    __slots__ = ("topic", "partition_result")
-
-    def __init__(self, topic: str = "", partition_result: Sequence[PartitionResult] = ()) -> None:
-        self.topic = topic
-        self.partition_result = partition_result
+    topic: str = ""
+    partition_result: Sequence[PartitionResult] = ()
 
 
 class ElectLeadersResponse(Structure):
-    __slots__ = ("throttle_time_ms", "error_code", "replica_election_results")
-
-    def __init__(
-        self,
-        throttle_time_ms: int = 0,
-        error_code: int = 0,
-        replica_election_results: Sequence[ReplicaElectionResult] = (),
-    ) -> None:
-        self.throttle_time_ms = throttle_time_ms
-        self.error_code = error_code
-        self.replica_election_results = replica_election_results
+    throttle_time_ms: int = 0
+    error_code: int = 0
+    replica_election_results: Sequence[ReplicaElectionResult] = ()
 
 
 def _read_topic_partitions_v0(
@@ -71,11 +45,15 @@ def _read_topic_partitions_v0(
 ) -> tuple[TopicPartitions, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    topic = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    topic = str(data[at : at + size], "utf-8")
     at += size
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     partitions = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
     return TopicPartitions(topic, partitions), at
@@ -87,7 +65,9 @@ def _read_elect_leaders_request_v0(
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     if size != -1:
-        wire.take_room(size, room)
+        room[0] -= size
+        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+            raise wire.count_error(size, room)
         topic_partitions = []
         for _ in range(size):
             one_of_topic_partitions, at = _read_topic_partitions_v0(data, at, room)
@@ -107,7 +87,9 @@ def _read_elect_leaders_request_v1(
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     if size != -1:
-        wire.take_room(size, room)
+        room[0] -= size
+        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+            raise wire.count_error(size, room)
         topic_partitions = []
         for _ in range(size):
             one_of_topic_partitions, at = _read_topic_partitions_v0(data, at, room)
@@ -122,13 +104,21 @@ def _read_elect_leaders_request_v1(
 def _read_topic_partitions_v2(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[TopicPartitions, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    topic = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    topic = str(data[at : at + size], "utf-8")
     at += size
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     partitions = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
     at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
@@ -140,10 +130,14 @@ def _read_elect_leaders_request_v2(
 ) -> tuple[ElectLeadersRequest, int]:
     [election_type] = _LAYOUT_1.unpack_from(data, at)
     at += 1
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        wire.take_room(size, room)
+        room[0] -= size
+        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+            raise wire.count_error(size, room)
         topic_partitions = []
         for _ in range(size):
             one_of_topic_partitions, at = _read_topic_partitions_v2(data, at, room)
@@ -158,7 +152,10 @@ def _read_elect_leaders_request_v2(
 
 def _write_partition_result_v0(out: wire.Pieces, message: PartitionResult) -> None:
     out.append(_LAYOUT_2.pack(message.partition_id, message.error_code))
-    out.append(wire.string(message.error_message))
+    if message.error_message is None:
+        out.append(b"\xff\xff")
+    else:
+        out.append(wire.string(message.error_message))
 
 
 def _write_replica_election_result_v0(out: wire.Pieces, message: ReplicaElectionResult) -> None:
@@ -184,13 +181,16 @@ def _write_elect_leaders_response_v1(out: wire.Pieces, message: ElectLeadersResp
 
 def _write_partition_result_v2(out: wire.Pieces, message: PartitionResult) -> None:
     out.append(_LAYOUT_2.pack(message.partition_id, message.error_code))
-    out.append(wire.compact_string(message.error_message))
+    if message.error_message is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.error_message))
     out.append(b"\0")
 
 
 def _write_replica_election_result_v2(out: wire.Pieces, message: ReplicaElectionResult) -> None:
     out.append(wire.compact_string(message.topic))
-    out.append(wire.varint(len(message.partition_result) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.partition_result)])
     for one_of_partition_result in message.partition_result:
         _write_partition_result_v2(out, one_of_partition_result)
     out.append(b"\0")
@@ -198,7 +198,7 @@ def _write_replica_election_result_v2(out: wire.Pieces, message: ReplicaElection
 
 def _write_elect_leaders_response_v2(out: wire.Pieces, message: ElectLeadersResponse) -> None:
     out.append(_LAYOUT_2.pack(message.throttle_time_ms, message.error_code))
-    out.append(wire.varint(len(message.replica_election_results) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.replica_election_results)])
     for one_of_replica_election_results in message.replica_election_results:
         _write_replica_election_result_v2(out, one_of_replica_election_results)
     out.append(b"\0")

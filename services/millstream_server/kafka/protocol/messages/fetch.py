@@ -3,6 +3,7 @@
 import struct
 from collections.abc import Sequence
 
+
 from millstream_server.kafka.protocol.encoding import wire
 from millstream_server.kafka.protocol.encoding.api import Api, Structure
 
@@ -25,212 +26,92 @@ _LAYOUT_15 = struct.Struct(">qi")
 
 
 class FetchPartition(Structure):
-    __slots__ = (
-        "partition",
-        "current_leader_epoch",
-        "fetch_offset",
-        "last_fetched_epoch",
-        "log_start_offset",
-        "partition_max_bytes",
-    )
-
-    def __init__(
-        self,
-        partition: int = 0,
-        current_leader_epoch: int = -1,
-        fetch_offset: int = 0,
-        last_fetched_epoch: int = -1,
-        log_start_offset: int = -1,
-        partition_max_bytes: int = 0,
-    ) -> None:
-        self.partition = partition
-        self.current_leader_epoch = current_leader_epoch
-        self.fetch_offset = fetch_offset
-        self.last_fetched_epoch = last_fetched_epoch
-        self.log_start_offset = log_start_offset
-        self.partition_max_bytes = partition_max_bytes
+    partition: int = 0
+    current_leader_epoch: int = -1
+    fetch_offset: int = 0
+    last_fetched_epoch: int = -1
+    log_start_offset: int = -1
+    partition_max_bytes: int = 0
 
 
 class ForgottenTopic(Structure):
-    __slots__ = ("topic_id", "partitions", "topic")
-
-    def __init__(
-        self, topic_id: bytes = wire.NO_UUID, partitions: Sequence[int] = (), topic: str = ""
-    ) -> None:
-        self.topic_id = topic_id
-        self.partitions = partitions
-        self.topic = topic
+    topic_id: bytes = wire.NO_UUID
+    partitions: Sequence[int] = ()
+    topic: str = ""
 
 
 class EpochEndOffset(Structure):
-    __slots__ = ("epoch", "end_offset")
-
-    def __init__(self, epoch: int = -1, end_offset: int = -1) -> None:
-        self.epoch = epoch
-        self.end_offset = end_offset
+    epoch: int = -1
+    end_offset: int = -1
 
 
 class LeaderIdAndEpoch(Structure):
-    __slots__ = ("leader_id", "leader_epoch")
-
-    def __init__(self, leader_id: int = -1, leader_epoch: int = -1) -> None:
-        self.leader_id = leader_id
-        self.leader_epoch = leader_epoch
+    leader_id: int = -1
+    leader_epoch: int = -1
 
 
 class SnapshotId(Structure):
-    __slots__ = ("end_offset", "epoch")
-
-    def __init__(self, end_offset: int = -1, epoch: int = -1) -> None:
-        self.end_offset = end_offset
-        self.epoch = epoch
+    end_offset: int = -1
+    epoch: int = -1
 
 
 class AbortedTransaction(Structure):
-    __slots__ = ("producer_id", "first_offset")
-
-    def __init__(self, producer_id: int = 0, first_offset: int = 0) -> None:
-        self.producer_id = producer_id
-        self.first_offset = first_offset
+    producer_id: int = 0
+    first_offset: int = 0
 
 
 class NodeEndpoint(Structure):
-    __slots__ = ("node_id", "host", "port", "rack")
-
-    def __init__(
-        self, node_id: int = 0, host: str = "", port: int = 0, rack: str | None = None
-    ) -> None:
-        self.node_id = node_id
-        self.host = host
-        self.port = port
-        self.rack = rack
+    node_id: int = 0
+    host: str = ""
+    port: int = 0
+    rack: str | None = None
 
 
 class FetchTopic(Structure):
-    __slots__ = ("topic_id", "partitions", "topic")
-
-    def __init__(
-        self,
-        topic_id: bytes = wire.NO_UUID,
-        partitions: Sequence[FetchPartition] = (),
-        topic: str = "",
-    ) -> None:
-        self.topic_id = topic_id
-        self.partitions = partitions
-        self.topic = topic
+    topic_id: bytes = wire.NO_UUID
+    partitions: Sequence[FetchPartition] = ()
+    topic: str = ""
 
 
 class PartitionData(Structure):
-    __slots__ = (
-        "partition_index",
-        "error_code",
-        "high_watermark",
-        "last_stable_offset",
-        "log_start_offset",
-        "diverging_epoch",
-        "current_leader",
-        "snapshot_id",
-        "aborted_transactions",
-        "preferred_read_replica",
-        "records",
-    )
-
-    def __init__(
-        self,
-        partition_index: int = 0,
-        error_code: int = 0,
-        high_watermark: int = 0,
-        last_stable_offset: int = -1,
-        log_start_offset: int = -1,
-        diverging_epoch: EpochEndOffset | None = None,
-        current_leader: LeaderIdAndEpoch | None = None,
-        snapshot_id: SnapshotId | None = None,
-        aborted_transactions: Sequence[AbortedTransaction] | None = (),
-        preferred_read_replica: int = -1,
-        records: Sequence[bytes | memoryview] | None = None,
-    ) -> None:
-        self.partition_index = partition_index
-        self.error_code = error_code
-        self.high_watermark = high_watermark
-        self.last_stable_offset = last_stable_offset
-        self.log_start_offset = log_start_offset
-        self.diverging_epoch = diverging_epoch
-        self.current_leader = current_leader
-        self.snapshot_id = snapshot_id
-        self.aborted_transactions = aborted_transactions
-        self.preferred_read_replica = preferred_read_replica
-        self.records = records
+    partition_index: int = 0
+    error_code: int = 0
+    high_watermark: int = 0
+    last_stable_offset: int = -1
+    log_start_offset: int = -1
+    diverging_epoch: EpochEndOffset | None = None
+    current_leader: LeaderIdAndEpoch | None = None
+    snapshot_id: SnapshotId | None = None
+    aborted_transactions: Sequence[AbortedTransaction] | None = ()
+    preferred_read_replica: int = -1
+    records: Sequence[bytes | memoryview] | None = None
 
 
 class FetchRequest(Structure):
-    __slots__ = (
-        "max_wait_ms",
-        "min_bytes",
-        "max_bytes",
-        "isolation_level",
-        "session_id",
-        "session_epoch",
-        "topics",
-        "forgotten_topics_data",
-        "rack_id",
-        "replica_id",
-    )
-
-    def __init__(
-        self,
-        max_wait_ms: int = 0,
-        min_bytes: int = 0,
-        max_bytes: int = 2147483647,
-        isolation_level: int = 0,
-        session_id: int = 0,
-        session_epoch: int = -1,
-        topics: Sequence[FetchTopic] = (),
-        forgotten_topics_data: Sequence[ForgottenTopic] = (),
-        rack_id: str = "",
-        replica_id: int = -1,
-    ) -> None:
-        self.max_wait_ms = max_wait_ms
-        self.min_bytes = min_bytes
-        self.max_bytes = max_bytes
-        self.isolation_level = isolation_level
-        self.session_id = session_id
-        self.session_epoch = session_epoch
-        self.topics = topics
-        self.forgotten_topics_data = forgotten_topics_data
-        self.rack_id = rack_id
-        self.replica_id = replica_id
+    max_wait_ms: int = 0
+    min_bytes: int = 0
+    max_bytes: int = 2147483647
+    isolation_level: int = 0
+    session_id: int = 0
+    session_epoch: int = -1
+    topics: Sequence[FetchTopic] = ()
+    forgotten_topics_data: Sequence[ForgottenTopic] = ()
+    rack_id: str = ""
+    replica_id: int = -1
 
 
 class FetchableTopicResponse(Structure):
-    __slots__ = ("topic_id", "partitions", "topic")
-
-    def __init__(
-        self,
-        topic_id: bytes = wire.NO_UUID,
-        partitions: Sequence[PartitionData] = (),
-        topic: str = "",
-    ) -> None:
-        self.topic_id = topic_id
-        self.partitions = partitions
-        self.topic = topic
+    topic_id: bytes = wire.NO_UUID
+    partitions: Sequence[PartitionData] = ()
+    topic: str = ""
 
 
 class FetchResponse(Structure):
-    __slots__ = ("throttle_time_ms", "error_code", "session_id", "responses", "node_endpoints")
-
-    def __init__(
-        self,
-        throttle_time_ms: int = 0,
-        error_code: int = 0,
-        session_id: int = 0,
-        responses: Sequence[FetchableTopicResponse] = (),
-        node_endpoints: Sequence[NodeEndpoint] = (),
-    ) -> None:
-        self.throttle_time_ms = throttle_time_ms
-        self.error_code = error_code
-        self.session_id = session_id
-        self.responses = responses
-        self.node_endpoints = node_endpoints
+    throttle_time_ms: int = 0
+    error_code: int = 0
+    session_id: int = 0
+    responses: Sequence[FetchableTopicResponse] = ()
+    node_endpoints: Sequence[NodeEndpoint] = ()
 
 
 def _read_fetch_partition_v4(
@@ -244,11 +125,15 @@ def _read_fetch_partition_v4(
 def _read_fetch_topic_v4(data: memoryview, at: int, room: wire.Room) -> tuple[FetchTopic, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    topic = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    topic = str(data[at : at + size], "utf-8")
     at += size
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     partitions = []
     for _ in range(size):
         one_of_partitions, at = _read_fetch_partition_v4(data, at, room)
@@ -263,7 +148,9 @@ def _read_fetch_request_v4(data: memoryview, at: int, room: wire.Room) -> tuple[
     at += 17
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     topics = []
     for _ in range(size):
         one_of_topics, at = _read_fetch_topic_v4(data, at, room)
@@ -288,11 +175,15 @@ def _read_fetch_partition_v5(
 def _read_fetch_topic_v5(data: memoryview, at: int, room: wire.Room) -> tuple[FetchTopic, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    topic = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    topic = str(data[at : at + size], "utf-8")
     at += size
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     partitions = []
     for _ in range(size):
         one_of_partitions, at = _read_fetch_partition_v5(data, at, room)
@@ -307,7 +198,9 @@ def _read_fetch_request_v5(data: memoryview, at: int, room: wire.Room) -> tuple[
     at += 17
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     topics = []
     for _ in range(size):
         one_of_topics, at = _read_fetch_topic_v5(data, at, room)
@@ -322,11 +215,15 @@ def _read_forgotten_topic_v7(
 ) -> tuple[ForgottenTopic, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    topic = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    topic = str(data[at : at + size], "utf-8")
     at += size
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     partitions = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
     return ForgottenTopic(wire.NO_UUID, partitions, topic), at
@@ -339,14 +236,18 @@ def _read_fetch_request_v7(data: memoryview, at: int, room: wire.Room) -> tuple[
     at += 25
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     topics = []
     for _ in range(size):
         one_of_topics, at = _read_fetch_topic_v5(data, at, room)
         topics.append(one_of_topics)
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     forgotten_topics_data = []
     for _ in range(size):
         one_of_forgotten_topics_data, at = _read_forgotten_topic_v7(data, at, room)
@@ -380,11 +281,15 @@ def _read_fetch_partition_v9(
 def _read_fetch_topic_v9(data: memoryview, at: int, room: wire.Room) -> tuple[FetchTopic, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    topic = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    topic = str(data[at : at + size], "utf-8")
     at += size
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     partitions = []
     for _ in range(size):
         one_of_partitions, at = _read_fetch_partition_v9(data, at, room)
@@ -399,14 +304,18 @@ def _read_fetch_request_v9(data: memoryview, at: int, room: wire.Room) -> tuple[
     at += 25
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     topics = []
     for _ in range(size):
         one_of_topics, at = _read_fetch_topic_v9(data, at, room)
         topics.append(one_of_topics)
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     forgotten_topics_data = []
     for _ in range(size):
         one_of_forgotten_topics_data, at = _read_forgotten_topic_v7(data, at, room)
@@ -432,21 +341,27 @@ def _read_fetch_request_v11(data: memoryview, at: int, room: wire.Room) -> tuple
     at += 25
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     topics = []
     for _ in range(size):
         one_of_topics, at = _read_fetch_topic_v9(data, at, room)
         topics.append(one_of_topics)
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     forgotten_topics_data = []
     for _ in range(size):
         one_of_forgotten_topics_data, at = _read_forgotten_topic_v7(data, at, room)
         forgotten_topics_data.append(one_of_forgotten_topics_data)
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    rack_id = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    rack_id = str(data[at : at + size], "utf-8")
     at += size
     return FetchRequest(
         max_wait_ms,
@@ -486,13 +401,21 @@ def _read_fetch_partition_v12(
 
 
 def _read_fetch_topic_v12(data: memoryview, at: int, room: wire.Room) -> tuple[FetchTopic, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    topic = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    topic = str(data[at : at + size], "utf-8")
     at += size
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     partitions = []
     for _ in range(size):
         one_of_partitions, at = _read_fetch_partition_v12(data, at, room)
@@ -504,13 +427,21 @@ def _read_fetch_topic_v12(data: memoryview, at: int, room: wire.Room) -> tuple[F
 def _read_forgotten_topic_v12(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[ForgottenTopic, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    topic = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    topic = str(data[at : at + size], "utf-8")
     at += size
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     partitions = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
     at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
@@ -522,23 +453,35 @@ def _read_fetch_request_v12(data: memoryview, at: int, room: wire.Room) -> tuple
         _LAYOUT_3.unpack_from(data, at)
     )
     at += 25
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     topics = []
     for _ in range(size):
         one_of_topics, at = _read_fetch_topic_v12(data, at, room)
         topics.append(one_of_topics)
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     forgotten_topics_data = []
     for _ in range(size):
         one_of_forgotten_topics_data, at = _read_forgotten_topic_v12(data, at, room)
         forgotten_topics_data.append(one_of_forgotten_topics_data)
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    rack_id = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    rack_id = str(data[at : at + size], "utf-8")
     at += size
     at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
     return FetchRequest(
@@ -558,9 +501,13 @@ def _read_fetch_request_v12(data: memoryview, at: int, room: wire.Room) -> tuple
 def _read_fetch_topic_v13(data: memoryview, at: int, room: wire.Room) -> tuple[FetchTopic, int]:
     [topic_id] = _LAYOUT_6.unpack_from(data, at)
     at += 16
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     partitions = []
     for _ in range(size):
         one_of_partitions, at = _read_fetch_partition_v12(data, at, room)
@@ -574,9 +521,13 @@ def _read_forgotten_topic_v13(
 ) -> tuple[ForgottenTopic, int]:
     [topic_id] = _LAYOUT_6.unpack_from(data, at)
     at += 16
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     partitions = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
     at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
@@ -588,23 +539,35 @@ def _read_fetch_request_v13(data: memoryview, at: int, room: wire.Room) -> tuple
         _LAYOUT_3.unpack_from(data, at)
     )
     at += 25
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     topics = []
     for _ in range(size):
         one_of_topics, at = _read_fetch_topic_v13(data, at, room)
         topics.append(one_of_topics)
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     forgotten_topics_data = []
     for _ in range(size):
         one_of_forgotten_topics_data, at = _read_forgotten_topic_v13(data, at, room)
         forgotten_topics_data.append(one_of_forgotten_topics_data)
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    rack_id = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    rack_id = str(data[at : at + size], "utf-8")
     at += size
     at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
     return FetchRequest(
@@ -626,23 +589,35 @@ def _read_fetch_request_v15(data: memoryview, at: int, room: wire.Room) -> tuple
         _LAYOUT_7.unpack_from(data, at)
     )
     at += 21
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     topics = []
     for _ in range(size):
         one_of_topics, at = _read_fetch_topic_v13(data, at, room)
         topics.append(one_of_topics)
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     forgotten_topics_data = []
     for _ in range(size):
         one_of_forgotten_topics_data, at = _read_forgotten_topic_v13(data, at, room)
         forgotten_topics_data.append(one_of_forgotten_topics_data)
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    rack_id = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    rack_id = str(data[at : at + size], "utf-8")
     at += size
     at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
     return FetchRequest(
@@ -814,14 +789,14 @@ def _write_partition_data_v12(out: wire.Pieces, message: PartitionData) -> None:
     if message.aborted_transactions is None:
         out.append(b"\0")
     else:
-        out.append(wire.varint(len(message.aborted_transactions) + 1))
+        out.append(wire.COMPACT_LENGTHS[len(message.aborted_transactions)])
         for one_of_aborted_transactions in message.aborted_transactions:
             _write_aborted_transaction_v12(out, one_of_aborted_transactions)
     out.append(_LAYOUT_8.pack(message.preferred_read_replica))
     if message.records is None:
         out.append(b"\0")
     else:
-        out.append(wire.varint(sum(map(len, message.records)) + 1))
+        out.append(wire.COMPACT_LENGTHS[sum(map(len, message.records))])
         out += message.records
     tagged = []
     if message.diverging_epoch:
@@ -841,7 +816,7 @@ def _write_partition_data_v12(out: wire.Pieces, message: PartitionData) -> None:
 
 def _write_fetchable_topic_response_v12(out: wire.Pieces, message: FetchableTopicResponse) -> None:
     out.append(wire.compact_string(message.topic))
-    out.append(wire.varint(len(message.partitions) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.partitions)])
     for one_of_partitions in message.partitions:
         _write_partition_data_v12(out, one_of_partitions)
     out.append(b"\0")
@@ -849,7 +824,7 @@ def _write_fetchable_topic_response_v12(out: wire.Pieces, message: FetchableTopi
 
 def _write_fetch_response_v12(out: wire.Pieces, message: FetchResponse) -> None:
     out.append(_LAYOUT_12.pack(message.throttle_time_ms, message.error_code, message.session_id))
-    out.append(wire.varint(len(message.responses) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.responses)])
     for one_of_responses in message.responses:
         _write_fetchable_topic_response_v12(out, one_of_responses)
     out.append(b"\0")
@@ -857,7 +832,7 @@ def _write_fetch_response_v12(out: wire.Pieces, message: FetchResponse) -> None:
 
 def _write_fetchable_topic_response_v13(out: wire.Pieces, message: FetchableTopicResponse) -> None:
     out.append(_LAYOUT_6.pack(message.topic_id))
-    out.append(wire.varint(len(message.partitions) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.partitions)])
     for one_of_partitions in message.partitions:
         _write_partition_data_v12(out, one_of_partitions)
     out.append(b"\0")
@@ -865,7 +840,7 @@ def _write_fetchable_topic_response_v13(out: wire.Pieces, message: FetchableTopi
 
 def _write_fetch_response_v13(out: wire.Pieces, message: FetchResponse) -> None:
     out.append(_LAYOUT_12.pack(message.throttle_time_ms, message.error_code, message.session_id))
-    out.append(wire.varint(len(message.responses) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.responses)])
     for one_of_responses in message.responses:
         _write_fetchable_topic_response_v13(out, one_of_responses)
     out.append(b"\0")
@@ -875,19 +850,22 @@ def _write_node_endpoint_v16(out: wire.Pieces, message: NodeEndpoint) -> None:
     out.append(_LAYOUT_8.pack(message.node_id))
     out.append(wire.compact_string(message.host))
     out.append(_LAYOUT_8.pack(message.port))
-    out.append(wire.compact_string(message.rack))
+    if message.rack is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.rack))
     out.append(b"\0")
 
 
 def _write_fetch_response_v16(out: wire.Pieces, message: FetchResponse) -> None:
     out.append(_LAYOUT_12.pack(message.throttle_time_ms, message.error_code, message.session_id))
-    out.append(wire.varint(len(message.responses) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.responses)])
     for one_of_responses in message.responses:
         _write_fetchable_topic_response_v13(out, one_of_responses)
     tagged = []
     if message.node_endpoints:
         node_endpoints: wire.Pieces = []
-        node_endpoints.append(wire.varint(len(message.node_endpoints) + 1))
+        node_endpoints.append(wire.COMPACT_LENGTHS[len(message.node_endpoints)])
         for one_of_node_endpoints in message.node_endpoints:
             _write_node_endpoint_v16(node_endpoints, one_of_node_endpoints)
         tagged.append((0, node_endpoints))

@@ -3,6 +3,7 @@
 import struct
 from collections.abc import Sequence
 
+
 from millstream_server.kafka.protocol.encoding import wire
 from millstream_server.kafka.protocol.encoding.api import Api, Structure
 
@@ -13,64 +14,28 @@ _LAYOUT_3 = struct.Struct(">ih")
 
 
 class FindCoordinatorRequest(Structure):
-    __slots__ = ("key_type", "coordinator_keys", "key")
-
-    def __init__(
-        self, key_type: int = 0, coordinator_keys: Sequence[str] = (), key: str = ""
-    ) -> None:
-        self.key_type = key_type
-        self.coordinator_keys = coordinator_keys
-        self.key = key
+    key_type: int = 0
+    coordinator_keys: Sequence[str] = ()
+    key: str = ""
 
 
 class Coordinator(Structure):
-    __slots__ = ("key", "node_id", "host", "port", "error_code", "error_message")
-
-    def __init__(
-        self,
-        key: str = "",
-        node_id: int = 0,
-        host: str = "",
-        port: int = 0,
-        error_code: int = 0,
-        error_message: str | None = None,
-    ) -> None:
-        self.key = key
-        self.node_id = node_id
-        self.host = host
-        self.port = port
-        self.error_code = error_code
-        self.error_message = error_message
+    key: str = ""
+    node_id: int = 0
+    host: str = ""
+    port: int = 0
+    error_code: int = 0
+    error_message: str | None = None
 
 
 class FindCoordinatorResponse(Structure):
-    __slots__ = (
-        "throttle_time_ms",
-        "coordinators",
-        "error_code",
-        "error_message",
-        "node_id",
-        "host",
-        "port",
-    )
-
-    def __init__(
-        self,
-        throttle_time_ms: int = 0,
-        coordinators: Sequence[Coordinator] = (),
-        error_code: int = 0,
-        error_message: str | None = None,
-        node_id: int = 0,
-        host: str = "",
-        port: int = 0,
-    ) -> None:
-        self.throttle_time_ms = throttle_time_ms
-        self.coordinators = coordinators
-        self.error_code = error_code
-        self.error_message = error_message
-        self.node_id = node_id
-        self.host = host
-        self.port = port
+    throttle_time_ms: int = 0
+    coordinators: Sequence[Coordinator] = ()
+    error_code: int = 0
+    error_message: str | None = None
+    node_id: int = 0
+    host: str = ""
+    port: int = 0
 
 
 def _read_find_coordinator_request_v0(
@@ -78,7 +43,9 @@ def _read_find_coordinator_request_v0(
 ) -> tuple[FindCoordinatorRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    key = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    key = str(data[at : at + size], "utf-8")
     at += size
     return FindCoordinatorRequest(0, (), key), at
 
@@ -88,7 +55,9 @@ def _read_find_coordinator_request_v1(
 ) -> tuple[FindCoordinatorRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    key = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    key = str(data[at : at + size], "utf-8")
     at += size
     [key_type] = _LAYOUT_0.unpack_from(data, at)
     at += 1
@@ -98,9 +67,13 @@ def _read_find_coordinator_request_v1(
 def _read_find_coordinator_request_v3(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[FindCoordinatorRequest, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    key = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    key = str(data[at : at + size], "utf-8")
     at += size
     [key_type] = _LAYOUT_0.unpack_from(data, at)
     at += 1
@@ -113,14 +86,22 @@ def _read_find_coordinator_request_v4(
 ) -> tuple[FindCoordinatorRequest, int]:
     [key_type] = _LAYOUT_0.unpack_from(data, at)
     at += 1
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     coordinator_keys = []
     for _ in range(size):
-        size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-        size -= 1
-        one_of_coordinator_keys = wire.read_string(data, at, size)
+        size = data[at] - 1
+        at += 1
+        if size >= 0x7F:
+            size, at = wire.read_long_length(data, at - 1)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        one_of_coordinator_keys = str(data[at : at + size], "utf-8")
         at += size
         coordinator_keys.append(one_of_coordinator_keys)
     at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
@@ -135,7 +116,10 @@ def _write_find_coordinator_response_v0(out: wire.Pieces, message: FindCoordinat
 
 def _write_find_coordinator_response_v1(out: wire.Pieces, message: FindCoordinatorResponse) -> None:
     out.append(_LAYOUT_3.pack(message.throttle_time_ms, message.error_code))
-    out.append(wire.string(message.error_message))
+    if message.error_message is None:
+        out.append(b"\xff\xff")
+    else:
+        out.append(wire.string(message.error_message))
     out.append(_LAYOUT_2.pack(message.node_id))
     out.append(wire.string(message.host))
     out.append(_LAYOUT_2.pack(message.port))
@@ -143,7 +127,10 @@ def _write_find_coordinator_response_v1(out: wire.Pieces, message: FindCoordinat
 
 def _write_find_coordinator_response_v3(out: wire.Pieces, message: FindCoordinatorResponse) -> None:
     out.append(_LAYOUT_3.pack(message.throttle_time_ms, message.error_code))
-    out.append(wire.compact_string(message.error_message))
+    if message.error_message is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.error_message))
     out.append(_LAYOUT_2.pack(message.node_id))
     out.append(wire.compact_string(message.host))
     out.append(_LAYOUT_2.pack(message.port))
@@ -155,13 +142,16 @@ def _write_coordinator_v4(out: wire.Pieces, message: Coordinator) -> None:
     out.append(_LAYOUT_2.pack(message.node_id))
     out.append(wire.compact_string(message.host))
     out.append(_LAYOUT_3.pack(message.port, message.error_code))
-    out.append(wire.compact_string(message.error_message))
+    if message.error_message is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.error_message))
     out.append(b"\0")
 
 
 def _write_find_coordinator_response_v4(out: wire.Pieces, message: FindCoordinatorResponse) -> None:
     out.append(_LAYOUT_2.pack(message.throttle_time_ms))
-    out.append(wire.varint(len(message.coordinators) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.coordinators)])
     for one_of_coordinators in message.coordinators:
         _write_coordinator_v4(out, one_of_coordinators)
     out.append(b"\0")

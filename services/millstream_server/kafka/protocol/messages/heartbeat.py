@@ -2,6 +2,7 @@
 
 import struct
 
+
 from millstream_server.kafka.protocol.encoding import wire
 from millstream_server.kafka.protocol.encoding.api import Api, Structure
 
@@ -11,27 +12,15 @@ _LAYOUT_2 = struct.Struct(">ih")
 
 
 class HeartbeatRequest(Structure):
-    __slots__ = ("group_id", "generation_id", "member_id", "group_instance_id")
-
-    def __init__(
-        self,
-        group_id: str = "",
-        generation_id: int = 0,
-        member_id: str = "",
-        group_instance_id: str | None = None,
-    ) -> None:
-        self.group_id = group_id
-        self.generation_id = generation_id
-        self.member_id = member_id
-        self.group_instance_id = group_instance_id
+    group_id: str = ""
+    generation_id: int = 0
+    member_id: str = ""
+    group_instance_id: str | None = None
 
 
 class HeartbeatResponse(Structure):
-    __slots__ = ("throttle_time_ms", "error_code")
-
-    def __init__(self, throttle_time_ms: int = 0, error_code: int = 0) -> None:
-        self.throttle_time_ms = throttle_time_ms
-        self.error_code = error_code
+    throttle_time_ms: int = 0
+    error_code: int = 0
 
 
 def _read_heartbeat_request_v0(
@@ -39,13 +28,17 @@ def _read_heartbeat_request_v0(
 ) -> tuple[HeartbeatRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    group_id = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    group_id = str(data[at : at + size], "utf-8")
     at += size
     [generation_id] = _LAYOUT_0.unpack_from(data, at)
     at += 4
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    member_id = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    member_id = str(data[at : at + size], "utf-8")
     at += size
     return HeartbeatRequest(group_id, generation_id, member_id, None), at
 
@@ -55,18 +48,24 @@ def _read_heartbeat_request_v3(
 ) -> tuple[HeartbeatRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    group_id = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    group_id = str(data[at : at + size], "utf-8")
     at += size
     [generation_id] = _LAYOUT_0.unpack_from(data, at)
     at += 4
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    member_id = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    member_id = str(data[at : at + size], "utf-8")
     at += size
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
     if size != -1:
-        group_instance_id = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        group_instance_id = str(data[at : at + size], "utf-8")
         at += size
     else:
         group_instance_id = None
@@ -76,20 +75,32 @@ def _read_heartbeat_request_v3(
 def _read_heartbeat_request_v4(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[HeartbeatRequest, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    group_id = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    group_id = str(data[at : at + size], "utf-8")
     at += size
     [generation_id] = _LAYOUT_0.unpack_from(data, at)
     at += 4
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    member_id = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    member_id = str(data[at : at + size], "utf-8")
     at += size
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        group_instance_id = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        group_instance_id = str(data[at : at + size], "utf-8")
         at += size
     else:
         group_instance_id = None

@@ -3,6 +3,7 @@
 import struct
 from collections.abc import Sequence
 
+
 from millstream_server.kafka.protocol.encoding import wire
 from millstream_server.kafka.protocol.encoding.api import Api, Structure
 
@@ -13,62 +14,32 @@ _LAYOUT_3 = struct.Struct(">h")
 
 
 class AlterableConfig(Structure):
-    __slots__ = ("name", "config_operation", "value")
-
-    def __init__(self, name: str = "", config_operation: int = 0, value: str | None = None) -> None:
-        self.name = name
-        self.config_operation = config_operation
-        self.value = value
+    name: str = ""
+    config_operation: int = 0
+    value: str | None = None
 
 
 class AlterConfigsResourceResponse(Structure):
-    __slots__ = ("error_code", "error_message", "resource_type", "resource_name")
-
-    def __init__(
-        self,
-        error_code: int = 0,
-        error_message: str | None = None,
-        resource_type: int = 0,
-        resource_name: str = "",
-    ) -> None:
-        self.error_code = error_code
-        self.error_message = error_message
-        self.resource_type = resource_type
-        self.resource_name = resource_name
+    error_code: int = 0
+    error_message: str | None = None
+    resource_type: int = 0
+    resource_name: str = ""
 
 
 class AlterConfigsResource(Structure):
-    __slots__ = ("resource_type", "resource_name", "configs")
-
-    def __init__(
-        self,
-        resource_type: int = 0,
-        resource_name: str = "",
-        configs: Sequence[AlterableConfig] = (),
-    ) -> None:
-        self.resource_type = resource_type
-        self.resource_name = resource_name
-        self.configs = configs
+    resource_type: int = 0
+    resource_name: str = ""
+    configs: Sequence[AlterableConfig] = ()
 
 
 class IncrementalAlterConfigsResponse(Structure):
-    __slots__ = ("throttle_time_ms", "responses")
-
-    def __init__(
-        self, throttle_time_ms: int = 0, responses: Sequence[AlterConfigsResourceResponse] = ()
-    ) -> None:
-        self.throttle_time_ms = throttle_time_ms
-        self.responses = responses
+    throttle_time_ms: int = 0
+    responses: Sequence[AlterConfigsResourceResponse] = ()
 
 
 class IncrementalAlterConfigsRequest(Structure):
-    __slots__ = ("resources", "validate_only")
-
-    def __init__(
-        self, resources: Sequence[AlterConfigsResource] = (), validate_only: bool = False
-    ) -> None:
-        self.resources = resources
-        self.validate_only = validate_only
+    resources: Sequence[AlterConfigsResource] = ()
+    validate_only: bool = False
 
 
 def _read_alterable_config_v0(
@@ -76,14 +47,18 @@ def _read_alterable_config_v0(
 ) -> tuple[AlterableConfig, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    name = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    name = str(data[at : at + size], "utf-8")
     at += size
     [config_operation] = _LAYOUT_0.unpack_from(data, at)
     at += 1
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
     if size != -1:
-        value = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        value = str(data[at : at + size], "utf-8")
         at += size
     else:
         value = None
@@ -97,11 +72,15 @@ def _read_alter_configs_resource_v0(
     at += 1
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    resource_name = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    resource_name = str(data[at : at + size], "utf-8")
     at += size
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     configs = []
     for _ in range(size):
         one_of_configs, at = _read_alterable_config_v0(data, at, room)
@@ -114,7 +93,9 @@ def _read_incremental_alter_configs_request_v0(
 ) -> tuple[IncrementalAlterConfigsRequest, int]:
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     resources = []
     for _ in range(size):
         one_of_resources, at = _read_alter_configs_resource_v0(data, at, room)
@@ -127,16 +108,24 @@ def _read_incremental_alter_configs_request_v0(
 def _read_alterable_config_v1(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[AlterableConfig, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    name = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    name = str(data[at : at + size], "utf-8")
     at += size
     [config_operation] = _LAYOUT_0.unpack_from(data, at)
     at += 1
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        value = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        value = str(data[at : at + size], "utf-8")
         at += size
     else:
         value = None
@@ -149,13 +138,21 @@ def _read_alter_configs_resource_v1(
 ) -> tuple[AlterConfigsResource, int]:
     [resource_type] = _LAYOUT_0.unpack_from(data, at)
     at += 1
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    resource_name = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    resource_name = str(data[at : at + size], "utf-8")
     at += size
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     configs = []
     for _ in range(size):
         one_of_configs, at = _read_alterable_config_v1(data, at, room)
@@ -167,9 +164,13 @@ def _read_alter_configs_resource_v1(
 def _read_incremental_alter_configs_request_v1(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[IncrementalAlterConfigsRequest, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     resources = []
     for _ in range(size):
         one_of_resources, at = _read_alter_configs_resource_v1(data, at, room)
@@ -184,7 +185,10 @@ def _write_alter_configs_resource_response_v0(
     out: wire.Pieces, message: AlterConfigsResourceResponse
 ) -> None:
     out.append(_LAYOUT_3.pack(message.error_code))
-    out.append(wire.string(message.error_message))
+    if message.error_message is None:
+        out.append(b"\xff\xff")
+    else:
+        out.append(wire.string(message.error_message))
     out.append(_LAYOUT_0.pack(message.resource_type))
     out.append(wire.string(message.resource_name))
 
@@ -202,7 +206,10 @@ def _write_alter_configs_resource_response_v1(
     out: wire.Pieces, message: AlterConfigsResourceResponse
 ) -> None:
     out.append(_LAYOUT_3.pack(message.error_code))
-    out.append(wire.compact_string(message.error_message))
+    if message.error_message is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.error_message))
     out.append(_LAYOUT_0.pack(message.resource_type))
     out.append(wire.compact_string(message.resource_name))
     out.append(b"\0")
@@ -212,7 +219,7 @@ def _write_incremental_alter_configs_response_v1(
     out: wire.Pieces, message: IncrementalAlterConfigsResponse
 ) -> None:
     out.append(_LAYOUT_2.pack(message.throttle_time_ms))
-    out.append(wire.varint(len(message.responses) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.responses)])
     for one_of_responses in message.responses:
         _write_alter_configs_resource_response_v1(out, one_of_responses)
     out.append(b"\0")
@@ -230,4 +237,5 @@ API: Api[IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse] = Api(
         0: _write_incremental_alter_configs_response_v0,
         1: _write_incremental_alter_configs_response_v1,
     },
+    elements_max=500_000,
 )

@@ -2,6 +2,7 @@
 
 import struct
 
+
 from millstream_server.kafka.protocol.encoding import wire
 from millstream_server.kafka.protocol.encoding.api import Api, Structure
 
@@ -11,35 +12,17 @@ _LAYOUT_2 = struct.Struct(">ihqh")
 
 
 class InitProducerIdRequest(Structure):
-    __slots__ = ("transactional_id", "transaction_timeout_ms", "producer_id", "producer_epoch")
-
-    def __init__(
-        self,
-        transactional_id: str | None = None,
-        transaction_timeout_ms: int = 0,
-        producer_id: int = -1,
-        producer_epoch: int = -1,
-    ) -> None:
-        self.transactional_id = transactional_id
-        self.transaction_timeout_ms = transaction_timeout_ms
-        self.producer_id = producer_id
-        self.producer_epoch = producer_epoch
+    transactional_id: str | None = None
+    transaction_timeout_ms: int = 0
+    producer_id: int = -1
+    producer_epoch: int = -1
 
 
 class InitProducerIdResponse(Structure):
-    __slots__ = ("throttle_time_ms", "error_code", "producer_id", "producer_epoch")
-
-    def __init__(
-        self,
-        throttle_time_ms: int = 0,
-        error_code: int = 0,
-        producer_id: int = -1,
-        producer_epoch: int = 0,
-    ) -> None:
-        self.throttle_time_ms = throttle_time_ms
-        self.error_code = error_code
-        self.producer_id = producer_id
-        self.producer_epoch = producer_epoch
+    throttle_time_ms: int = 0
+    error_code: int = 0
+    producer_id: int = -1
+    producer_epoch: int = 0
 
 
 def _read_init_producer_id_request_v0(
@@ -48,7 +31,9 @@ def _read_init_producer_id_request_v0(
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
     if size != -1:
-        transactional_id = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        transactional_id = str(data[at : at + size], "utf-8")
         at += size
     else:
         transactional_id = None
@@ -60,10 +45,14 @@ def _read_init_producer_id_request_v0(
 def _read_init_producer_id_request_v2(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[InitProducerIdRequest, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        transactional_id = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        transactional_id = str(data[at : at + size], "utf-8")
         at += size
     else:
         transactional_id = None
@@ -76,10 +65,14 @@ def _read_init_producer_id_request_v2(
 def _read_init_producer_id_request_v3(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[InitProducerIdRequest, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        transactional_id = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        transactional_id = str(data[at : at + size], "utf-8")
         at += size
     else:
         transactional_id = None

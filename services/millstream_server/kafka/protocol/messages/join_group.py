@@ -3,6 +3,7 @@
 import struct
 from collections.abc import Sequence
 
+
 from millstream_server.kafka.protocol.encoding import wire
 from millstream_server.kafka.protocol.encoding.api import Api, Structure
 
@@ -14,91 +15,37 @@ _LAYOUT_4 = struct.Struct(">?")
 
 
 class JoinGroupRequestProtocol(Structure):
-    __slots__ = ("name", "metadata")
-
-    def __init__(self, name: str = "", metadata: bytes = b"") -> None:
-        self.name = name
-        self.metadata = metadata
+    name: str = ""
+    metadata: bytes = b""
 
 
 class JoinGroupResponseMember(Structure):
-    __slots__ = ("member_id", "group_instance_id", "metadata")
-
-    def __init__(
-        self, member_id: str = "", group_instance_id: str | None = None, metadata: bytes = b""
-    ) -> None:
-        self.member_id = member_id
-        self.group_instance_id = group_instance_id
-        self.metadata = metadata
+    member_id: str = ""
+    group_instance_id: str | None = None
+    metadata: bytes = b""
 
 
 class JoinGroupRequest(Structure):
-    __slots__ = (
-        "group_id",
-        "session_timeout_ms",
-        "rebalance_timeout_ms",
-        "member_id",
-        "group_instance_id",
-        "protocol_type",
-        "protocols",
-        "reason",
-    )
-
-    def __init__(
-        self,
-        group_id: str = "",
-        session_timeout_ms: int = 0,
-        rebalance_timeout_ms: int = -1,
-        member_id: str = "",
-        group_instance_id: str | None = None,
-        protocol_type: str = "",
-        protocols: Sequence[JoinGroupRequestProtocol] = (),
-        reason: str | None = None,
-    ) -> None:
-        self.group_id = group_id
-        self.session_timeout_ms = session_timeout_ms
-        self.rebalance_timeout_ms = rebalance_timeout_ms
-        self.member_id = member_id
-        self.group_instance_id = group_instance_id
-        self.protocol_type = protocol_type
-        self.protocols = protocols
-        self.reason = reason
+    group_id: str = ""
+    session_timeout_ms: int = 0
+    rebalance_timeout_ms: int = -1
+    member_id: str = ""
+    group_instance_id: str | None = None
+    protocol_type: str = ""
+    protocols: Sequence[JoinGroupRequestProtocol] = ()
+    reason: str | None = None
 
 
 class JoinGroupResponse(Structure):
-    __slots__ = (
-        "throttle_time_ms",
-        "error_code",
-        "generation_id",
-        "protocol_type",
-        "protocol_name",
-        "leader",
-        "skip_assignment",
-        "member_id",
-        "members",
-    )
-
-    def __init__(
-        self,
-        throttle_time_ms: int = 0,
-        error_code: int = 0,
-        generation_id: int = -1,
-        protocol_type: str | None = None,
-        protocol_name: str | None = None,
-        leader: str = "",
-        skip_assignment: bool = False,
-        member_id: str = "",
-        members: Sequence[JoinGroupResponseMember] = (),
-    ) -> None:
-        self.throttle_time_ms = throttle_time_ms
-        self.error_code = error_code
-        self.generation_id = generation_id
-        self.protocol_type = protocol_type
-        self.protocol_name = protocol_name
-        self.leader = leader
-        self.skip_assignment = skip_assignment
-        self.member_id = member_id
-        self.members = members
+    throttle_time_ms: int = 0
+    error_code: int = 0
+    generation_id: int = -1
+    protocol_type: str | None = None
+    protocol_name: str | None = None
+    leader: str = ""
+    skip_assignment: bool = False
+    member_id: str = ""
+    members: Sequence[JoinGroupResponseMember] = ()
 
 
 def _read_join_group_request_protocol_v0(
@@ -106,11 +53,15 @@ def _read_join_group_request_protocol_v0(
 ) -> tuple[JoinGroupRequestProtocol, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    name = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    name = str(data[at : at + size], "utf-8")
     at += size
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    metadata = bytes(wire.read_bytes(data, at, size))
+    if not 0 <= size <= len(data) - at:
+        raise wire.size_error(data, at, size)
+    metadata = bytes(data[at : at + size])
     at += size
     return JoinGroupRequestProtocol(name, metadata), at
 
@@ -120,21 +71,29 @@ def _read_join_group_request_v0(
 ) -> tuple[JoinGroupRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    group_id = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    group_id = str(data[at : at + size], "utf-8")
     at += size
     [session_timeout_ms] = _LAYOUT_0.unpack_from(data, at)
     at += 4
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    member_id = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    member_id = str(data[at : at + size], "utf-8")
     at += size
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    protocol_type = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    protocol_type = str(data[at : at + size], "utf-8")
     at += size
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     protocols = []
     for _ in range(size):
         one_of_protocols, at = _read_join_group_request_protocol_v0(data, at, room)
@@ -149,21 +108,29 @@ def _read_join_group_request_v1(
 ) -> tuple[JoinGroupRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    group_id = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    group_id = str(data[at : at + size], "utf-8")
     at += size
     [session_timeout_ms, rebalance_timeout_ms] = _LAYOUT_1.unpack_from(data, at)
     at += 8
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    member_id = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    member_id = str(data[at : at + size], "utf-8")
     at += size
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    protocol_type = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    protocol_type = str(data[at : at + size], "utf-8")
     at += size
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     protocols = []
     for _ in range(size):
         one_of_protocols, at = _read_join_group_request_protocol_v0(data, at, room)
@@ -185,28 +152,38 @@ def _read_join_group_request_v5(
 ) -> tuple[JoinGroupRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    group_id = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    group_id = str(data[at : at + size], "utf-8")
     at += size
     [session_timeout_ms, rebalance_timeout_ms] = _LAYOUT_1.unpack_from(data, at)
     at += 8
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    member_id = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    member_id = str(data[at : at + size], "utf-8")
     at += size
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
     if size != -1:
-        group_instance_id = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        group_instance_id = str(data[at : at + size], "utf-8")
         at += size
     else:
         group_instance_id = None
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    protocol_type = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    protocol_type = str(data[at : at + size], "utf-8")
     at += size
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     protocols = []
     for _ in range(size):
         one_of_protocols, at = _read_join_group_request_protocol_v0(data, at, room)
@@ -226,13 +203,21 @@ def _read_join_group_request_v5(
 def _read_join_group_request_protocol_v6(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[JoinGroupRequestProtocol, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    name = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    name = str(data[at : at + size], "utf-8")
     at += size
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    metadata = bytes(wire.read_bytes(data, at, size))
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at:
+        raise wire.size_error(data, at, size)
+    metadata = bytes(data[at : at + size])
     at += size
     at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
     return JoinGroupRequestProtocol(name, metadata), at
@@ -241,30 +226,50 @@ def _read_join_group_request_protocol_v6(
 def _read_join_group_request_v6(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[JoinGroupRequest, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    group_id = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    group_id = str(data[at : at + size], "utf-8")
     at += size
     [session_timeout_ms, rebalance_timeout_ms] = _LAYOUT_1.unpack_from(data, at)
     at += 8
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    member_id = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    member_id = str(data[at : at + size], "utf-8")
     at += size
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        group_instance_id = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        group_instance_id = str(data[at : at + size], "utf-8")
         at += size
     else:
         group_instance_id = None
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    protocol_type = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    protocol_type = str(data[at : at + size], "utf-8")
     at += size
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     protocols = []
     for _ in range(size):
         one_of_protocols, at = _read_join_group_request_protocol_v6(data, at, room)
@@ -285,38 +290,62 @@ def _read_join_group_request_v6(
 def _read_join_group_request_v8(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[JoinGroupRequest, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    group_id = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    group_id = str(data[at : at + size], "utf-8")
     at += size
     [session_timeout_ms, rebalance_timeout_ms] = _LAYOUT_1.unpack_from(data, at)
     at += 8
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    member_id = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    member_id = str(data[at : at + size], "utf-8")
     at += size
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        group_instance_id = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        group_instance_id = str(data[at : at + size], "utf-8")
         at += size
     else:
         group_instance_id = None
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    protocol_type = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    protocol_type = str(data[at : at + size], "utf-8")
     at += size
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     protocols = []
     for _ in range(size):
         one_of_protocols, at = _read_join_group_request_protocol_v6(data, at, room)
         protocols.append(one_of_protocols)
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        reason = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        reason = str(data[at : at + size], "utf-8")
         at += size
     else:
         reason = None
@@ -364,7 +393,10 @@ def _write_join_group_response_member_v5(
     out: wire.Pieces, message: JoinGroupResponseMember
 ) -> None:
     out.append(wire.string(message.member_id))
-    out.append(wire.string(message.group_instance_id))
+    if message.group_instance_id is None:
+        out.append(b"\xff\xff")
+    else:
+        out.append(wire.string(message.group_instance_id))
     out += (wire.INT32.pack(len(message.metadata)), message.metadata)
 
 
@@ -382,8 +414,11 @@ def _write_join_group_response_member_v6(
     out: wire.Pieces, message: JoinGroupResponseMember
 ) -> None:
     out.append(wire.compact_string(message.member_id))
-    out.append(wire.compact_string(message.group_instance_id))
-    out += (wire.varint(len(message.metadata) + 1), message.metadata)
+    if message.group_instance_id is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.group_instance_id))
+    out += (wire.COMPACT_LENGTHS[len(message.metadata)], message.metadata)
     out.append(b"\0")
 
 
@@ -392,7 +427,7 @@ def _write_join_group_response_v6(out: wire.Pieces, message: JoinGroupResponse) 
     out.append(wire.compact_string((message.protocol_name or "")))
     out.append(wire.compact_string(message.leader))
     out.append(wire.compact_string(message.member_id))
-    out.append(wire.varint(len(message.members) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.members)])
     for one_of_members in message.members:
         _write_join_group_response_member_v6(out, one_of_members)
     out.append(b"\0")
@@ -400,11 +435,17 @@ def _write_join_group_response_v6(out: wire.Pieces, message: JoinGroupResponse) 
 
 def _write_join_group_response_v7(out: wire.Pieces, message: JoinGroupResponse) -> None:
     out.append(_LAYOUT_3.pack(message.throttle_time_ms, message.error_code, message.generation_id))
-    out.append(wire.compact_string(message.protocol_type))
-    out.append(wire.compact_string(message.protocol_name))
+    if message.protocol_type is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.protocol_type))
+    if message.protocol_name is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.protocol_name))
     out.append(wire.compact_string(message.leader))
     out.append(wire.compact_string(message.member_id))
-    out.append(wire.varint(len(message.members) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.members)])
     for one_of_members in message.members:
         _write_join_group_response_member_v6(out, one_of_members)
     out.append(b"\0")
@@ -412,12 +453,18 @@ def _write_join_group_response_v7(out: wire.Pieces, message: JoinGroupResponse) 
 
 def _write_join_group_response_v9(out: wire.Pieces, message: JoinGroupResponse) -> None:
     out.append(_LAYOUT_3.pack(message.throttle_time_ms, message.error_code, message.generation_id))
-    out.append(wire.compact_string(message.protocol_type))
-    out.append(wire.compact_string(message.protocol_name))
+    if message.protocol_type is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.protocol_type))
+    if message.protocol_name is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.protocol_name))
     out.append(wire.compact_string(message.leader))
     out.append(_LAYOUT_4.pack(message.skip_assignment))
     out.append(wire.compact_string(message.member_id))
-    out.append(wire.varint(len(message.members) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.members)])
     for one_of_members in message.members:
         _write_join_group_response_member_v6(out, one_of_members)
     out.append(b"\0")

@@ -3,6 +3,7 @@
 import struct
 from collections.abc import Sequence
 
+
 from millstream_server.kafka.protocol.encoding import wire
 from millstream_server.kafka.protocol.encoding.api import Api, Structure
 
@@ -11,47 +12,27 @@ _LAYOUT_1 = struct.Struct(">ih")
 
 
 class MemberIdentity(Structure):
-    __slots__ = ("member_id", "group_instance_id", "reason")
-
-    def __init__(
-        self, member_id: str = "", group_instance_id: str | None = None, reason: str | None = None
-    ) -> None:
-        self.member_id = member_id
-        self.group_instance_id = group_instance_id
-        self.reason = reason
+    member_id: str = ""
+    group_instance_id: str | None = None
+    reason: str | None = None
 
 
 class MemberResponse(Structure):
-    __slots__ = ("member_id", "group_instance_id", "error_code")
-
-    def __init__(
-        self, member_id: str = "", group_instance_id: str | None = None, error_code: int = 0
-    ) -> None:
-        self.member_id = member_id
-        self.group_instance_id = group_instance_id
-        self.error_code = error_code
+    member_id: str = ""
+    group_instance_id: str | None = None
+    error_code: int = 0
 
 
 class LeaveGroupRequest(Structure):
-    __slots__ = ("group_id", "members", "member_id")
-
-    def __init__(
-        self, group_id: str = "", members: Sequence[MemberIdentity] = (), member_id: str = ""
-    ) -> None:
-        self.group_id = group_id
-        self.members = members
-        self.member_id = member_id
+    group_id: str = ""
+    members: Sequence[MemberIdentity] = ()
+    member_id: str = ""
 
 
 class LeaveGroupResponse(Structure):
-    __slots__ = ("throttle_time_ms", "error_code", "members")
-
-    def __init__(
-        self, throttle_time_ms: int = 0, error_code: int = 0, members: Sequence[MemberResponse] = ()
-    ) -> None:
-        self.throttle_time_ms = throttle_time_ms
-        self.error_code = error_code
-        self.members = members
+    throttle_time_ms: int = 0
+    error_code: int = 0
+    members: Sequence[MemberResponse] = ()
 
 
 def _read_leave_group_request_v0(
@@ -59,11 +40,15 @@ def _read_leave_group_request_v0(
 ) -> tuple[LeaveGroupRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    group_id = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    group_id = str(data[at : at + size], "utf-8")
     at += size
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    member_id = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    member_id = str(data[at : at + size], "utf-8")
     at += size
     return LeaveGroupRequest(group_id, (), member_id), at
 
@@ -73,12 +58,16 @@ def _read_member_identity_v3(
 ) -> tuple[MemberIdentity, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    member_id = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    member_id = str(data[at : at + size], "utf-8")
     at += size
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
     if size != -1:
-        group_instance_id = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        group_instance_id = str(data[at : at + size], "utf-8")
         at += size
     else:
         group_instance_id = None
@@ -90,11 +79,15 @@ def _read_leave_group_request_v3(
 ) -> tuple[LeaveGroupRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    group_id = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    group_id = str(data[at : at + size], "utf-8")
     at += size
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     members = []
     for _ in range(size):
         one_of_members, at = _read_member_identity_v3(data, at, room)
@@ -105,14 +98,22 @@ def _read_leave_group_request_v3(
 def _read_member_identity_v4(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[MemberIdentity, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    member_id = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    member_id = str(data[at : at + size], "utf-8")
     at += size
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        group_instance_id = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        group_instance_id = str(data[at : at + size], "utf-8")
         at += size
     else:
         group_instance_id = None
@@ -123,13 +124,21 @@ def _read_member_identity_v4(
 def _read_leave_group_request_v4(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[LeaveGroupRequest, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    group_id = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    group_id = str(data[at : at + size], "utf-8")
     at += size
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     members = []
     for _ in range(size):
         one_of_members, at = _read_member_identity_v4(data, at, room)
@@ -141,21 +150,33 @@ def _read_leave_group_request_v4(
 def _read_member_identity_v5(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[MemberIdentity, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    member_id = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    member_id = str(data[at : at + size], "utf-8")
     at += size
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        group_instance_id = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        group_instance_id = str(data[at : at + size], "utf-8")
         at += size
     else:
         group_instance_id = None
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        reason = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        reason = str(data[at : at + size], "utf-8")
         at += size
     else:
         reason = None
@@ -166,13 +187,21 @@ def _read_member_identity_v5(
 def _read_leave_group_request_v5(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[LeaveGroupRequest, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    group_id = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    group_id = str(data[at : at + size], "utf-8")
     at += size
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     members = []
     for _ in range(size):
         one_of_members, at = _read_member_identity_v5(data, at, room)
@@ -191,7 +220,10 @@ def _write_leave_group_response_v1(out: wire.Pieces, message: LeaveGroupResponse
 
 def _write_member_response_v3(out: wire.Pieces, message: MemberResponse) -> None:
     out.append(wire.string(message.member_id))
-    out.append(wire.string(message.group_instance_id))
+    if message.group_instance_id is None:
+        out.append(b"\xff\xff")
+    else:
+        out.append(wire.string(message.group_instance_id))
     out.append(_LAYOUT_0.pack(message.error_code))
 
 
@@ -204,14 +236,17 @@ def _write_leave_group_response_v3(out: wire.Pieces, message: LeaveGroupResponse
 
 def _write_member_response_v4(out: wire.Pieces, message: MemberResponse) -> None:
     out.append(wire.compact_string(message.member_id))
-    out.append(wire.compact_string(message.group_instance_id))
+    if message.group_instance_id is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.group_instance_id))
     out.append(_LAYOUT_0.pack(message.error_code))
     out.append(b"\0")
 
 
 def _write_leave_group_response_v4(out: wire.Pieces, message: LeaveGroupResponse) -> None:
     out.append(_LAYOUT_1.pack(message.throttle_time_ms, message.error_code))
-    out.append(wire.varint(len(message.members) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.members)])
     for one_of_members in message.members:
         _write_member_response_v4(out, one_of_members)
     out.append(b"\0")

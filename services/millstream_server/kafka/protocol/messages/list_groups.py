@@ -3,6 +3,7 @@
 import struct
 from collections.abc import Sequence
 
+
 from millstream_server.kafka.protocol.encoding import wire
 from millstream_server.kafka.protocol.encoding.api import Api, Structure
 
@@ -11,38 +12,21 @@ _LAYOUT_1 = struct.Struct(">ih")
 
 
 class ListGroupsRequest(Structure):
-    __slots__ = ("states_filter", "types_filter")
-
-    def __init__(self, states_filter: Sequence[str] = (), types_filter: Sequence[str] = ()) -> None:
-        self.states_filter = states_filter
-        self.types_filter = types_filter
+    states_filter: Sequence[str] = ()
+    types_filter: Sequence[str] = ()
 
 
 class ListedGroup(Structure):
-    __slots__ = ("group_id", "protocol_type", "group_state", "group_type")
-
-    def __init__(
-        self,
-        group_id: str = "",
-        protocol_type: str = "",
-        group_state: str = "",
-        group_type: str = "",
-    ) -> None:
-        self.group_id = group_id
-        self.protocol_type = protocol_type
-        self.group_state = group_state
-        self.group_type = group_type
+    group_id: str = ""
+    protocol_type: str = ""
+    group_state: str = ""
+    group_type: str = ""
 
 
 class ListGroupsResponse(Structure):
-    __slots__ = ("throttle_time_ms", "error_code", "groups")
-
-    def __init__(
-        self, throttle_time_ms: int = 0, error_code: int = 0, groups: Sequence[ListedGroup] = ()
-    ) -> None:
-        self.throttle_time_ms = throttle_time_ms
-        self.error_code = error_code
-        self.groups = groups
+    throttle_time_ms: int = 0
+    error_code: int = 0
+    groups: Sequence[ListedGroup] = ()
 
 
 def _read_list_groups_request_v0(
@@ -61,14 +45,22 @@ def _read_list_groups_request_v3(
 def _read_list_groups_request_v4(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[ListGroupsRequest, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     states_filter = []
     for _ in range(size):
-        size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-        size -= 1
-        one_of_states_filter = wire.read_string(data, at, size)
+        size = data[at] - 1
+        at += 1
+        if size >= 0x7F:
+            size, at = wire.read_long_length(data, at - 1)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        one_of_states_filter = str(data[at : at + size], "utf-8")
         at += size
         states_filter.append(one_of_states_filter)
     at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
@@ -78,24 +70,40 @@ def _read_list_groups_request_v4(
 def _read_list_groups_request_v5(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[ListGroupsRequest, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     states_filter = []
     for _ in range(size):
-        size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-        size -= 1
-        one_of_states_filter = wire.read_string(data, at, size)
+        size = data[at] - 1
+        at += 1
+        if size >= 0x7F:
+            size, at = wire.read_long_length(data, at - 1)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        one_of_states_filter = str(data[at : at + size], "utf-8")
         at += size
         states_filter.append(one_of_states_filter)
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     types_filter = []
     for _ in range(size):
-        size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-        size -= 1
-        one_of_types_filter = wire.read_string(data, at, size)
+        size = data[at] - 1
+        at += 1
+        if size >= 0x7F:
+            size, at = wire.read_long_length(data, at - 1)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        one_of_types_filter = str(data[at : at + size], "utf-8")
         at += size
         types_filter.append(one_of_types_filter)
     at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
@@ -129,7 +137,7 @@ def _write_listed_group_v3(out: wire.Pieces, message: ListedGroup) -> None:
 
 def _write_list_groups_response_v3(out: wire.Pieces, message: ListGroupsResponse) -> None:
     out.append(_LAYOUT_1.pack(message.throttle_time_ms, message.error_code))
-    out.append(wire.varint(len(message.groups) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.groups)])
     for one_of_groups in message.groups:
         _write_listed_group_v3(out, one_of_groups)
     out.append(b"\0")
@@ -144,7 +152,7 @@ def _write_listed_group_v4(out: wire.Pieces, message: ListedGroup) -> None:
 
 def _write_list_groups_response_v4(out: wire.Pieces, message: ListGroupsResponse) -> None:
     out.append(_LAYOUT_1.pack(message.throttle_time_ms, message.error_code))
-    out.append(wire.varint(len(message.groups) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.groups)])
     for one_of_groups in message.groups:
         _write_listed_group_v4(out, one_of_groups)
     out.append(b"\0")
@@ -160,7 +168,7 @@ def _write_listed_group_v5(out: wire.Pieces, message: ListedGroup) -> None:
 
 def _write_list_groups_response_v5(out: wire.Pieces, message: ListGroupsResponse) -> None:
     out.append(_LAYOUT_1.pack(message.throttle_time_ms, message.error_code))
-    out.append(wire.varint(len(message.groups) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.groups)])
     for one_of_groups in message.groups:
         _write_listed_group_v5(out, one_of_groups)
     out.append(b"\0")

@@ -3,6 +3,7 @@
 import struct
 from collections.abc import Sequence
 
+
 from millstream_server.kafka.protocol.encoding import wire
 from millstream_server.kafka.protocol.encoding.api import Api, Structure
 
@@ -15,76 +16,39 @@ _LAYOUT_5 = struct.Struct(">ihqqi")
 
 
 class ListOffsetsPartition(Structure):
-    __slots__ = ("partition_index", "current_leader_epoch", "timestamp")
-
-    def __init__(
-        self, partition_index: int = 0, current_leader_epoch: int = -1, timestamp: int = 0
-    ) -> None:
-        self.partition_index = partition_index
-        self.current_leader_epoch = current_leader_epoch
-        self.timestamp = timestamp
+    partition_index: int = 0
+    current_leader_epoch: int = -1
+    timestamp: int = 0
 
 
 class ListOffsetsPartitionResponse(Structure):
-    __slots__ = ("partition_index", "error_code", "timestamp", "offset", "leader_epoch")
-
-    def __init__(
-        self,
-        partition_index: int = 0,
-        error_code: int = 0,
-        timestamp: int = -1,
-        offset: int = -1,
-        leader_epoch: int = -1,
-    ) -> None:
-        self.partition_index = partition_index
-        self.error_code = error_code
-        self.timestamp = timestamp
-        self.offset = offset
-        self.leader_epoch = leader_epoch
+    partition_index: int = 0
+    error_code: int = 0
+    timestamp: int = -1
+    offset: int = -1
+    leader_epoch: int = -1
 
 
 class ListOffsetsTopic(Structure):
-    __slots__ = ("name", "partitions")
-
-    def __init__(self, name: str = "", partitions: Sequence[ListOffsetsPartition] = ()) -> None:
-        self.name = name
-        self.partitions = partitions
+    name: str = ""
+    partitions: Sequence[ListOffsetsPartition] = ()
 
 
 class ListOffsetsTopicResponse(Structure):
-    __slots__ = ("name", "partitions")
-
-    def __init__(
-        self, name: str = "", partitions: Sequence[ListOffsetsPartitionResponse] = ()
-    ) -> None:
-        self.name = name
-        self.partitions = partitions
+    name: str = ""
+    partitions: Sequence[ListOffsetsPartitionResponse] = ()
 
 
 class ListOffsetsRequest(Structure):
-    __slots__ = ("replica_id", "isolation_level", "topics", "timeout_ms")
-
-    def __init__(
-        self,
-        replica_id: int = 0,
-        isolation_level: int = 0,
-        topics: Sequence[ListOffsetsTopic] = (),
-        timeout_ms: int = 0,
-    ) -> None:
-        self.replica_id = replica_id
-        self.isolation_level = isolation_level
-        self.topics = topics
-        self.timeout_ms = timeout_ms
+    replica_id: int = 0
+    isolation_level: int = 0
+    topics: Sequence[ListOffsetsTopic] = ()
+    timeout_ms: int = 0
 
 
 class ListOffsetsResponse(Structure):
-    __slots__ = ("throttle_time_ms", "topics")
-
-    def __init__(
-        self, throttle_time_ms: int = 0, topics: Sequence[ListOffsetsTopicResponse] = ()
-    ) -> None:
-        self.throttle_time_ms = throttle_time_ms
-        self.topics = topics
+    throttle_time_ms: int = 0
+    topics: Sequence[ListOffsetsTopicResponse] = ()
 
 
 def _read_list_offsets_partition_v1(
@@ -100,11 +64,15 @@ def _read_list_offsets_topic_v1(
 ) -> tuple[ListOffsetsTopic, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    name = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    name = str(data[at : at + size], "utf-8")
     at += size
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     partitions = []
     for _ in range(size):
         one_of_partitions, at = _read_list_offsets_partition_v1(data, at, room)
@@ -119,7 +87,9 @@ def _read_list_offsets_request_v1(
     at += 4
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     topics = []
     for _ in range(size):
         one_of_topics, at = _read_list_offsets_topic_v1(data, at, room)
@@ -134,7 +104,9 @@ def _read_list_offsets_request_v2(
     at += 5
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     topics = []
     for _ in range(size):
         one_of_topics, at = _read_list_offsets_topic_v1(data, at, room)
@@ -155,11 +127,15 @@ def _read_list_offsets_topic_v4(
 ) -> tuple[ListOffsetsTopic, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    name = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    name = str(data[at : at + size], "utf-8")
     at += size
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     partitions = []
     for _ in range(size):
         one_of_partitions, at = _read_list_offsets_partition_v4(data, at, room)
@@ -174,7 +150,9 @@ def _read_list_offsets_request_v4(
     at += 5
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     topics = []
     for _ in range(size):
         one_of_topics, at = _read_list_offsets_topic_v4(data, at, room)
@@ -194,13 +172,21 @@ def _read_list_offsets_partition_v6(
 def _read_list_offsets_topic_v6(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[ListOffsetsTopic, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    name = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    name = str(data[at : at + size], "utf-8")
     at += size
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     partitions = []
     for _ in range(size):
         one_of_partitions, at = _read_list_offsets_partition_v6(data, at, room)
@@ -214,9 +200,13 @@ def _read_list_offsets_request_v6(
 ) -> tuple[ListOffsetsRequest, int]:
     [replica_id, isolation_level] = _LAYOUT_2.unpack_from(data, at)
     at += 5
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     topics = []
     for _ in range(size):
         one_of_topics, at = _read_list_offsets_topic_v6(data, at, room)
@@ -230,9 +220,13 @@ def _read_list_offsets_request_v10(
 ) -> tuple[ListOffsetsRequest, int]:
     [replica_id, isolation_level] = _LAYOUT_2.unpack_from(data, at)
     at += 5
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     topics = []
     for _ in range(size):
         one_of_topics, at = _read_list_offsets_topic_v6(data, at, room)
@@ -324,7 +318,7 @@ def _write_list_offsets_topic_response_v6(
     out: wire.Pieces, message: ListOffsetsTopicResponse
 ) -> None:
     out.append(wire.compact_string(message.name))
-    out.append(wire.varint(len(message.partitions) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.partitions)])
     for one_of_partitions in message.partitions:
         _write_list_offsets_partition_response_v6(out, one_of_partitions)
     out.append(b"\0")
@@ -332,7 +326,7 @@ def _write_list_offsets_topic_response_v6(
 
 def _write_list_offsets_response_v6(out: wire.Pieces, message: ListOffsetsResponse) -> None:
     out.append(_LAYOUT_0.pack(message.throttle_time_ms))
-    out.append(wire.varint(len(message.topics) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.topics)])
     for one_of_topics in message.topics:
         _write_list_offsets_topic_response_v6(out, one_of_topics)
     out.append(b"\0")

@@ -3,6 +3,7 @@
 import struct
 from collections.abc import Sequence
 
+
 from millstream_server.kafka.protocol.encoding import wire
 from millstream_server.kafka.protocol.encoding.api import Api, Structure
 
@@ -11,77 +12,52 @@ _LAYOUT_1 = struct.Struct(">ih")
 
 
 class ListPartitionReassignmentsTopics(Structure):
-    __slots__ = ("name", "partition_indexes")
-
-    def __init__(self, name: str = "", partition_indexes: Sequence[int] = ()) -> None:
-        self.name = name
-        self.partition_indexes = partition_indexes
+    name: str = ""
+    partition_indexes: Sequence[int] = ()
 
 
 class OngoingPartitionReassignment(Structure):
-    __slots__ = ("partition_index", "replicas", "adding_replicas", "removing_replicas")
-
-    def __init__(
-        self,
-        partition_index: int = 0,
-        replicas: Sequence[int] = (),
-        adding_replicas: Sequence[int] = (),
-        removing_replicas: Sequence[int] = (),
-    ) -> None:
-        self.partition_index = partition_index
-        self.replicas = replicas
-        self.adding_replicas = adding_replicas
-        self.removing_replicas = removing_replicas
+    partition_index: int = 0
+    replicas: Sequence[int] = ()
+    adding_replicas: Sequence[int] = ()
+    removing_replicas: Sequence[int] = ()
 
 
 class ListPartitionReassignmentsRequest(Structure):
-    __slots__ = ("timeout_ms", "topics")
-
-    def __init__(
-        self,
-        timeout_ms: int = 60000,
-        topics: Sequence[ListPartitionReassignmentsTopics] | None = (),
-    ) -> None:
-        self.timeout_ms = timeout_ms
-        self.topics = topics
+    timeout_ms: int = 60000
+    topics: Sequence[ListPartitionReassignmentsTopics] | None = ()
 
 
 class OngoingTopicReassignment(Structure):
-    __slots__ = ("name", "partitions")
-
-    def __init__(
-        self, name: str = "", partitions: Sequence[OngoingPartitionReassignment] = ()
-    ) -> None:
-        self.name = name
-        self.partitions = partitions
+    name: str = ""
+    partitions: Sequence[OngoingPartitionReassignment] = ()
 
 
 class ListPartitionReassignmentsResponse(Structure):
-    __slots__ = ("throttle_time_ms", "error_code", "error_message", "topics")
-
-    def __init__(
-        self,
-        throttle_time_ms: int = 0,
-        error_code: int = 0,
-        error_message: str | None = None,
-        topics: Sequence[OngoingTopicReassignment] = (),
-    ) -> None:
-        self.throttle_time_ms = throttle_time_ms
-        self.error_code = error_code
-        self.error_message = error_message
-        self.topics = topics
+    throttle_time_ms: int = 0
+    error_code: int = 0
+    error_message: str | None = None
+    topics: Sequence[OngoingTopicReassignment] = ()
 
 
 def _read_list_partition_reassignments_topics_v0(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[ListPartitionReassignmentsTopics, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    name = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    name = str(data[at : at + size], "utf-8")
     at += size
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     partition_indexes = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
     at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
@@ -93,10 +69,14 @@ def _read_list_partition_reassignments_request_v0(
 ) -> tuple[ListPartitionReassignmentsRequest, int]:
     [timeout_ms] = _LAYOUT_0.unpack_from(data, at)
     at += 4
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        wire.take_room(size, room)
+        room[0] -= size
+        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+            raise wire.count_error(size, room)
         topics = []
         for _ in range(size):
             one_of_topics, at = _read_list_partition_reassignments_topics_v0(data, at, room)
@@ -111,11 +91,11 @@ def _write_ongoing_partition_reassignment_v0(
     out: wire.Pieces, message: OngoingPartitionReassignment
 ) -> None:
     out.append(_LAYOUT_0.pack(message.partition_index))
-    out.append(wire.varint(len(message.replicas) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.replicas)])
     out.append(struct.pack(f">{len(message.replicas)}i", *message.replicas))
-    out.append(wire.varint(len(message.adding_replicas) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.adding_replicas)])
     out.append(struct.pack(f">{len(message.adding_replicas)}i", *message.adding_replicas))
-    out.append(wire.varint(len(message.removing_replicas) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.removing_replicas)])
     out.append(struct.pack(f">{len(message.removing_replicas)}i", *message.removing_replicas))
     out.append(b"\0")
 
@@ -124,7 +104,7 @@ def _write_ongoing_topic_reassignment_v0(
     out: wire.Pieces, message: OngoingTopicReassignment
 ) -> None:
     out.append(wire.compact_string(message.name))
-    out.append(wire.varint(len(message.partitions) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.partitions)])
     for one_of_partitions in message.partitions:
         _write_ongoing_partition_reassignment_v0(out, one_of_partitions)
     out.append(b"\0")
@@ -134,8 +114,11 @@ def _write_list_partition_reassignments_response_v0(
     out: wire.Pieces, message: ListPartitionReassignmentsResponse
 ) -> None:
     out.append(_LAYOUT_1.pack(message.throttle_time_ms, message.error_code))
-    out.append(wire.compact_string(message.error_message))
-    out.append(wire.varint(len(message.topics) + 1))
+    if message.error_message is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.error_message))
+    out.append(wire.COMPACT_LENGTHS[len(message.topics)])
     for one_of_topics in message.topics:
         _write_ongoing_topic_reassignment_v0(out, one_of_topics)
     out.append(b"\0")

@@ -3,6 +3,7 @@
 import struct
 from collections.abc import Sequence
 
+
 from millstream_server.kafka.protocol.encoding import wire
 from millstream_server.kafka.protocol.encoding.api import Api, Structure
 
@@ -18,131 +19,51 @@ _LAYOUT_8 = struct.Struct(">16s?")
 
 
 class MetadataRequestTopic(Structure):
-    __slots__ = ("topic_id", "name")
-
-    def __init__(self, topic_id: bytes = wire.NO_UUID, name: str | None = None) -> None:
-        self.topic_id = topic_id
-        self.name = name
+    topic_id: bytes = wire.NO_UUID
+    name: str | None = None
 
 
 class MetadataResponseBroker(Structure):
-    __slots__ = ("node_id", "host", "port", "rack")
-
-    def __init__(
-        self, node_id: int = 0, host: str = "", port: int = 0, rack: str | None = None
-    ) -> None:
-        self.node_id = node_id
-        self.host = host
-        self.port = port
-        self.rack = rack
+    node_id: int = 0
+    host: str = ""
+    port: int = 0
+    rack: str | None = None
 
 
 class MetadataResponsePartition(Structure):
-    __slots__ = (
-        "error_code",
-        "partition_index",
-        "leader_id",
-        "leader_epoch",
-        "replica_nodes",
-        "isr_nodes",
-        "offline_replicas",
-    )
-
-    def __init__(
-        self,
-        error_code: int = 0,
-        partition_index: int = 0,
-        leader_id: int = 0,
-        leader_epoch: int = -1,
-        replica_nodes: Sequence[int] = (),
-        isr_nodes: Sequence[int] = (),
-        offline_replicas: Sequence[int] = (),
-    ) -> None:
-        self.error_code = error_code
-        self.partition_index = partition_index
-        self.leader_id = leader_id
-        self.leader_epoch = leader_epoch
-        self.replica_nodes = replica_nodes
-        self.isr_nodes = isr_nodes
-        self.offline_replicas = offline_replicas
+    error_code: int = 0
+    partition_index: int = 0
+    leader_id: int = 0
+    leader_epoch: int = -1
+    replica_nodes: Sequence[int] = ()
+    isr_nodes: Sequence[int] = ()
+    offline_replicas: Sequence[int] = ()
 
 
 class MetadataRequest(Structure):
-    __slots__ = (
-        "topics",
-        "allow_auto_topic_creation",
-        "include_topic_authorized_operations",
-        "include_cluster_authorized_operations",
-    )
-
-    def __init__(
-        self,
-        topics: Sequence[MetadataRequestTopic] | None = (),
-        allow_auto_topic_creation: bool = True,
-        include_topic_authorized_operations: bool = False,
-        include_cluster_authorized_operations: bool = False,
-    ) -> None:
-        self.topics = topics
-        self.allow_auto_topic_creation = allow_auto_topic_creation
-        self.include_topic_authorized_operations = include_topic_authorized_operations
-        self.include_cluster_authorized_operations = include_cluster_authorized_operations
+    topics: Sequence[MetadataRequestTopic] | None = ()
+    allow_auto_topic_creation: bool = True
+    include_topic_authorized_operations: bool = False
+    include_cluster_authorized_operations: bool = False
 
 
 class MetadataResponseTopic(Structure):
-    __slots__ = (
-        "error_code",
-        "name",
-        "topic_id",
-        "is_internal",
-        "partitions",
-        "topic_authorized_operations",
-    )
-
-    def __init__(
-        self,
-        error_code: int = 0,
-        name: str | None = None,
-        topic_id: bytes = wire.NO_UUID,
-        is_internal: bool = False,
-        partitions: Sequence[MetadataResponsePartition] = (),
-        topic_authorized_operations: int = -2147483648,
-    ) -> None:
-        self.error_code = error_code
-        self.name = name
-        self.topic_id = topic_id
-        self.is_internal = is_internal
-        self.partitions = partitions
-        self.topic_authorized_operations = topic_authorized_operations
+    error_code: int = 0
+    name: str | None = None
+    topic_id: bytes = wire.NO_UUID
+    is_internal: bool = False
+    partitions: Sequence[MetadataResponsePartition] = ()
+    topic_authorized_operations: int = -2147483648
 
 
 class MetadataResponse(Structure):
-    __slots__ = (
-        "throttle_time_ms",
-        "brokers",
-        "cluster_id",
-        "controller_id",
-        "topics",
-        "error_code",
-        "cluster_authorized_operations",
-    )
-
-    def __init__(
-        self,
-        throttle_time_ms: int = 0,
-        brokers: Sequence[MetadataResponseBroker] = (),
-        cluster_id: str | None = None,
-        controller_id: int = -1,
-        topics: Sequence[MetadataResponseTopic] = (),
-        error_code: int = 0,
-        cluster_authorized_operations: int = -2147483648,
-    ) -> None:
-        self.throttle_time_ms = throttle_time_ms
-        self.brokers = brokers
-        self.cluster_id = cluster_id
-        self.controller_id = controller_id
-        self.topics = topics
-        self.error_code = error_code
-        self.cluster_authorized_operations = cluster_authorized_operations
+    throttle_time_ms: int = 0
+    brokers: Sequence[MetadataResponseBroker] = ()
+    cluster_id: str | None = None
+    controller_id: int = -1
+    topics: Sequence[MetadataResponseTopic] = ()
+    error_code: int = 0
+    cluster_authorized_operations: int = -2147483648
 
 
 def _read_metadata_request_topic_v0(
@@ -150,7 +71,9 @@ def _read_metadata_request_topic_v0(
 ) -> tuple[MetadataRequestTopic, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    name = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    name = str(data[at : at + size], "utf-8")
     at += size
     return MetadataRequestTopic(wire.NO_UUID, name), at
 
@@ -160,7 +83,9 @@ def _read_metadata_request_v0(
 ) -> tuple[MetadataRequest, int]:
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     topics = []
     for _ in range(size):
         one_of_topics, at = _read_metadata_request_topic_v0(data, at, room)
@@ -174,7 +99,9 @@ def _read_metadata_request_v1(
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     if size != -1:
-        wire.take_room(size, room)
+        room[0] -= size
+        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+            raise wire.count_error(size, room)
         topics = []
         for _ in range(size):
             one_of_topics, at = _read_metadata_request_topic_v0(data, at, room)
@@ -190,7 +117,9 @@ def _read_metadata_request_v4(
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     if size != -1:
-        wire.take_room(size, room)
+        room[0] -= size
+        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+            raise wire.count_error(size, room)
         topics = []
         for _ in range(size):
             one_of_topics, at = _read_metadata_request_topic_v0(data, at, room)
@@ -208,7 +137,9 @@ def _read_metadata_request_v8(
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     if size != -1:
-        wire.take_room(size, room)
+        room[0] -= size
+        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+            raise wire.count_error(size, room)
         topics = []
         for _ in range(size):
             one_of_topics, at = _read_metadata_request_topic_v0(data, at, room)
@@ -232,9 +163,13 @@ def _read_metadata_request_v8(
 def _read_metadata_request_topic_v9(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[MetadataRequestTopic, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    name = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    name = str(data[at : at + size], "utf-8")
     at += size
     at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
     return MetadataRequestTopic(wire.NO_UUID, name), at
@@ -243,10 +178,14 @@ def _read_metadata_request_topic_v9(
 def _read_metadata_request_v9(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[MetadataRequest, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        wire.take_room(size, room)
+        room[0] -= size
+        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+            raise wire.count_error(size, room)
         topics = []
         for _ in range(size):
             one_of_topics, at = _read_metadata_request_topic_v9(data, at, room)
@@ -273,10 +212,14 @@ def _read_metadata_request_topic_v10(
 ) -> tuple[MetadataRequestTopic, int]:
     [topic_id] = _LAYOUT_2.unpack_from(data, at)
     at += 16
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        name = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        name = str(data[at : at + size], "utf-8")
         at += size
     else:
         name = None
@@ -287,10 +230,14 @@ def _read_metadata_request_topic_v10(
 def _read_metadata_request_v10(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[MetadataRequest, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        wire.take_room(size, room)
+        room[0] -= size
+        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+            raise wire.count_error(size, room)
         topics = []
         for _ in range(size):
             one_of_topics, at = _read_metadata_request_topic_v10(data, at, room)
@@ -315,10 +262,14 @@ def _read_metadata_request_v10(
 def _read_metadata_request_v11(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[MetadataRequest, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        wire.take_room(size, room)
+        room[0] -= size
+        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+            raise wire.count_error(size, room)
         topics = []
         for _ in range(size):
             one_of_topics, at = _read_metadata_request_topic_v10(data, at, room)
@@ -372,7 +323,10 @@ def _write_metadata_response_broker_v1(out: wire.Pieces, message: MetadataRespon
     out.append(_LAYOUT_4.pack(message.node_id))
     out.append(wire.string(message.host))
     out.append(_LAYOUT_4.pack(message.port))
-    out.append(wire.string(message.rack))
+    if message.rack is None:
+        out.append(b"\xff\xff")
+    else:
+        out.append(wire.string(message.rack))
 
 
 def _write_metadata_response_topic_v1(out: wire.Pieces, message: MetadataResponseTopic) -> None:
@@ -398,7 +352,10 @@ def _write_metadata_response_v2(out: wire.Pieces, message: MetadataResponse) -> 
     out.append(wire.INT32.pack(len(message.brokers)))
     for one_of_brokers in message.brokers:
         _write_metadata_response_broker_v1(out, one_of_brokers)
-    out.append(wire.string(message.cluster_id))
+    if message.cluster_id is None:
+        out.append(b"\xff\xff")
+    else:
+        out.append(wire.string(message.cluster_id))
     out.append(_LAYOUT_4.pack(message.controller_id))
     out.append(wire.INT32.pack(len(message.topics)))
     for one_of_topics in message.topics:
@@ -410,7 +367,10 @@ def _write_metadata_response_v3(out: wire.Pieces, message: MetadataResponse) -> 
     out.append(wire.INT32.pack(len(message.brokers)))
     for one_of_brokers in message.brokers:
         _write_metadata_response_broker_v1(out, one_of_brokers)
-    out.append(wire.string(message.cluster_id))
+    if message.cluster_id is None:
+        out.append(b"\xff\xff")
+    else:
+        out.append(wire.string(message.cluster_id))
     out.append(_LAYOUT_4.pack(message.controller_id))
     out.append(wire.INT32.pack(len(message.topics)))
     for one_of_topics in message.topics:
@@ -443,7 +403,10 @@ def _write_metadata_response_v5(out: wire.Pieces, message: MetadataResponse) -> 
     out.append(wire.INT32.pack(len(message.brokers)))
     for one_of_brokers in message.brokers:
         _write_metadata_response_broker_v1(out, one_of_brokers)
-    out.append(wire.string(message.cluster_id))
+    if message.cluster_id is None:
+        out.append(b"\xff\xff")
+    else:
+        out.append(wire.string(message.cluster_id))
     out.append(_LAYOUT_4.pack(message.controller_id))
     out.append(wire.INT32.pack(len(message.topics)))
     for one_of_topics in message.topics:
@@ -480,7 +443,10 @@ def _write_metadata_response_v7(out: wire.Pieces, message: MetadataResponse) -> 
     out.append(wire.INT32.pack(len(message.brokers)))
     for one_of_brokers in message.brokers:
         _write_metadata_response_broker_v1(out, one_of_brokers)
-    out.append(wire.string(message.cluster_id))
+    if message.cluster_id is None:
+        out.append(b"\xff\xff")
+    else:
+        out.append(wire.string(message.cluster_id))
     out.append(_LAYOUT_4.pack(message.controller_id))
     out.append(wire.INT32.pack(len(message.topics)))
     for one_of_topics in message.topics:
@@ -502,7 +468,10 @@ def _write_metadata_response_v8(out: wire.Pieces, message: MetadataResponse) -> 
     out.append(wire.INT32.pack(len(message.brokers)))
     for one_of_brokers in message.brokers:
         _write_metadata_response_broker_v1(out, one_of_brokers)
-    out.append(wire.string(message.cluster_id))
+    if message.cluster_id is None:
+        out.append(b"\xff\xff")
+    else:
+        out.append(wire.string(message.cluster_id))
     out.append(_LAYOUT_4.pack(message.controller_id))
     out.append(wire.INT32.pack(len(message.topics)))
     for one_of_topics in message.topics:
@@ -514,7 +483,10 @@ def _write_metadata_response_broker_v9(out: wire.Pieces, message: MetadataRespon
     out.append(_LAYOUT_4.pack(message.node_id))
     out.append(wire.compact_string(message.host))
     out.append(_LAYOUT_4.pack(message.port))
-    out.append(wire.compact_string(message.rack))
+    if message.rack is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.rack))
     out.append(b"\0")
 
 
@@ -526,11 +498,11 @@ def _write_metadata_response_partition_v9(
             message.error_code, message.partition_index, message.leader_id, message.leader_epoch
         )
     )
-    out.append(wire.varint(len(message.replica_nodes) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.replica_nodes)])
     out.append(struct.pack(f">{len(message.replica_nodes)}i", *message.replica_nodes))
-    out.append(wire.varint(len(message.isr_nodes) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.isr_nodes)])
     out.append(struct.pack(f">{len(message.isr_nodes)}i", *message.isr_nodes))
-    out.append(wire.varint(len(message.offline_replicas) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.offline_replicas)])
     out.append(struct.pack(f">{len(message.offline_replicas)}i", *message.offline_replicas))
     out.append(b"\0")
 
@@ -539,7 +511,7 @@ def _write_metadata_response_topic_v9(out: wire.Pieces, message: MetadataRespons
     out.append(_LAYOUT_5.pack(message.error_code))
     out.append(wire.compact_string((message.name or "")))
     out.append(_LAYOUT_0.pack(message.is_internal))
-    out.append(wire.varint(len(message.partitions) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.partitions)])
     for one_of_partitions in message.partitions:
         _write_metadata_response_partition_v9(out, one_of_partitions)
     out.append(_LAYOUT_4.pack(message.topic_authorized_operations))
@@ -548,12 +520,15 @@ def _write_metadata_response_topic_v9(out: wire.Pieces, message: MetadataRespons
 
 def _write_metadata_response_v9(out: wire.Pieces, message: MetadataResponse) -> None:
     out.append(_LAYOUT_4.pack(message.throttle_time_ms))
-    out.append(wire.varint(len(message.brokers) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.brokers)])
     for one_of_brokers in message.brokers:
         _write_metadata_response_broker_v9(out, one_of_brokers)
-    out.append(wire.compact_string(message.cluster_id))
+    if message.cluster_id is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.cluster_id))
     out.append(_LAYOUT_4.pack(message.controller_id))
-    out.append(wire.varint(len(message.topics) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.topics)])
     for one_of_topics in message.topics:
         _write_metadata_response_topic_v9(out, one_of_topics)
     out.append(_LAYOUT_4.pack(message.cluster_authorized_operations))
@@ -564,7 +539,7 @@ def _write_metadata_response_topic_v10(out: wire.Pieces, message: MetadataRespon
     out.append(_LAYOUT_5.pack(message.error_code))
     out.append(wire.compact_string((message.name or "")))
     out.append(_LAYOUT_8.pack(message.topic_id, message.is_internal))
-    out.append(wire.varint(len(message.partitions) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.partitions)])
     for one_of_partitions in message.partitions:
         _write_metadata_response_partition_v9(out, one_of_partitions)
     out.append(_LAYOUT_4.pack(message.topic_authorized_operations))
@@ -573,12 +548,15 @@ def _write_metadata_response_topic_v10(out: wire.Pieces, message: MetadataRespon
 
 def _write_metadata_response_v10(out: wire.Pieces, message: MetadataResponse) -> None:
     out.append(_LAYOUT_4.pack(message.throttle_time_ms))
-    out.append(wire.varint(len(message.brokers) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.brokers)])
     for one_of_brokers in message.brokers:
         _write_metadata_response_broker_v9(out, one_of_brokers)
-    out.append(wire.compact_string(message.cluster_id))
+    if message.cluster_id is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.cluster_id))
     out.append(_LAYOUT_4.pack(message.controller_id))
-    out.append(wire.varint(len(message.topics) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.topics)])
     for one_of_topics in message.topics:
         _write_metadata_response_topic_v10(out, one_of_topics)
     out.append(_LAYOUT_4.pack(message.cluster_authorized_operations))
@@ -587,12 +565,15 @@ def _write_metadata_response_v10(out: wire.Pieces, message: MetadataResponse) ->
 
 def _write_metadata_response_v11(out: wire.Pieces, message: MetadataResponse) -> None:
     out.append(_LAYOUT_4.pack(message.throttle_time_ms))
-    out.append(wire.varint(len(message.brokers) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.brokers)])
     for one_of_brokers in message.brokers:
         _write_metadata_response_broker_v9(out, one_of_brokers)
-    out.append(wire.compact_string(message.cluster_id))
+    if message.cluster_id is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.cluster_id))
     out.append(_LAYOUT_4.pack(message.controller_id))
-    out.append(wire.varint(len(message.topics) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.topics)])
     for one_of_topics in message.topics:
         _write_metadata_response_topic_v10(out, one_of_topics)
     out.append(b"\0")
@@ -600,9 +581,12 @@ def _write_metadata_response_v11(out: wire.Pieces, message: MetadataResponse) ->
 
 def _write_metadata_response_topic_v12(out: wire.Pieces, message: MetadataResponseTopic) -> None:
     out.append(_LAYOUT_5.pack(message.error_code))
-    out.append(wire.compact_string(message.name))
+    if message.name is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.name))
     out.append(_LAYOUT_8.pack(message.topic_id, message.is_internal))
-    out.append(wire.varint(len(message.partitions) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.partitions)])
     for one_of_partitions in message.partitions:
         _write_metadata_response_partition_v9(out, one_of_partitions)
     out.append(_LAYOUT_4.pack(message.topic_authorized_operations))
@@ -611,12 +595,15 @@ def _write_metadata_response_topic_v12(out: wire.Pieces, message: MetadataRespon
 
 def _write_metadata_response_v12(out: wire.Pieces, message: MetadataResponse) -> None:
     out.append(_LAYOUT_4.pack(message.throttle_time_ms))
-    out.append(wire.varint(len(message.brokers) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.brokers)])
     for one_of_brokers in message.brokers:
         _write_metadata_response_broker_v9(out, one_of_brokers)
-    out.append(wire.compact_string(message.cluster_id))
+    if message.cluster_id is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.cluster_id))
     out.append(_LAYOUT_4.pack(message.controller_id))
-    out.append(wire.varint(len(message.topics) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.topics)])
     for one_of_topics in message.topics:
         _write_metadata_response_topic_v12(out, one_of_topics)
     out.append(b"\0")
@@ -624,12 +611,15 @@ def _write_metadata_response_v12(out: wire.Pieces, message: MetadataResponse) ->
 
 def _write_metadata_response_v13(out: wire.Pieces, message: MetadataResponse) -> None:
     out.append(_LAYOUT_4.pack(message.throttle_time_ms))
-    out.append(wire.varint(len(message.brokers) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.brokers)])
     for one_of_brokers in message.brokers:
         _write_metadata_response_broker_v9(out, one_of_brokers)
-    out.append(wire.compact_string(message.cluster_id))
+    if message.cluster_id is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.cluster_id))
     out.append(_LAYOUT_4.pack(message.controller_id))
-    out.append(wire.varint(len(message.topics) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.topics)])
     for one_of_topics in message.topics:
         _write_metadata_response_topic_v12(out, one_of_topics)
     out.append(_LAYOUT_5.pack(message.error_code))

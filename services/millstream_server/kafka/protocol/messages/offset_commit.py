@@ -3,6 +3,7 @@
 import struct
 from collections.abc import Sequence
 
+
 from millstream_server.kafka.protocol.encoding import wire
 from millstream_server.kafka.protocol.encoding.api import Api, Structure
 
@@ -14,89 +15,39 @@ _LAYOUT_4 = struct.Struct(">ih")
 
 
 class OffsetCommitRequestPartition(Structure):
-    __slots__ = (
-        "partition_index",
-        "committed_offset",
-        "committed_leader_epoch",
-        "committed_metadata",
-    )
-
-    def __init__(
-        self,
-        partition_index: int = 0,
-        committed_offset: int = 0,
-        committed_leader_epoch: int = -1,
-        committed_metadata: str | None = None,
-    ) -> None:
-        self.partition_index = partition_index
-        self.committed_offset = committed_offset
-        self.committed_leader_epoch = committed_leader_epoch
-        self.committed_metadata = committed_metadata
+    partition_index: int = 0
+    committed_offset: int = 0
+    committed_leader_epoch: int = -1
+    committed_metadata: str | None = None
 
 
 class OffsetCommitResponsePartition(Structure):
-    __slots__ = ("partition_index", "error_code")
-
-    def __init__(self, partition_index: int = 0, error_code: int = 0) -> None:
-        self.partition_index = partition_index
-        self.error_code = error_code
+    partition_index: int = 0
+    error_code: int = 0
 
 
 class OffsetCommitRequestTopic(Structure):
-    __slots__ = ("name", "partitions")
-
-    def __init__(
-        self, name: str = "", partitions: Sequence[OffsetCommitRequestPartition] = ()
-    ) -> None:
-        self.name = name
-        self.partitions = partitions
+    name: str = ""
+    partitions: Sequence[OffsetCommitRequestPartition] = ()
 
 
 class OffsetCommitResponseTopic(Structure):
-    __slots__ = ("name", "partitions")
-
-    def __init__(
-        self, name: str = "", partitions: Sequence[OffsetCommitResponsePartition] = ()
-    ) -> None:
-        self.name = name
-        self.partitions = partitions
+    name: str = ""
+    partitions: Sequence[OffsetCommitResponsePartition] = ()
 
 
 class OffsetCommitRequest(Structure):
-    __slots__ = (
-        "group_id",
-        "generation_id_or_member_epoch",
-        "member_id",
-        "group_instance_id",
-        "topics",
-        "retention_time_ms",
-    )
-
-    def __init__(
-        self,
-        group_id: str = "",
-        generation_id_or_member_epoch: int = -1,
-        member_id: str = "",
-        group_instance_id: str | None = None,
-        topics: Sequence[OffsetCommitRequestTopic] = (),
-        retention_time_ms: int = -1,
-    ) -> None:
-        self.group_id = group_id
-        self.generation_id_or_member_epoch = generation_id_or_member_epoch
-        self.member_id = member_id
-        self.group_instance_id = group_instance_id
-        self.topics = topics
-        self.retention_time_ms = retention_time_ms
+    group_id: str = ""
+    generation_id_or_member_epoch: int = -1
+    member_id: str = ""
+    group_instance_id: str | None = None
+    topics: Sequence[OffsetCommitRequestTopic] = ()
+    retention_time_ms: int = -1
 
 
 class OffsetCommitResponse(Structure):
-    __slots__ = ("throttle_time_ms", "topics")
-
-    def __init__(
-        self, throttle_time_ms: int = 0, topics: Sequence[OffsetCommitResponseTopic] = ()
-    ) -> None:
-        self.throttle_time_ms = throttle_time_ms
-        self.topics = topics
+    throttle_time_ms: int = 0
+    topics: Sequence[OffsetCommitResponseTopic] = ()
 
 
 def _read_offset_commit_request_partition_v2(
@@ -107,7 +58,9 @@ def _read_offset_commit_request_partition_v2(
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
     if size != -1:
-        committed_metadata = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        committed_metadata = str(data[at : at + size], "utf-8")
         at += size
     else:
         committed_metadata = None
@@ -121,11 +74,15 @@ def _read_offset_commit_request_topic_v2(
 ) -> tuple[OffsetCommitRequestTopic, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    name = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    name = str(data[at : at + size], "utf-8")
     at += size
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     partitions = []
     for _ in range(size):
         one_of_partitions, at = _read_offset_commit_request_partition_v2(data, at, room)
@@ -138,19 +95,25 @@ def _read_offset_commit_request_v2(
 ) -> tuple[OffsetCommitRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    group_id = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    group_id = str(data[at : at + size], "utf-8")
     at += size
     [generation_id_or_member_epoch] = _LAYOUT_0.unpack_from(data, at)
     at += 4
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    member_id = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    member_id = str(data[at : at + size], "utf-8")
     at += size
     [retention_time_ms] = _LAYOUT_1.unpack_from(data, at)
     at += 8
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     topics = []
     for _ in range(size):
         one_of_topics, at = _read_offset_commit_request_topic_v2(data, at, room)
@@ -165,17 +128,23 @@ def _read_offset_commit_request_v5(
 ) -> tuple[OffsetCommitRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    group_id = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    group_id = str(data[at : at + size], "utf-8")
     at += size
     [generation_id_or_member_epoch] = _LAYOUT_0.unpack_from(data, at)
     at += 4
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    member_id = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    member_id = str(data[at : at + size], "utf-8")
     at += size
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     topics = []
     for _ in range(size):
         one_of_topics, at = _read_offset_commit_request_topic_v2(data, at, room)
@@ -193,7 +162,9 @@ def _read_offset_commit_request_partition_v6(
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
     if size != -1:
-        committed_metadata = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        committed_metadata = str(data[at : at + size], "utf-8")
         at += size
     else:
         committed_metadata = None
@@ -207,11 +178,15 @@ def _read_offset_commit_request_topic_v6(
 ) -> tuple[OffsetCommitRequestTopic, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    name = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    name = str(data[at : at + size], "utf-8")
     at += size
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     partitions = []
     for _ in range(size):
         one_of_partitions, at = _read_offset_commit_request_partition_v6(data, at, room)
@@ -224,17 +199,23 @@ def _read_offset_commit_request_v6(
 ) -> tuple[OffsetCommitRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    group_id = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    group_id = str(data[at : at + size], "utf-8")
     at += size
     [generation_id_or_member_epoch] = _LAYOUT_0.unpack_from(data, at)
     at += 4
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    member_id = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    member_id = str(data[at : at + size], "utf-8")
     at += size
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     topics = []
     for _ in range(size):
         one_of_topics, at = _read_offset_commit_request_topic_v6(data, at, room)
@@ -249,24 +230,32 @@ def _read_offset_commit_request_v7(
 ) -> tuple[OffsetCommitRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    group_id = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    group_id = str(data[at : at + size], "utf-8")
     at += size
     [generation_id_or_member_epoch] = _LAYOUT_0.unpack_from(data, at)
     at += 4
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    member_id = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    member_id = str(data[at : at + size], "utf-8")
     at += size
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
     if size != -1:
-        group_instance_id = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        group_instance_id = str(data[at : at + size], "utf-8")
         at += size
     else:
         group_instance_id = None
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     topics = []
     for _ in range(size):
         one_of_topics, at = _read_offset_commit_request_topic_v6(data, at, room)
@@ -281,10 +270,14 @@ def _read_offset_commit_request_partition_v8(
 ) -> tuple[OffsetCommitRequestPartition, int]:
     [partition_index, committed_offset, committed_leader_epoch] = _LAYOUT_3.unpack_from(data, at)
     at += 16
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        committed_metadata = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        committed_metadata = str(data[at : at + size], "utf-8")
         at += size
     else:
         committed_metadata = None
@@ -297,13 +290,21 @@ def _read_offset_commit_request_partition_v8(
 def _read_offset_commit_request_topic_v8(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[OffsetCommitRequestTopic, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    name = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    name = str(data[at : at + size], "utf-8")
     at += size
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     partitions = []
     for _ in range(size):
         one_of_partitions, at = _read_offset_commit_request_partition_v8(data, at, room)
@@ -315,26 +316,42 @@ def _read_offset_commit_request_topic_v8(
 def _read_offset_commit_request_v8(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[OffsetCommitRequest, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    group_id = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    group_id = str(data[at : at + size], "utf-8")
     at += size
     [generation_id_or_member_epoch] = _LAYOUT_0.unpack_from(data, at)
     at += 4
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    member_id = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    member_id = str(data[at : at + size], "utf-8")
     at += size
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        group_instance_id = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        group_instance_id = str(data[at : at + size], "utf-8")
         at += size
     else:
         group_instance_id = None
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     topics = []
     for _ in range(size):
         one_of_topics, at = _read_offset_commit_request_topic_v8(data, at, room)
@@ -384,7 +401,7 @@ def _write_offset_commit_response_topic_v8(
     out: wire.Pieces, message: OffsetCommitResponseTopic
 ) -> None:
     out.append(wire.compact_string(message.name))
-    out.append(wire.varint(len(message.partitions) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.partitions)])
     for one_of_partitions in message.partitions:
         _write_offset_commit_response_partition_v8(out, one_of_partitions)
     out.append(b"\0")
@@ -392,7 +409,7 @@ def _write_offset_commit_response_topic_v8(
 
 def _write_offset_commit_response_v8(out: wire.Pieces, message: OffsetCommitResponse) -> None:
     out.append(_LAYOUT_0.pack(message.throttle_time_ms))
-    out.append(wire.varint(len(message.topics) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.topics)])
     for one_of_topics in message.topics:
         _write_offset_commit_response_topic_v8(out, one_of_topics)
     out.append(b"\0")

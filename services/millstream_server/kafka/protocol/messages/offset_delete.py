@@ -3,6 +3,7 @@
 import struct
 from collections.abc import Sequence
 
+
 from millstream_server.kafka.protocol.encoding import wire
 from millstream_server.kafka.protocol.encoding.api import Api, Structure
 
@@ -12,60 +13,33 @@ _LAYOUT_2 = struct.Struct(">ih")
 
 
 class OffsetDeleteRequestPartition(Structure):
-    __slots__ = ("partition_index",)
-
-    def __init__(self, partition_index: int = 0) -> None:
-        self.partition_index = partition_index
+    partition_index: int = 0
 
 
 class OffsetDeleteResponsePartition(Structure):
-    __slots__ = ("partition_index", "error_code")
-
-    def __init__(self, partition_index: int = 0, error_code: int = 0) -> None:
-        self.partition_index = partition_index
-        self.error_code = error_code
+    partition_index: int = 0
+    error_code: int = 0
 
 
 class OffsetDeleteRequestTopic(Structure):
-    __slots__ = ("name", "partitions")
-
-    def __init__(
-        self, name: str = "", partitions: Sequence[OffsetDeleteRequestPartition] = ()
-    ) -> None:
-        self.name = name
-        self.partitions = partitions
+    name: str = ""
+    partitions: Sequence[OffsetDeleteRequestPartition] = ()
 
 
 class OffsetDeleteResponseTopic(Structure):
-    __slots__ = ("name", "partitions")
-
-    def __init__(
-        self, name: str = "", partitions: Sequence[OffsetDeleteResponsePartition] = ()
-    ) -> None:
-        self.name = name
-        self.partitions = partitions
+    name: str = ""
+    partitions: Sequence[OffsetDeleteResponsePartition] = ()
 
 
 class OffsetDeleteRequest(Structure):
-    __slots__ = ("group_id", "topics")
-
-    def __init__(self, group_id: str = "", topics: Sequence[OffsetDeleteRequestTopic] = ()) -> None:
-        self.group_id = group_id
-        self.topics = topics
+    group_id: str = ""
+    topics: Sequence[OffsetDeleteRequestTopic] = ()
 
 
 class OffsetDeleteResponse(Structure):
-    __slots__ = ("error_code", "throttle_time_ms", "topics")
-
-    def __init__(
-        self,
-        error_code: int = 0,
-        throttle_time_ms: int = 0,
-        topics: Sequence[OffsetDeleteResponseTopic] = (),
-    ) -> None:
-        self.error_code = error_code
-        self.throttle_time_ms = throttle_time_ms
-        self.topics = topics
+    error_code: int = 0
+    throttle_time_ms: int = 0
+    topics: Sequence[OffsetDeleteResponseTopic] = ()
 
 
 def _read_offset_delete_request_partition_v0(
@@ -81,11 +55,15 @@ def _read_offset_delete_request_topic_v0(
 ) -> tuple[OffsetDeleteRequestTopic, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    name = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    name = str(data[at : at + size], "utf-8")
     at += size
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     partitions = []
     for _ in range(size):
         one_of_partitions, at = _read_offset_delete_request_partition_v0(data, at, room)
@@ -98,11 +76,15 @@ def _read_offset_delete_request_v0(
 ) -> tuple[OffsetDeleteRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    group_id = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    group_id = str(data[at : at + size], "utf-8")
     at += size
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     topics = []
     for _ in range(size):
         one_of_topics, at = _read_offset_delete_request_topic_v0(data, at, room)

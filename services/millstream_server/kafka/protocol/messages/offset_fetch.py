@@ -3,6 +3,7 @@
 import struct
 from collections.abc import Sequence
 
+
 from millstream_server.kafka.protocol.encoding import wire
 from millstream_server.kafka.protocol.encoding.api import Api, Structure
 
@@ -14,149 +15,66 @@ _LAYOUT_4 = struct.Struct(">iqi")
 
 
 class OffsetFetchRequestTopics(Structure):
-    __slots__ = ("name", "partition_indexes")
-
-    def __init__(self, name: str = "", partition_indexes: Sequence[int] = ()) -> None:
-        self.name = name
-        self.partition_indexes = partition_indexes
+    name: str = ""
+    partition_indexes: Sequence[int] = ()
 
 
 class OffsetFetchResponsePartitions(Structure):
-    __slots__ = (
-        "partition_index",
-        "committed_offset",
-        "committed_leader_epoch",
-        "metadata",
-        "error_code",
-    )
-
-    def __init__(
-        self,
-        partition_index: int = 0,
-        committed_offset: int = 0,
-        committed_leader_epoch: int = -1,
-        metadata: str | None = None,
-        error_code: int = 0,
-    ) -> None:
-        self.partition_index = partition_index
-        self.committed_offset = committed_offset
-        self.committed_leader_epoch = committed_leader_epoch
-        self.metadata = metadata
-        self.error_code = error_code
+    partition_index: int = 0
+    committed_offset: int = 0
+    committed_leader_epoch: int = -1
+    metadata: str | None = None
+    error_code: int = 0
 
 
 class OffsetFetchRequestTopic(Structure):
-    __slots__ = ("name", "partition_indexes")
-
-    def __init__(self, name: str = "", partition_indexes: Sequence[int] = ()) -> None:
-        self.name = name
-        self.partition_indexes = partition_indexes
+    name: str = ""
+    partition_indexes: Sequence[int] = ()
 
 
 class OffsetFetchResponsePartition(Structure):
-    __slots__ = (
-        "partition_index",
-        "committed_offset",
-        "committed_leader_epoch",
-        "metadata",
-        "error_code",
-    )
-
-    def __init__(
-        self,
-        partition_index: int = 0,
-        committed_offset: int = 0,
-        committed_leader_epoch: int = -1,
-        metadata: str | None = None,
-        error_code: int = 0,
-    ) -> None:
-        self.partition_index = partition_index
-        self.committed_offset = committed_offset
-        self.committed_leader_epoch = committed_leader_epoch
-        self.metadata = metadata
-        self.error_code = error_code
+    partition_index: int = 0
+    committed_offset: int = 0
+    committed_leader_epoch: int = -1
+    metadata: str | None = None
+    error_code: int = 0
 
 
 class OffsetFetchRequestGroup(Structure):
-    __slots__ = ("group_id", "member_id", "member_epoch", "topics")
-
-    def __init__(
-        self,
-        group_id: str = "",
-        member_id: str | None = None,
-        member_epoch: int = -1,
-        topics: Sequence[OffsetFetchRequestTopics] | None = (),
-    ) -> None:
-        self.group_id = group_id
-        self.member_id = member_id
-        self.member_epoch = member_epoch
-        self.topics = topics
+    group_id: str = ""
+    member_id: str | None = None
+    member_epoch: int = -1
+    topics: Sequence[OffsetFetchRequestTopics] | None = ()
 
 
 class OffsetFetchResponseTopics(Structure):
-    __slots__ = ("name", "partitions")
-
-    def __init__(
-        self, name: str = "", partitions: Sequence[OffsetFetchResponsePartitions] = ()
-    ) -> None:
-        self.name = name
-        self.partitions = partitions
+    name: str = ""
+    partitions: Sequence[OffsetFetchResponsePartitions] = ()
 
 
 class OffsetFetchResponseTopic(Structure):
-    __slots__ = ("name", "partitions")
-
-    def __init__(
-        self, name: str = "", partitions: Sequence[OffsetFetchResponsePartition] = ()
-    ) -> None:
-        self.name = name
-        self.partitions = partitions
+    name: str = ""
+    partitions: Sequence[OffsetFetchResponsePartition] = ()
 
 
 class OffsetFetchRequest(Structure):
-    __slots__ = ("groups", "require_stable", "group_id", "topics")
-
-    def __init__(
-        self,
-        groups: Sequence[OffsetFetchRequestGroup] = (),
-        require_stable: bool = False,
-        group_id: str = "",
-        topics: Sequence[OffsetFetchRequestTopic] | None = (),
-    ) -> None:
-        self.groups = groups
-        self.require_stable = require_stable
-        self.group_id = group_id
-        self.topics = topics
+    groups: Sequence[OffsetFetchRequestGroup] = ()
+    require_stable: bool = False
+    group_id: str = ""
+    topics: Sequence[OffsetFetchRequestTopic] | None = ()
 
 
 class OffsetFetchResponseGroup(Structure):
-    __slots__ = ("group_id", "topics", "error_code")
-
-    def __init__(
-        self,
-        group_id: str = "",
-        topics: Sequence[OffsetFetchResponseTopics] = (),
-        error_code: int = 0,
-    ) -> None:
-        self.group_id = group_id
-        self.topics = topics
-        self.error_code = error_code
+    group_id: str = ""
+    topics: Sequence[OffsetFetchResponseTopics] = ()
+    error_code: int = 0
 
 
 class OffsetFetchResponse(Structure):
-    __slots__ = ("throttle_time_ms", "groups", "topics", "error_code")
-
-    def __init__(
-        self,
-        throttle_time_ms: int = 0,
-        groups: Sequence[OffsetFetchResponseGroup] = (),
-        topics: Sequence[OffsetFetchResponseTopic] = (),
-        error_code: int = 0,
-    ) -> None:
-        self.throttle_time_ms = throttle_time_ms
-        self.groups = groups
-        self.topics = topics
-        self.error_code = error_code
+    throttle_time_ms: int = 0
+    groups: Sequence[OffsetFetchResponseGroup] = ()
+    topics: Sequence[OffsetFetchResponseTopic] = ()
+    error_code: int = 0
 
 
 def _read_offset_fetch_request_topic_v1(
@@ -164,11 +82,15 @@ def _read_offset_fetch_request_topic_v1(
 ) -> tuple[OffsetFetchRequestTopic, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    name = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    name = str(data[at : at + size], "utf-8")
     at += size
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     partition_indexes = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
     return OffsetFetchRequestTopic(name, partition_indexes), at
@@ -179,11 +101,15 @@ def _read_offset_fetch_request_v1(
 ) -> tuple[OffsetFetchRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    group_id = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    group_id = str(data[at : at + size], "utf-8")
     at += size
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     topics = []
     for _ in range(size):
         one_of_topics, at = _read_offset_fetch_request_topic_v1(data, at, room)
@@ -196,12 +122,16 @@ def _read_offset_fetch_request_v2(
 ) -> tuple[OffsetFetchRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    group_id = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    group_id = str(data[at : at + size], "utf-8")
     at += size
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     if size != -1:
-        wire.take_room(size, room)
+        room[0] -= size
+        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+            raise wire.count_error(size, room)
         topics = []
         for _ in range(size):
             one_of_topics, at = _read_offset_fetch_request_topic_v1(data, at, room)
@@ -214,13 +144,21 @@ def _read_offset_fetch_request_v2(
 def _read_offset_fetch_request_topic_v6(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[OffsetFetchRequestTopic, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    name = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    name = str(data[at : at + size], "utf-8")
     at += size
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     partition_indexes = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
     at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
@@ -230,14 +168,22 @@ def _read_offset_fetch_request_topic_v6(
 def _read_offset_fetch_request_v6(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[OffsetFetchRequest, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    group_id = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    group_id = str(data[at : at + size], "utf-8")
     at += size
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        wire.take_room(size, room)
+        room[0] -= size
+        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+            raise wire.count_error(size, room)
         topics = []
         for _ in range(size):
             one_of_topics, at = _read_offset_fetch_request_topic_v6(data, at, room)
@@ -251,14 +197,22 @@ def _read_offset_fetch_request_v6(
 def _read_offset_fetch_request_v7(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[OffsetFetchRequest, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    group_id = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    group_id = str(data[at : at + size], "utf-8")
     at += size
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        wire.take_room(size, room)
+        room[0] -= size
+        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+            raise wire.count_error(size, room)
         topics = []
         for _ in range(size):
             one_of_topics, at = _read_offset_fetch_request_topic_v6(data, at, room)
@@ -274,13 +228,21 @@ def _read_offset_fetch_request_v7(
 def _read_offset_fetch_request_topics_v8(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[OffsetFetchRequestTopics, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    name = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    name = str(data[at : at + size], "utf-8")
     at += size
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     partition_indexes = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
     at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
@@ -290,14 +252,22 @@ def _read_offset_fetch_request_topics_v8(
 def _read_offset_fetch_request_group_v8(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[OffsetFetchRequestGroup, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    group_id = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    group_id = str(data[at : at + size], "utf-8")
     at += size
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        wire.take_room(size, room)
+        room[0] -= size
+        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+            raise wire.count_error(size, room)
         topics = []
         for _ in range(size):
             one_of_topics, at = _read_offset_fetch_request_topics_v8(data, at, room)
@@ -311,9 +281,13 @@ def _read_offset_fetch_request_group_v8(
 def _read_offset_fetch_request_v8(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[OffsetFetchRequest, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     groups = []
     for _ in range(size):
         one_of_groups, at = _read_offset_fetch_request_group_v8(data, at, room)
@@ -327,23 +301,35 @@ def _read_offset_fetch_request_v8(
 def _read_offset_fetch_request_group_v9(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[OffsetFetchRequestGroup, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    group_id = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    group_id = str(data[at : at + size], "utf-8")
     at += size
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        member_id = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        member_id = str(data[at : at + size], "utf-8")
         at += size
     else:
         member_id = None
     [member_epoch] = _LAYOUT_1.unpack_from(data, at)
     at += 4
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        wire.take_room(size, room)
+        room[0] -= size
+        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+            raise wire.count_error(size, room)
         topics = []
         for _ in range(size):
             one_of_topics, at = _read_offset_fetch_request_topics_v8(data, at, room)
@@ -357,9 +343,13 @@ def _read_offset_fetch_request_group_v9(
 def _read_offset_fetch_request_v9(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[OffsetFetchRequest, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     groups = []
     for _ in range(size):
         one_of_groups, at = _read_offset_fetch_request_group_v9(data, at, room)
@@ -374,7 +364,10 @@ def _write_offset_fetch_response_partition_v1(
     out: wire.Pieces, message: OffsetFetchResponsePartition
 ) -> None:
     out.append(_LAYOUT_2.pack(message.partition_index, message.committed_offset))
-    out.append(wire.string(message.metadata))
+    if message.metadata is None:
+        out.append(b"\xff\xff")
+    else:
+        out.append(wire.string(message.metadata))
     out.append(_LAYOUT_3.pack(message.error_code))
 
 
@@ -416,7 +409,10 @@ def _write_offset_fetch_response_partition_v5(
             message.partition_index, message.committed_offset, message.committed_leader_epoch
         )
     )
-    out.append(wire.string(message.metadata))
+    if message.metadata is None:
+        out.append(b"\xff\xff")
+    else:
+        out.append(wire.string(message.metadata))
     out.append(_LAYOUT_3.pack(message.error_code))
 
 
@@ -445,7 +441,10 @@ def _write_offset_fetch_response_partition_v6(
             message.partition_index, message.committed_offset, message.committed_leader_epoch
         )
     )
-    out.append(wire.compact_string(message.metadata))
+    if message.metadata is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.metadata))
     out.append(_LAYOUT_3.pack(message.error_code))
     out.append(b"\0")
 
@@ -454,7 +453,7 @@ def _write_offset_fetch_response_topic_v6(
     out: wire.Pieces, message: OffsetFetchResponseTopic
 ) -> None:
     out.append(wire.compact_string(message.name))
-    out.append(wire.varint(len(message.partitions) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.partitions)])
     for one_of_partitions in message.partitions:
         _write_offset_fetch_response_partition_v6(out, one_of_partitions)
     out.append(b"\0")
@@ -462,7 +461,7 @@ def _write_offset_fetch_response_topic_v6(
 
 def _write_offset_fetch_response_v6(out: wire.Pieces, message: OffsetFetchResponse) -> None:
     out.append(_LAYOUT_1.pack(message.throttle_time_ms))
-    out.append(wire.varint(len(message.topics) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.topics)])
     for one_of_topics in message.topics:
         _write_offset_fetch_response_topic_v6(out, one_of_topics)
     out.append(_LAYOUT_3.pack(message.error_code))
@@ -477,7 +476,10 @@ def _write_offset_fetch_response_partitions_v8(
             message.partition_index, message.committed_offset, message.committed_leader_epoch
         )
     )
-    out.append(wire.compact_string(message.metadata))
+    if message.metadata is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.metadata))
     out.append(_LAYOUT_3.pack(message.error_code))
     out.append(b"\0")
 
@@ -486,7 +488,7 @@ def _write_offset_fetch_response_topics_v8(
     out: wire.Pieces, message: OffsetFetchResponseTopics
 ) -> None:
     out.append(wire.compact_string(message.name))
-    out.append(wire.varint(len(message.partitions) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.partitions)])
     for one_of_partitions in message.partitions:
         _write_offset_fetch_response_partitions_v8(out, one_of_partitions)
     out.append(b"\0")
@@ -496,7 +498,7 @@ def _write_offset_fetch_response_group_v8(
     out: wire.Pieces, message: OffsetFetchResponseGroup
 ) -> None:
     out.append(wire.compact_string(message.group_id))
-    out.append(wire.varint(len(message.topics) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.topics)])
     for one_of_topics in message.topics:
         _write_offset_fetch_response_topics_v8(out, one_of_topics)
     out.append(_LAYOUT_3.pack(message.error_code))
@@ -505,7 +507,7 @@ def _write_offset_fetch_response_group_v8(
 
 def _write_offset_fetch_response_v8(out: wire.Pieces, message: OffsetFetchResponse) -> None:
     out.append(_LAYOUT_1.pack(message.throttle_time_ms))
-    out.append(wire.varint(len(message.groups) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.groups)])
     for one_of_groups in message.groups:
         _write_offset_fetch_response_group_v8(out, one_of_groups)
     out.append(b"\0")

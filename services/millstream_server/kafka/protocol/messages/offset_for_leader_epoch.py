@@ -3,6 +3,7 @@
 import struct
 from collections.abc import Sequence
 
+
 from millstream_server.kafka.protocol.encoding import wire
 from millstream_server.kafka.protocol.encoding.api import Api, Structure
 
@@ -12,62 +13,36 @@ _LAYOUT_2 = struct.Struct(">hiiq")
 
 
 class OffsetForLeaderPartition(Structure):
-    __slots__ = ("partition", "current_leader_epoch", "leader_epoch")
-
-    def __init__(
-        self, partition: int = 0, current_leader_epoch: int = -1, leader_epoch: int = 0
-    ) -> None:
-        self.partition = partition
-        self.current_leader_epoch = current_leader_epoch
-        self.leader_epoch = leader_epoch
+    partition: int = 0
+    current_leader_epoch: int = -1
+    leader_epoch: int = 0
 
 
 class EpochEndOffset(Structure):
-    __slots__ = ("error_code", "partition", "leader_epoch", "end_offset")
-
-    def __init__(
-        self, error_code: int = 0, partition: int = 0, leader_epoch: int = -1, end_offset: int = -1
-    ) -> None:
-        self.error_code = error_code
-        self.partition = partition
-        self.leader_epoch = leader_epoch
-        self.end_offset = end_offset
+    error_code: int = 0
+    partition: int = 0
+    leader_epoch: int = -1
+    end_offset: int = -1
 
 
 class OffsetForLeaderTopic(Structure):
-    __slots__ = ("topic", "partitions")
-
-    def __init__(
-        self, topic: str = "", partitions: Sequence[OffsetForLeaderPartition] = ()
-    ) -> None:
-        self.topic = topic
-        self.partitions = partitions
+    topic: str = ""
+    partitions: Sequence[OffsetForLeaderPartition] = ()
 
 
 class OffsetForLeaderTopicResult(Structure):
-    __slots__ = ("topic", "partitions")
-
-    def __init__(self, topic: str = "", partitions: Sequence[EpochEndOffset] = ()) -> None:
-        self.topic = topic
-        self.partitions = partitions
+    topic: str = ""
+    partitions: Sequence[EpochEndOffset] = ()
 
 
 class OffsetForLeaderEpochRequest(Structure):
-    __slots__ = ("replica_id", "topics")
-
-    def __init__(self, replica_id: int = -2, topics: Sequence[OffsetForLeaderTopic] = ()) -> None:
-        self.replica_id = replica_id
-        self.topics = topics
+    replica_id: int = -2
+    topics: Sequence[OffsetForLeaderTopic] = ()
 
 
 class OffsetForLeaderEpochResponse(Structure):
-    __slots__ = ("throttle_time_ms", "topics")
-
-    def __init__(
-        self, throttle_time_ms: int = 0, topics: Sequence[OffsetForLeaderTopicResult] = ()
-    ) -> None:
-        self.throttle_time_ms = throttle_time_ms
-        self.topics = topics
+    throttle_time_ms: int = 0
+    topics: Sequence[OffsetForLeaderTopicResult] = ()
 
 
 def _read_offset_for_leader_partition_v2(
@@ -83,11 +58,15 @@ def _read_offset_for_leader_topic_v2(
 ) -> tuple[OffsetForLeaderTopic, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    topic = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    topic = str(data[at : at + size], "utf-8")
     at += size
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     partitions = []
     for _ in range(size):
         one_of_partitions, at = _read_offset_for_leader_partition_v2(data, at, room)
@@ -100,7 +79,9 @@ def _read_offset_for_leader_epoch_request_v2(
 ) -> tuple[OffsetForLeaderEpochRequest, int]:
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     topics = []
     for _ in range(size):
         one_of_topics, at = _read_offset_for_leader_topic_v2(data, at, room)
@@ -115,7 +96,9 @@ def _read_offset_for_leader_epoch_request_v3(
     at += 4
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     topics = []
     for _ in range(size):
         one_of_topics, at = _read_offset_for_leader_topic_v2(data, at, room)
@@ -135,13 +118,21 @@ def _read_offset_for_leader_partition_v4(
 def _read_offset_for_leader_topic_v4(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[OffsetForLeaderTopic, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    topic = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    topic = str(data[at : at + size], "utf-8")
     at += size
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     partitions = []
     for _ in range(size):
         one_of_partitions, at = _read_offset_for_leader_partition_v4(data, at, room)
@@ -155,9 +146,13 @@ def _read_offset_for_leader_epoch_request_v4(
 ) -> tuple[OffsetForLeaderEpochRequest, int]:
     [replica_id] = _LAYOUT_1.unpack_from(data, at)
     at += 4
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     topics = []
     for _ in range(size):
         one_of_topics, at = _read_offset_for_leader_topic_v4(data, at, room)
@@ -205,7 +200,7 @@ def _write_offset_for_leader_topic_result_v4(
     out: wire.Pieces, message: OffsetForLeaderTopicResult
 ) -> None:
     out.append(wire.compact_string(message.topic))
-    out.append(wire.varint(len(message.partitions) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.partitions)])
     for one_of_partitions in message.partitions:
         _write_epoch_end_offset_v4(out, one_of_partitions)
     out.append(b"\0")
@@ -215,7 +210,7 @@ def _write_offset_for_leader_epoch_response_v4(
     out: wire.Pieces, message: OffsetForLeaderEpochResponse
 ) -> None:
     out.append(_LAYOUT_1.pack(message.throttle_time_ms))
-    out.append(wire.varint(len(message.topics) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.topics)])
     for one_of_topics in message.topics:
         _write_offset_for_leader_topic_result_v4(out, one_of_topics)
     out.append(b"\0")

@@ -3,6 +3,7 @@
 import struct
 from collections.abc import Sequence
 
+
 from millstream_server.kafka.protocol.encoding import wire
 from millstream_server.kafka.protocol.encoding.api import Api, Structure
 
@@ -15,130 +16,61 @@ _LAYOUT_5 = struct.Struct(">ii")
 
 
 class PartitionProduceData(Structure):
-    __slots__ = ("index", "records")
-
-    def __init__(self, index: int = 0, records: memoryview | None = None) -> None:
-        self.index = index
-        self.records = records
+    index: int = 0
+    records: memoryview | None = None
 
 
 class BatchIndexAndErrorMessage(Structure):
-    __slots__ = ("batch_index", "batch_index_error_message")
-
-    def __init__(self, batch_index: int = 0, batch_index_error_message: str | None = None) -> None:
-        self.batch_index = batch_index
-        self.batch_index_error_message = batch_index_error_message
+    batch_index: int = 0
+    batch_index_error_message: str | None = None
 
 
 class LeaderIdAndEpoch(Structure):
-    __slots__ = ("leader_id", "leader_epoch")
-
-    def __init__(self, leader_id: int = -1, leader_epoch: int = -1) -> None:
-        self.leader_id = leader_id
-        self.leader_epoch = leader_epoch
+    leader_id: int = -1
+    leader_epoch: int = -1
 
 
 class NodeEndpoint(Structure):
-    __slots__ = ("node_id", "host", "port", "rack")
-
-    def __init__(
-        self, node_id: int = 0, host: str = "", port: int = 0, rack: str | None = None
-    ) -> None:
-        self.node_id = node_id
-        self.host = host
-        self.port = port
-        self.rack = rack
+    node_id: int = 0
+    host: str = ""
+    port: int = 0
+    rack: str | None = None
 
 
 class TopicProduceData(Structure):
-    __slots__ = ("topic_id", "partition_data", "name")
-
-    def __init__(
-        self,
-        topic_id: bytes = wire.NO_UUID,
-        partition_data: Sequence[PartitionProduceData] = (),
-        name: str = "",
-    ) -> None:
-        self.topic_id = topic_id
-        self.partition_data = partition_data
-        self.name = name
+    topic_id: bytes = wire.NO_UUID
+    partition_data: Sequence[PartitionProduceData] = ()
+    name: str = ""
 
 
 class PartitionProduceResponse(Structure):
-    __slots__ = (
-        "index",
-        "error_code",
-        "base_offset",
-        "log_append_time_ms",
-        "log_start_offset",
-        "record_errors",
-        "error_message",
-        "current_leader",
-    )
-
-    def __init__(
-        self,
-        index: int = 0,
-        error_code: int = 0,
-        base_offset: int = 0,
-        log_append_time_ms: int = -1,
-        log_start_offset: int = -1,
-        record_errors: Sequence[BatchIndexAndErrorMessage] = (),
-        error_message: str | None = None,
-        current_leader: LeaderIdAndEpoch | None = None,
-    ) -> None:
-        self.index = index
-        self.error_code = error_code
-        self.base_offset = base_offset
-        self.log_append_time_ms = log_append_time_ms
-        self.log_start_offset = log_start_offset
-        self.record_errors = record_errors
-        self.error_message = error_message
-        self.current_leader = current_leader
+    index: int = 0
+    error_code: int = 0
+    base_offset: int = 0
+    log_append_time_ms: int = -1
+    log_start_offset: int = -1
+    record_errors: Sequence[BatchIndexAndErrorMessage] = ()
+    error_message: str | None = None
+    current_leader: LeaderIdAndEpoch | None = None
 
 
 class ProduceRequest(Structure):
-    __slots__ = ("transactional_id", "acks", "timeout_ms", "topic_data")
-
-    def __init__(
-        self,
-        transactional_id: str | None = None,
-        acks: int = 0,
-        timeout_ms: int = 0,
-        topic_data: Sequence[TopicProduceData] = (),
-    ) -> None:
-        self.transactional_id = transactional_id
-        self.acks = acks
-        self.timeout_ms = timeout_ms
-        self.topic_data = topic_data
+    transactional_id: str | None = None
+    acks: int = 0
+    timeout_ms: int = 0
+    topic_data: Sequence[TopicProduceData] = ()
 
 
 class TopicProduceResponse(Structure):
-    __slots__ = ("topic_id", "partition_responses", "name")
-
-    def __init__(
-        self,
-        topic_id: bytes = wire.NO_UUID,
-        partition_responses: Sequence[PartitionProduceResponse] = (),
-        name: str = "",
-    ) -> None:
-        self.topic_id = topic_id
-        self.partition_responses = partition_responses
-        self.name = name
+    topic_id: bytes = wire.NO_UUID
+    partition_responses: Sequence[PartitionProduceResponse] = ()
+    name: str = ""
 
 
 class ProduceResponse(Structure):
-    __slots__ = ("responses", "throttle_time_ms", "node_endpoints")
-
-    def __init__(
-        self,
-        responses: Sequence[TopicProduceResponse] = (),
-        throttle_time_ms: int = 0,
-        node_endpoints: Sequence[NodeEndpoint] = (),
-    ) -> None:
-        self.responses = responses
-        self.throttle_time_ms = throttle_time_ms
-        self.node_endpoints = node_endpoints
+    responses: Sequence[TopicProduceResponse] = ()
+    throttle_time_ms: int = 0
+    node_endpoints: Sequence[NodeEndpoint] = ()
 
 
 def _read_partition_produce_data_v3(
@@ -149,7 +81,9 @@ def _read_partition_produce_data_v3(
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     if size != -1:
-        records = wire.read_bytes(data, at, size)
+        if not 0 <= size <= len(data) - at:
+            raise wire.size_error(data, at, size)
+        records = data[at : at + size]
         at += size
     else:
         records = None
@@ -161,11 +95,15 @@ def _read_topic_produce_data_v3(
 ) -> tuple[TopicProduceData, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    name = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    name = str(data[at : at + size], "utf-8")
     at += size
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     partition_data = []
     for _ in range(size):
         one_of_partition_data, at = _read_partition_produce_data_v3(data, at, room)
@@ -179,7 +117,9 @@ def _read_produce_request_v3(
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
     if size != -1:
-        transactional_id = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        transactional_id = str(data[at : at + size], "utf-8")
         at += size
     else:
         transactional_id = None
@@ -187,7 +127,9 @@ def _read_produce_request_v3(
     at += 6
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     topic_data = []
     for _ in range(size):
         one_of_topic_data, at = _read_topic_produce_data_v3(data, at, room)
@@ -200,10 +142,14 @@ def _read_partition_produce_data_v9(
 ) -> tuple[PartitionProduceData, int]:
     [index] = _LAYOUT_1.unpack_from(data, at)
     at += 4
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        records = wire.read_bytes(data, at, size)
+        if not 0 <= size <= len(data) - at:
+            raise wire.size_error(data, at, size)
+        records = data[at : at + size]
         at += size
     else:
         records = None
@@ -214,13 +160,21 @@ def _read_partition_produce_data_v9(
 def _read_topic_produce_data_v9(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[TopicProduceData, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    name = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    name = str(data[at : at + size], "utf-8")
     at += size
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     partition_data = []
     for _ in range(size):
         one_of_partition_data, at = _read_partition_produce_data_v9(data, at, room)
@@ -232,18 +186,26 @@ def _read_topic_produce_data_v9(
 def _read_produce_request_v9(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[ProduceRequest, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        transactional_id = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        transactional_id = str(data[at : at + size], "utf-8")
         at += size
     else:
         transactional_id = None
     [acks, timeout_ms] = _LAYOUT_0.unpack_from(data, at)
     at += 6
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     topic_data = []
     for _ in range(size):
         one_of_topic_data, at = _read_topic_produce_data_v9(data, at, room)
@@ -257,9 +219,13 @@ def _read_topic_produce_data_v13(
 ) -> tuple[TopicProduceData, int]:
     [topic_id] = _LAYOUT_2.unpack_from(data, at)
     at += 16
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     partition_data = []
     for _ in range(size):
         one_of_partition_data, at = _read_partition_produce_data_v9(data, at, room)
@@ -271,18 +237,26 @@ def _read_topic_produce_data_v13(
 def _read_produce_request_v13(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[ProduceRequest, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        transactional_id = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        transactional_id = str(data[at : at + size], "utf-8")
         at += size
     else:
         transactional_id = None
     [acks, timeout_ms] = _LAYOUT_0.unpack_from(data, at)
     at += 6
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     topic_data = []
     for _ in range(size):
         one_of_topic_data, at = _read_topic_produce_data_v13(data, at, room)
@@ -347,7 +321,10 @@ def _write_batch_index_and_error_message_v8(
     out: wire.Pieces, message: BatchIndexAndErrorMessage
 ) -> None:
     out.append(_LAYOUT_1.pack(message.batch_index))
-    out.append(wire.string(message.batch_index_error_message))
+    if message.batch_index_error_message is None:
+        out.append(b"\xff\xff")
+    else:
+        out.append(wire.string(message.batch_index_error_message))
 
 
 def _write_partition_produce_response_v8(
@@ -365,7 +342,10 @@ def _write_partition_produce_response_v8(
     out.append(wire.INT32.pack(len(message.record_errors)))
     for one_of_record_errors in message.record_errors:
         _write_batch_index_and_error_message_v8(out, one_of_record_errors)
-    out.append(wire.string(message.error_message))
+    if message.error_message is None:
+        out.append(b"\xff\xff")
+    else:
+        out.append(wire.string(message.error_message))
 
 
 def _write_topic_produce_response_v8(out: wire.Pieces, message: TopicProduceResponse) -> None:
@@ -386,7 +366,10 @@ def _write_batch_index_and_error_message_v9(
     out: wire.Pieces, message: BatchIndexAndErrorMessage
 ) -> None:
     out.append(_LAYOUT_1.pack(message.batch_index))
-    out.append(wire.compact_string(message.batch_index_error_message))
+    if message.batch_index_error_message is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.batch_index_error_message))
     out.append(b"\0")
 
 
@@ -402,23 +385,26 @@ def _write_partition_produce_response_v9(
             message.log_start_offset,
         )
     )
-    out.append(wire.varint(len(message.record_errors) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.record_errors)])
     for one_of_record_errors in message.record_errors:
         _write_batch_index_and_error_message_v9(out, one_of_record_errors)
-    out.append(wire.compact_string(message.error_message))
+    if message.error_message is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.error_message))
     out.append(b"\0")
 
 
 def _write_topic_produce_response_v9(out: wire.Pieces, message: TopicProduceResponse) -> None:
     out.append(wire.compact_string(message.name))
-    out.append(wire.varint(len(message.partition_responses) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.partition_responses)])
     for one_of_partition_responses in message.partition_responses:
         _write_partition_produce_response_v9(out, one_of_partition_responses)
     out.append(b"\0")
 
 
 def _write_produce_response_v9(out: wire.Pieces, message: ProduceResponse) -> None:
-    out.append(wire.varint(len(message.responses) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.responses)])
     for one_of_responses in message.responses:
         _write_topic_produce_response_v9(out, one_of_responses)
     out.append(_LAYOUT_1.pack(message.throttle_time_ms))
@@ -442,10 +428,13 @@ def _write_partition_produce_response_v10(
             message.log_start_offset,
         )
     )
-    out.append(wire.varint(len(message.record_errors) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.record_errors)])
     for one_of_record_errors in message.record_errors:
         _write_batch_index_and_error_message_v9(out, one_of_record_errors)
-    out.append(wire.compact_string(message.error_message))
+    if message.error_message is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.error_message))
     tagged = []
     if message.current_leader:
         current_leader: wire.Pieces = []
@@ -456,7 +445,7 @@ def _write_partition_produce_response_v10(
 
 def _write_topic_produce_response_v10(out: wire.Pieces, message: TopicProduceResponse) -> None:
     out.append(wire.compact_string(message.name))
-    out.append(wire.varint(len(message.partition_responses) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.partition_responses)])
     for one_of_partition_responses in message.partition_responses:
         _write_partition_produce_response_v10(out, one_of_partition_responses)
     out.append(b"\0")
@@ -466,19 +455,22 @@ def _write_node_endpoint_v10(out: wire.Pieces, message: NodeEndpoint) -> None:
     out.append(_LAYOUT_1.pack(message.node_id))
     out.append(wire.compact_string(message.host))
     out.append(_LAYOUT_1.pack(message.port))
-    out.append(wire.compact_string(message.rack))
+    if message.rack is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.rack))
     out.append(b"\0")
 
 
 def _write_produce_response_v10(out: wire.Pieces, message: ProduceResponse) -> None:
-    out.append(wire.varint(len(message.responses) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.responses)])
     for one_of_responses in message.responses:
         _write_topic_produce_response_v10(out, one_of_responses)
     out.append(_LAYOUT_1.pack(message.throttle_time_ms))
     tagged = []
     if message.node_endpoints:
         node_endpoints: wire.Pieces = []
-        node_endpoints.append(wire.varint(len(message.node_endpoints) + 1))
+        node_endpoints.append(wire.COMPACT_LENGTHS[len(message.node_endpoints)])
         for one_of_node_endpoints in message.node_endpoints:
             _write_node_endpoint_v10(node_endpoints, one_of_node_endpoints)
         tagged.append((0, node_endpoints))
@@ -487,21 +479,21 @@ def _write_produce_response_v10(out: wire.Pieces, message: ProduceResponse) -> N
 
 def _write_topic_produce_response_v13(out: wire.Pieces, message: TopicProduceResponse) -> None:
     out.append(_LAYOUT_2.pack(message.topic_id))
-    out.append(wire.varint(len(message.partition_responses) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.partition_responses)])
     for one_of_partition_responses in message.partition_responses:
         _write_partition_produce_response_v10(out, one_of_partition_responses)
     out.append(b"\0")
 
 
 def _write_produce_response_v13(out: wire.Pieces, message: ProduceResponse) -> None:
-    out.append(wire.varint(len(message.responses) + 1))
+    out.append(wire.COMPACT_LENGTHS[len(message.responses)])
     for one_of_responses in message.responses:
         _write_topic_produce_response_v13(out, one_of_responses)
     out.append(_LAYOUT_1.pack(message.throttle_time_ms))
     tagged = []
     if message.node_endpoints:
         node_endpoints: wire.Pieces = []
-        node_endpoints.append(wire.varint(len(message.node_endpoints) + 1))
+        node_endpoints.append(wire.COMPACT_LENGTHS[len(message.node_endpoints)])
         for one_of_node_endpoints in message.node_endpoints:
             _write_node_endpoint_v10(node_endpoints, one_of_node_endpoints)
         tagged.append((0, node_endpoints))

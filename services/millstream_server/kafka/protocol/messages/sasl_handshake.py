@@ -3,6 +3,7 @@
 import struct
 from collections.abc import Sequence
 
+
 from millstream_server.kafka.protocol.encoding import wire
 from millstream_server.kafka.protocol.encoding.api import Api, Structure
 
@@ -10,18 +11,12 @@ _LAYOUT_0 = struct.Struct(">h")
 
 
 class SaslHandshakeRequest(Structure):
-    __slots__ = ("mechanism",)
-
-    def __init__(self, mechanism: str = "") -> None:
-        self.mechanism = mechanism
+    mechanism: str = ""
 
 
 class SaslHandshakeResponse(Structure):
-    __slots__ = ("error_code", "mechanisms")
-
-    def __init__(self, error_code: int = 0, mechanisms: Sequence[str] = ()) -> None:
-        self.error_code = error_code
-        self.mechanisms = mechanisms
+    error_code: int = 0
+    mechanisms: Sequence[str] = ()
 
 
 def _read_sasl_handshake_request_v0(
@@ -29,7 +24,9 @@ def _read_sasl_handshake_request_v0(
 ) -> tuple[SaslHandshakeRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    mechanism = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    mechanism = str(data[at : at + size], "utf-8")
     at += size
     return SaslHandshakeRequest(mechanism), at
 

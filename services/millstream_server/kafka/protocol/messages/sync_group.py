@@ -3,6 +3,7 @@
 import struct
 from collections.abc import Sequence
 
+
 from millstream_server.kafka.protocol.encoding import wire
 from millstream_server.kafka.protocol.encoding.api import Api, Structure
 
@@ -12,59 +13,26 @@ _LAYOUT_2 = struct.Struct(">ih")
 
 
 class SyncGroupRequestAssignment(Structure):
-    __slots__ = ("member_id", "assignment")
-
-    def __init__(self, member_id: str = "", assignment: bytes = b"") -> None:
-        self.member_id = member_id
-        self.assignment = assignment
+    member_id: str = ""
+    assignment: bytes = b""
 
 
 class SyncGroupResponse(Structure):
-    __slots__ = ("throttle_time_ms", "error_code", "protocol_type", "protocol_name", "assignment")
-
-    def __init__(
-        self,
-        throttle_time_ms: int = 0,
-        error_code: int = 0,
-        protocol_type: str | None = None,
-        protocol_name: str | None = None,
-        assignment: bytes = b"",
-    ) -> None:
-        self.throttle_time_ms = throttle_time_ms
-        self.error_code = error_code
-        self.protocol_type = protocol_type
-        self.protocol_name = protocol_name
-        self.assignment = assignment
+    throttle_time_ms: int = 0
+    error_code: int = 0
+    protocol_type: str | None = None
+    protocol_name: str | None = None
+    assignment: bytes = b""
 
 
 class SyncGroupRequest(Structure):
-    __slots__ = (
-        "group_id",
-        "generation_id",
-        "member_id",
-        "group_instance_id",
-        "protocol_type",
-        "protocol_name",
-        "assignments",
-    )
-
-    def __init__(
-        self,
-        group_id: str = "",
-        generation_id: int = 0,
-        member_id: str = "",
-        group_instance_id: str | None = None,
-        protocol_type: str | None = None,
-        protocol_name: str | None = None,
-        assignments: Sequence[SyncGroupRequestAssignment] = (),
-    ) -> None:
-        self.group_id = group_id
-        self.generation_id = generation_id
-        self.member_id = member_id
-        self.group_instance_id = group_instance_id
-        self.protocol_type = protocol_type
-        self.protocol_name = protocol_name
-        self.assignments = assignments
+    group_id: str = ""
+    generation_id: int = 0
+    member_id: str = ""
+    group_instance_id: str | None = None
+    protocol_type: str | None = None
+    protocol_name: str | None = None
+    assignments: Sequence[SyncGroupRequestAssignment] = ()
 
 
 def _read_sync_group_request_assignment_v0(
@@ -72,11 +40,15 @@ def _read_sync_group_request_assignment_v0(
 ) -> tuple[SyncGroupRequestAssignment, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    member_id = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    member_id = str(data[at : at + size], "utf-8")
     at += size
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    assignment = bytes(wire.read_bytes(data, at, size))
+    if not 0 <= size <= len(data) - at:
+        raise wire.size_error(data, at, size)
+    assignment = bytes(data[at : at + size])
     at += size
     return SyncGroupRequestAssignment(member_id, assignment), at
 
@@ -86,17 +58,23 @@ def _read_sync_group_request_v0(
 ) -> tuple[SyncGroupRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    group_id = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    group_id = str(data[at : at + size], "utf-8")
     at += size
     [generation_id] = _LAYOUT_0.unpack_from(data, at)
     at += 4
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    member_id = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    member_id = str(data[at : at + size], "utf-8")
     at += size
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     assignments = []
     for _ in range(size):
         one_of_assignments, at = _read_sync_group_request_assignment_v0(data, at, room)
@@ -109,24 +87,32 @@ def _read_sync_group_request_v3(
 ) -> tuple[SyncGroupRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    group_id = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    group_id = str(data[at : at + size], "utf-8")
     at += size
     [generation_id] = _LAYOUT_0.unpack_from(data, at)
     at += 4
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    member_id = wire.read_string(data, at, size)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    member_id = str(data[at : at + size], "utf-8")
     at += size
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
     if size != -1:
-        group_instance_id = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        group_instance_id = str(data[at : at + size], "utf-8")
         at += size
     else:
         group_instance_id = None
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    wire.take_room(size, room)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     assignments = []
     for _ in range(size):
         one_of_assignments, at = _read_sync_group_request_assignment_v0(data, at, room)
@@ -139,13 +125,21 @@ def _read_sync_group_request_v3(
 def _read_sync_group_request_assignment_v4(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[SyncGroupRequestAssignment, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    member_id = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    member_id = str(data[at : at + size], "utf-8")
     at += size
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    assignment = bytes(wire.read_bytes(data, at, size))
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at:
+        raise wire.size_error(data, at, size)
+    assignment = bytes(data[at : at + size])
     at += size
     at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
     return SyncGroupRequestAssignment(member_id, assignment), at
@@ -154,26 +148,42 @@ def _read_sync_group_request_assignment_v4(
 def _read_sync_group_request_v4(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[SyncGroupRequest, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    group_id = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    group_id = str(data[at : at + size], "utf-8")
     at += size
     [generation_id] = _LAYOUT_0.unpack_from(data, at)
     at += 4
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    member_id = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    member_id = str(data[at : at + size], "utf-8")
     at += size
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        group_instance_id = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        group_instance_id = str(data[at : at + size], "utf-8")
         at += size
     else:
         group_instance_id = None
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     assignments = []
     for _ in range(size):
         one_of_assignments, at = _read_sync_group_request_assignment_v4(data, at, room)
@@ -187,40 +197,64 @@ def _read_sync_group_request_v4(
 def _read_sync_group_request_v5(
     data: memoryview, at: int, room: wire.Room
 ) -> tuple[SyncGroupRequest, int]:
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    group_id = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    group_id = str(data[at : at + size], "utf-8")
     at += size
     [generation_id] = _LAYOUT_0.unpack_from(data, at)
     at += 4
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    member_id = wire.read_string(data, at, size)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(data, at, size)
+    member_id = str(data[at : at + size], "utf-8")
     at += size
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        group_instance_id = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        group_instance_id = str(data[at : at + size], "utf-8")
         at += size
     else:
         group_instance_id = None
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        protocol_type = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        protocol_type = str(data[at : at + size], "utf-8")
         at += size
     else:
         protocol_type = None
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        protocol_name = wire.read_string(data, at, size)
+        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(data, at, size)
+        protocol_name = str(data[at : at + size], "utf-8")
         at += size
     else:
         protocol_name = None
-    size, at = (data[at], at + 1) if data[at] < 0x80 else wire.read_varint(data, at)
-    size -= 1
-    wire.take_room(size, room)
+    size = data[at] - 1
+    at += 1
+    if size >= 0x7F:
+        size, at = wire.read_long_length(data, at - 1)
+    room[0] -= size
+    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        raise wire.count_error(size, room)
     assignments = []
     for _ in range(size):
         one_of_assignments, at = _read_sync_group_request_assignment_v4(data, at, room)
@@ -249,15 +283,21 @@ def _write_sync_group_response_v1(out: wire.Pieces, message: SyncGroupResponse) 
 
 def _write_sync_group_response_v4(out: wire.Pieces, message: SyncGroupResponse) -> None:
     out.append(_LAYOUT_2.pack(message.throttle_time_ms, message.error_code))
-    out += (wire.varint(len(message.assignment) + 1), message.assignment)
+    out += (wire.COMPACT_LENGTHS[len(message.assignment)], message.assignment)
     out.append(b"\0")
 
 
 def _write_sync_group_response_v5(out: wire.Pieces, message: SyncGroupResponse) -> None:
     out.append(_LAYOUT_2.pack(message.throttle_time_ms, message.error_code))
-    out.append(wire.compact_string(message.protocol_type))
-    out.append(wire.compact_string(message.protocol_name))
-    out += (wire.varint(len(message.assignment) + 1), message.assignment)
+    if message.protocol_type is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.protocol_type))
+    if message.protocol_name is None:
+        out.append(b"\0")
+    else:
+        out.append(wire.compact_string(message.protocol_name))
+    out += (wire.COMPACT_LENGTHS[len(message.assignment)], message.assignment)
     out.append(b"\0")
 
 

@@ -10,7 +10,8 @@ def behind_s(seconds):
     backlog = Backlog(0.0)
     for now_s, (count, size, queued_bytes) in enumerate(seconds, 1):
         for _ in range(count):
-            backlog.began(size)
+            backlog.requests += 1
+            backlog.bytes += size
         found = backlog.sample(queued_bytes, now_s)
     return found
 

@@ -133,8 +133,10 @@ def test_requests_come_out_whole_however_their_bytes_arrive(seed):
         size = random.choice((1, 3, 100, 2000, 9000))
         frames.feed(data[:size])
         data = data[size:]
-        while frames.has_request():
+        while frames.has_request:
+            key = frames.next_key()
             found.append(bytes(frames.take_request()))
+            assert key == int.from_bytes(found[-1][:2])
     assert (found, frames.held_bytes) == (requests, 0)
 
 
