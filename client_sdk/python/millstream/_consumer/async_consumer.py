@@ -325,6 +325,21 @@ class AsyncConsumer(UnsupportedConsumerNames):
         take = self._core.delivery.take_columns
         return await self._poll(take, milliseconds(timeout))
 
+    async def consume_batches(
+        self, timeout: float | None = None, *, keys: bool = True, headers: bool = True
+    ) -> list[ConsumerBatch]:
+        """Like ``consume_batch``, but return the available batches, and combine small ones.
+
+        Whole batches are added until there are at least max.poll.records records. With
+        ``keys=False`` or ``headers=False``, that column need not be decoded and may be None.
+        Returns an empty list after ``timeout`` seconds.
+        """
+        take, limit = self._core.delivery.take_batches, self._config.max_poll_records
+        batches = await self._poll(
+            lambda: take(limit, keys=keys, headers=headers) or None, milliseconds(timeout)
+        )
+        return batches or []
+
     async def consume_arrow(self, timeout: float | None = None) -> Any:
         """Like ``consume_batch``, but decode the batch directly into a ``pyarrow.RecordBatch``.
 

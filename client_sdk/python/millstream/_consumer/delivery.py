@@ -5,6 +5,7 @@ except the last one counts as processed. This module does no I/O.
 """
 
 from collections.abc import Container, Iterator
+from functools import partial
 from typing import Any
 
 from millstream._client.offsets import TopicPartition
@@ -123,13 +124,23 @@ class Delivery:
         taken: ConsumerBatch | None = self._take_columns(decode_columns)
         return taken
 
+    def take_batches(self, records_max: int, *, keys: bool, headers: bool) -> list[ConsumerBatch]:
+        """Return whole batches as columns, until they have ``records_max`` records or more."""
+        decode = partial(decode_columns, keys=keys, headers=headers)
+        batches = []
+        left = records_max
+        while left > 0 and (batch := self._take_columns(decode, left)) is not None:
+            batches.append(batch)
+            left -= len(batch)
+        return batches
+
     def take_arrow(self) -> Any:
         """Like ``take_columns``, but return a ``pyarrow.RecordBatch``."""
         return self._take_columns(decode_to_arrow)
 
-    def _take_columns(self, decode: DecodeColumns) -> Any:
+    def _take_columns(self, decode: DecodeColumns, combined_max: int = 0) -> Any:
         self.withdraw()
-        taken = self._fetcher.next_columns(decode)
+        taken = self._fetcher.next_columns(decode, combined_max)
         if taken is None:
             return None
         partition, columns, position = taken

@@ -254,6 +254,7 @@ class Consumer(UnsupportedConsumerNames):
         return self._run(self._client.consume(num_messages, timeout), self._client.undo)
 
     consume_batch = blocking(AsyncConsumer.consume_batch, undo=_Reader.undo)
+    consume_batches = blocking(AsyncConsumer.consume_batches, undo=_Reader.undo)
     consume_arrow = blocking(AsyncConsumer.consume_arrow, undo=_Reader.undo)
 
     def _buffered(self) -> Chunk | None:

@@ -2,11 +2,12 @@
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from itertools import islice, repeat
+from itertools import chain, islice, repeat
 from typing import Any, NamedTuple, TypeVar
 
 from millstream._client.offsets import TopicPartition
 from millstream._fetch.arrow import decode_arrow
+from millstream._fetch.payload import decode_payload
 from millstream._fetch.records import ConsumerBatch, ConsumerRecord, Headers
 from millstream.record.batch import (
     BatchHeader,
@@ -15,7 +16,7 @@ from millstream.record.batch import (
     parse_header,
     verify_batch,
 )
-from millstream.record.columns import Columns, CorruptRecordsError, decode_records
+from millstream.record.columns import Columns, CorruptRecordsError
 from millstream.record.compression import (
     DecompressionError,
     UnsupportedCodecError,
@@ -134,29 +135,55 @@ def decode_columns(
     *,
     log_append_time: bool,
     check_crcs: bool,
+    keys: bool = True,
+    headers: bool = True,
 ) -> tuple[ConsumerBatch | None, int, int]:
-    """Like ``decode_batch``, but returns (columns or None, next offset, leader epoch)."""
+    """Like ``decode_batch``, but returns (columns or None, next offset, leader epoch).
+
+    The keys and the headers are left out if their argument is False.
+    """
     header = _checked_header(batch, check_crcs)
-    epoch = header.leader_epoch
-    if header.is_control or header.next_offset <= position or not header.record_count:
-        return None, header.next_offset, epoch
-    columns = _columns(batch, header)
+    epoch, next_offset = header.leader_epoch, header.next_offset
+    if header.is_control or next_offset <= position or not header.record_count:
+        return None, next_offset, epoch
+    columns = _columns(batch, header, keys, headers)
     offsets = _offsets(header, columns)
-    first = _skipped(offsets, position)
-    if first == len(offsets):
-        return None, header.next_offset, epoch
-    timestamps = list(_timestamps(header, columns, log_append_time))
-    taken = ConsumerBatch(
-        partition[0],
-        partition[1],
-        epoch,
-        offsets[first:],
-        timestamps[first:] if first else timestamps,
-        _tail(columns.keys, first),
-        _tail(columns.values, first),
-        _tail(columns.headers, first),
+    timestamps = _timestamps(header, columns, log_append_time)
+    found: list[Any] = [offsets, timestamps, columns.keys, columns.values, columns.headers]
+    if position > offsets[0]:
+        first = _skipped(offsets, position)
+        if first == len(offsets):
+            return None, next_offset, epoch
+        found = [column and column[first:] for column in found]
+    return ConsumerBatch(*partition, epoch, *found), next_offset, epoch
+
+
+def concatenate(batches: Sequence[ConsumerBatch]) -> ConsumerBatch:
+    """Combine consecutive batches of one partition and one leader epoch."""
+    if len(batches) == 1:
+        return batches[0]
+    topics, partitions, epochs, offsets, timestamps, keys, values, headers = zip(
+        *batches, strict=True
     )
-    return taken, header.next_offset, epoch
+
+    def optional(parts: Sequence[list[_T] | None], absent: _T) -> list[_T] | None:
+        if not any(parts):
+            return None
+        filled = [part or [absent] * len(of) for part, of in zip(parts, offsets, strict=True)]
+        return list(chain.from_iterable(filled))
+
+    times = list(chain.from_iterable(timestamps))
+    span = range(offsets[0][0], offsets[-1][-1] + 1)
+    return ConsumerBatch(
+        topics[0],
+        partitions[0],
+        epochs[0],
+        span if len(span) == len(times) else list(chain.from_iterable(offsets)),
+        times,
+        optional(keys, None),
+        optional(values, None),
+        optional(headers, _NO_HEADERS),
+    )
 
 
 def decode_to_arrow(
@@ -203,10 +230,6 @@ def _deserialize(
     return columns._replace(keys=made[0], values=made[1]), good, failure
 
 
-def _tail(column: list[_T] | None, first: int) -> list[_T] | None:
-    return column[first:] if column is not None and first else column
-
-
 def _checked_header(batch: bytes, check_crcs: bool) -> BatchHeader:
     header = parse_header(batch)
     if check_crcs or header.is_kafka:
@@ -220,9 +243,9 @@ def _checked_header(batch: bytes, check_crcs: bool) -> BatchHeader:
     return header
 
 
-def _columns(batch: bytes, header: BatchHeader) -> Columns:
+def _columns(batch: bytes, header: BatchHeader, keys: bool = True, headers: bool = True) -> Columns:
     payload = decompress(header.codec, batch[header.payload_start :])
-    return decode_records(payload, header.record_count)
+    return decode_payload(payload, header.record_count, keys, headers)
 
 
 def _offsets(header: BatchHeader, columns: Columns) -> range | list[int]:
@@ -242,9 +265,7 @@ def _offsets(header: BatchHeader, columns: Columns) -> range | list[int]:
     return [base + delta for delta in deltas]
 
 
-def _timestamps(
-    header: BatchHeader, columns: Columns, log_append_time: bool
-) -> "Sequence[int] | list[int]":
+def _timestamps(header: BatchHeader, columns: Columns, log_append_time: bool) -> list[int]:
     if log_append_time:
         return [header.append_timestamp_ms] * header.record_count
     base = header.base_timestamp_ms

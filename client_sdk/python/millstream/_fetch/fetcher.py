@@ -27,8 +27,10 @@ from millstream._fetch.decode import (
     Deserializers,
     NoCodec,
     TooNew,
+    concatenate,
     decode_batch,
     decode_columns,
+    decode_to_arrow,
 )
 from millstream._fetch.nearest import AVOID_MS, Source
 from millstream._fetch.partition import Chunk, Failure, OffsetAndEpoch, Partition, Phase, Push
@@ -377,30 +379,53 @@ class Fetcher:
         records = decoded.records
         if self._deserializers != Deserializers() or not partition.buffer:
             return position
+        parts = [records]
+        position = self._take_following(
+            partition, decode_batch, _bytes_of, parts, position, _CHUNK_RECORDS
+        )
+        for part in parts[1:]:
+            records += part
+        return position
+
+    def _take_following(
+        self,
+        partition: Partition,
+        decode: Callable[..., tuple[Any, ...]],
+        bytes_of: Callable[[Any], int],
+        parts: list[Any],
+        position: OffsetAndEpoch,
+        records_max: int,
+    ) -> OffsetAndEpoch:
+        """Decode the batches after ``parts[0]`` that have its leader epoch, and append them to
+        ``parts`` until it has ``records_max`` records. Returns the position after them."""
+        buffer, offset, count = partition.buffer, position.offset, len(parts[0])
+        if count >= records_max:
+            return position
         # Compressed records may be much larger than they were in the window.
-        bytes_left = self._limits.window_bytes * _CHUNK_WINDOW_PART - _bytes_of(records)
-        while len(records) < _CHUNK_RECORDS and partition.buffer:
-            push = partition.buffer[0]
+        bytes_left = self._limits.window_bytes * _CHUNK_WINDOW_PART - bytes_of(parts[0])
+        while count < records_max and buffer:
+            push = buffer[0]
             if not isinstance(push, Push) or len(push.batches[0]) > bytes_left:
                 break
             try:
-                following = decode_batch(
+                part, next_offset, epoch = decode(
                     partition.name,
                     push.batches[0],
-                    position.offset,
+                    offset,
                     log_append_time=push.log_append_time,
                     check_crcs=self._check_crcs,
-                )
+                )[:3]
             except (*BatchDamage, NoCodec):
                 break
-            if following.leader_epoch != decoded.leader_epoch:
+            if epoch != position.epoch:
                 break
             self._next_batch(partition, push)
-            bytes_left -= _bytes_of(following.records)
-            records += following.records
-            if following.next_offset > position.offset:
-                position = OffsetAndEpoch(following.next_offset, following.leader_epoch)
-        return position
+            offset = max(offset, next_offset)
+            if part:
+                parts.append(part)
+                count += len(part)
+                bytes_left -= bytes_of(part)
+        return OffsetAndEpoch(offset, position.epoch)
 
     def _next_batch(self, partition: Partition, push: Push) -> bytes:
         batch = push.take()
@@ -416,9 +441,12 @@ class Fetcher:
         return OffsetAndEpoch(decoded.next_offset, decoded.leader_epoch)
 
     def next_columns(
-        self, decode: DecodeColumns = decode_columns
+        self, decode: DecodeColumns = decode_columns, combined_max: int = 0
     ) -> tuple[Partition, Any, OffsetAndEpoch] | None:
-        """Like ``next_chunk``, but as columns, by ``decode_columns`` or ``decode_to_arrow``."""
+        """Like ``next_chunk``, but as columns, by ``decode_columns`` or ``decode_to_arrow``.
+
+        With ``decode_columns``, batches are combined until they have ``combined_max`` records.
+        """
         while self._ready:
             partition = self._ready.popleft()
             partition.queued = False
@@ -428,15 +456,19 @@ class Fetcher:
                     partition.buffer.popleft()
                     self._queue(partition)
                     columns = as_columns(item.records)
-                    made = columns if decode is decode_columns else columns.to_arrow()
+                    made = columns.to_arrow() if decode is decode_to_arrow else columns
                     return partition, made, item.next_position
                 if isinstance(item, Failure):
                     self._take(partition)
                     continue
                 taken = self._take_columns(partition, item, decode)
                 if taken is not None:
+                    parts = [taken[0]]
+                    position = self._take_following(
+                        partition, decode, _bytes_of_columns, parts, taken[1], combined_max
+                    )
                     self._queue(partition)
-                    return partition, *taken
+                    return partition, concatenate(parts), position
         return None
 
     def _take_columns(
@@ -542,3 +574,8 @@ def as_columns(records: list[ConsumerRecord]) -> ConsumerBatch:
 def _bytes_of(records: list[ConsumerRecord]) -> int:
     """Return the total size of the values."""
     return sum(len(record.value) for record in records if record.value)
+
+
+def _bytes_of_columns(batch: ConsumerBatch) -> int:
+    """Return the total size of the values."""
+    return sum(map(len, filter(None, batch.values or ())))

@@ -1,9 +1,11 @@
 """``millstream consume``: reads records and writes them to stdout."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
+from itertools import chain
+from operator import itemgetter
 from time import monotonic
-from typing import Annotated, Any, Protocol
+from typing import Annotated, Any
 
 import typer
 
@@ -20,16 +22,21 @@ from millstream_server.cli.records.positions import (
     parse_partitions,
     parse_start,
 )
-from millstream_server.cli.records.record_format import RecordFormat, record_object, unescape
+from millstream_server.cli.records.record_columns import RecordColumns, columns_of
+from millstream_server.cli.records.record_format import RecordFormat, unescape
+from millstream_server.cli.records.record_output import RecordWriter
 from millstream_server.runtime.text.time_formats import format_timestamp, parse_age_or_timestamp_ms
 from millstream_server.runtime.text.topic_patterns import is_pattern, regular_expression
 
 DEFAULT_FORMAT = "%v\\n"
 _POLL_MS = 250
-_RECORDS_PER_POLL = 500
+_RECORDS_PER_COMMITTING_POLL = 500
 # How often positions are compared with the end offsets while records keep arriving.
 _POSITION_CHECK_S = 2.0
 _TIMESTAMP_MS_MAX = 1 << 63
+
+# Returns whether to print each record of a batch.
+_Filter = Callable[[RecordColumns], list[bool]]
 
 
 def consume(
@@ -160,15 +167,15 @@ def consume(
         raise UsageError(f"--until {until} is in the future: there are no later records to stop at")
     if invocation.dry_run:
         invocation = invocation.without_commits()
-    writer = _Writer(invocation, form)
+    writer = RecordWriter(invocation.output, form)
     if start.kind == "time":
         invocation.output.note(f"Reading from {format_timestamp(start.number)}.")
     if last is not None:
         if group or offset or number:
             raise UsageError("--last cannot be combined with -g, -o or -n")
-        kept = _Newest(last)
+        kept = _Newest(writer, last)
         _read_assigned(invocation, topics, chosen, StartPosition("before_end", last), 0, True, kept)
-        writer.write(kept.records())
+        writer.write(kept.batches())
     elif group:
         _read_as_member(invocation, topics, expression, group, start, number, exit_at_end, writer)
     else:
@@ -186,59 +193,42 @@ def _expression(topics: list[str]) -> str:
     return "|".join(regular_expression(one) for one in topics if is_pattern(one))
 
 
-class _Sink(Protocol):
-    """Receives the records that are read."""
-
-    def write(self, records: list[Any]) -> None:
-        """Process records."""
-
-
-class _Writer:
-    """Writes records to stdout in the requested format."""
-
-    def __init__(self, invocation: Invocation, form: RecordFormat) -> None:
-        self._output = invocation.output
-        self._form = form
-
-    def write(self, records: list[Any]) -> None:
-        """Write the records and flush, so that a pipe gets them immediately."""
-        if self._output.for_people:
-            self._output.bytes.write(b"".join([self._form.render(record) for record in records]))
-            self._output.bytes.flush()
-            return
-        for record in records:
-            self._output.json_line(record_object(record))
-        self._output.stdout.flush()
-
-
-class _Before:
-    """Forwards only the records before the given offsets, for ``--until``."""
-
-    def __init__(self, ends: Mapping[tuple[str, int], int], sink: _Sink) -> None:
-        self._ends = ends
-        self._sink = sink
-
-    def write(self, records: list[Any]) -> None:
-        """Forward the records that are before the end offset of their partition."""
-        ends = self._ends
-        self._sink.write([one for one in records if one.offset < ends[one.topic, one.partition]])
-
-
 class _Newest:
     """Keeps all records that are read, for ``--last``."""
 
-    def __init__(self, count: int) -> None:
+    def __init__(self, writer: RecordWriter, count: int) -> None:
+        self.format = writer.format
         self._count = count
-        self._logs: dict[tuple[str, int], list[Any]] = {}
+        self._logs: dict[PartitionId, list[tuple[Any, ...]]] = {}
 
-    def write(self, records: list[Any]) -> None:
+    def write(self, batches: list[RecordColumns]) -> None:
         """Keep records."""
-        for record in records:
-            self._logs.setdefault((record.topic, record.partition), []).append(record)
+        for batch in batches:
+            self._logs.setdefault((batch.topic, batch.partition), []).extend(batch.rows())
 
-    def records(self) -> list[Any]:
+    def batches(self) -> list[RecordColumns]:
         """Return the newest records, oldest first."""
-        return newest(self._logs.values(), self._count, lambda record: record.timestamp_ms)
+        timestamp_ms = itemgetter(3)
+        return columns_of(newest(self._logs.values(), self._count, timestamp_ms))
+
+
+_Sink = RecordWriter | _Newest
+
+
+def _within(period: range) -> _Filter:
+    """Select the records whose timestamp is in the period."""
+    start, stop = period.start, period.stop
+    return lambda batch: [start <= timestamp_ms < stop for timestamp_ms in batch.timestamps_ms]
+
+
+def _before(ends: Mapping[PartitionId, int]) -> _Filter:
+    """Select the records that are before the end offset of their partition."""
+
+    def select(batch: RecordColumns) -> list[bool]:
+        end = ends[batch.topic, batch.partition]
+        return [offset < end for offset in batch.offsets]
+
+    return select
 
 
 def _read_assigned(
@@ -256,6 +246,7 @@ def _read_assigned(
 
     if start.kind == "stored":
         raise UsageError("-o stored requires a group: pass -g too")
+    wanted = None if period is None else _within(period)
     with invocation.admin() as admin:
         partition_ids = [
             (topic["name"], partition["partition"])
@@ -280,14 +271,24 @@ def _read_assigned(
                 partition_id: _or(later.get(partition_id), end)
                 for partition_id, end in ends.items()
             }
-            writer, exit_at_end = _Before(ends, writer), True
+            wanted, exit_at_end = _before(ends), True
     progress = EndOfLog(ends if exit_at_end else None, starts)
-    with invocation.consumer({"auto.offset.reset": "none"}) as consumer:
+    config = {"auto.offset.reset": "none"}
+    commits = bool(invocation.consumer_config(config).group_id)  # set by -X or --config
+    with invocation.consumer(config) as consumer:
         consumer.assign([TopicPartition(*partition_id) for partition_id in partition_ids])
         for partition_id, position in starts.items():
             consumer.seek(TopicPartition(*partition_id), position)
         wait_s_max = invocation.timeout_s if exit_at_end else None
-        _read_all(consumer, progress, number, writer, period=period, wait_s_max=wait_s_max)
+        _read_all(
+            consumer,
+            progress,
+            number,
+            writer,
+            commits=commits,
+            wanted=wanted,
+            wait_s_max=wait_s_max,
+        )
 
 
 def _note_starts_beyond_end(
@@ -349,7 +350,7 @@ def _read_as_member(
         else:
             names = [one for one in topics if not is_pattern(one)]
             consumer.subscribe(names, pattern=expression or None)
-        _read_all(consumer, progress, number, writer, shared=True)
+        _read_all(consumer, progress, number, writer, commits=True, shared=True)
 
 
 def _read_all(
@@ -358,44 +359,76 @@ def _read_all(
     number: int,
     writer: _Sink,
     *,
+    commits: bool,
     shared: bool = False,
-    period: range | None = None,
+    wanted: _Filter | None = None,
     wait_s_max: float | None = None,
 ) -> None:
     """Read until ``number`` records or the end offsets are reached.
 
-    With ``shared``, only the partitions assigned to this group member must reach their end.
-    Records whose timestamp is outside ``period`` are skipped. Raises CommandError if records remain
-    but none arrives for ``wait_s_max`` seconds.
+    ``commits`` is True if the consumer may commit its position. With ``shared``, only the
+    partitions assigned to this group member must reach their end. Records that ``wanted`` rejects
+    are skipped. Raises CommandError if records remain but none arrives for ``wait_s_max`` seconds.
     """
     left = number
     arrived_s = checked_s = monotonic()
     while True:
-        owned = {(each.topic, each.partition) for each in consumer.assignment()} if shared else None
+        owned = consumer.assignment() if shared and progress.unfinished else None
         if progress.is_reached(owned):
             return
-        wanted = min(left, _RECORDS_PER_POLL) if number else _RECORDS_PER_POLL
-        found = consumer.getmany(timeout_ms=_POLL_MS, max_records=wanted)
-        records = [record for of_partition in found.values() for record in of_partition]
-        if records:
-            kept = records
-            if period is not None:
-                kept = [record for record in records if record.timestamp_ms in period]
+        batches = _poll_records(consumer, left) if commits else _poll_batches(consumer, writer)
+        if batches:
+            kept = batches
+            if wanted is not None:
+                kept = [part for batch in batches for part in batch.select(wanted(batch))]
+            if number:
+                kept, left = _first(kept, left)
             writer.write(kept)
-            arrived_s = monotonic()
-            progress.passed(records)
-            left -= len(kept)
-            if number and left <= 0:
+            if number and not left:
                 return
-        if not records or monotonic() - checked_s > _POSITION_CHECK_S:
+            arrived_s = monotonic()
+            progress.moved_to({(one.topic, one.partition): one.offsets[-1] + 1 for one in batches})
+        if not batches or monotonic() - checked_s > _POSITION_CHECK_S:
+            # Positions also advance over offsets that compaction or retention has removed.
             progress.moved_to(_positions(consumer, progress.unfinished))
             checked_s = monotonic()
-        waits = not records and progress.unfinished
+        waits = not batches and progress.unfinished
         if waits and wait_s_max is not None and monotonic() - arrived_s > wait_s_max:
             raise CommandError(
                 f"no record arrived for {wait_s_max:g} s, although there are more to read; "
                 "`millstream cluster health` shows what is down; try again, or raise --timeout"
             )
+
+
+def _poll_batches(consumer: Any, writer: _Sink) -> list[RecordColumns]:
+    """Read whole batches, with the columns that the writer needs."""
+    form = writer.format
+    found = consumer.consume_batches(
+        _POLL_MS / 1000, keys=form.uses_keys, headers=form.uses_headers
+    )
+    return [RecordColumns(*batch) for batch in found]
+
+
+def _poll_records(consumer: Any, left: int) -> list[RecordColumns]:
+    """Read at most ``left`` records, unless that is 0.
+
+    A consumer that commits cannot take whole batches. It would commit the records after the limit,
+    and a slow reader of the pipe could delay the next poll beyond max.poll.interval.ms.
+    """
+    limit = min(left or _RECORDS_PER_COMMITTING_POLL, _RECORDS_PER_COMMITTING_POLL)
+    found = consumer.getmany(timeout_ms=_POLL_MS, max_records=limit)
+    return columns_of(chain.from_iterable(found.values()))
+
+
+def _first(batches: list[RecordColumns], count: int) -> tuple[list[RecordColumns], int]:
+    """Return the first ``count`` records, and the number of records that are still missing."""
+    kept: list[RecordColumns] = []
+    for batch in batches:
+        if len(batch.offsets) >= count:
+            return [*kept, *batch.select([True] * count)], 0
+        kept.append(batch)
+        count -= len(batch.offsets)
+    return kept, count
 
 
 def _positions(consumer: Any, partition_ids: frozenset[PartitionId]) -> dict[PartitionId, int]:

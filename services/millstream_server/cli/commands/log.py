@@ -20,7 +20,9 @@ from millstream_server.cli.invocation.failures import (
 )
 from millstream_server.cli.invocation.invocation import Invocation
 from millstream_server.cli.invocation.output import Column, Progress, Table
-from millstream_server.cli.records.record_format import RecordFormat, record_object
+from millstream_server.cli.records.record_columns import columns_of
+from millstream_server.cli.records.record_format import RecordFormat
+from millstream_server.cli.records.record_output import RecordWriter
 from millstream_server.cli.segments.inspection import InspectedBatch, inspect_segment
 from millstream_server.cli.segments.records import batch_records
 from millstream_server.runtime.text.time_formats import format_timestamp
@@ -100,7 +102,7 @@ def _dump_records(
 ) -> None:
     output = invocation.output
     try:
-        form = RecordFormat(record_format)
+        writer = RecordWriter(output, RecordFormat(record_format))
     except ValueError as error:
         raise UsageError(f"-f: {error}") from None
     shown = 0
@@ -109,14 +111,11 @@ def _dump_records(
             for batch in inspect_segment(data, decode=True, gaps_allowed=True):
                 if batch.problem:
                     output.note(f"{path}: at byte {batch.position}: {batch.problem}")
-                for record in batch_records(batch):
-                    if limit and shown >= limit:
-                        return
-                    shown += 1
-                    if output.for_people:
-                        output.bytes.write(form.render(record))
-                    else:
-                        output.json_line(record_object(record))
+                records = list(batch_records(batch))
+                writer.write(columns_of(records[: limit - shown] if limit else records))
+                shown += len(records)
+                if limit and shown > limit:
+                    return
 
 
 def verify(

@@ -29,7 +29,7 @@ from millstream_server.cli.invocation.properties import (
 from millstream_server.runtime.text.time_formats import parse_duration_ms
 
 if TYPE_CHECKING:
-    from millstream import Admin, Consumer, MillstreamError, Producer
+    from millstream import Admin, Consumer, ConsumerConfig, MillstreamError, Producer
     from millstream._client.config import ClientConfig
 
 DEFAULT_BOOTSTRAP = "127.0.0.1:9092"
@@ -86,6 +86,12 @@ class Invocation:
         from millstream import Consumer
 
         return Consumer.from_config({**self._request_limits(), **extra, **self.properties})
+
+    def consumer_config(self, extra: Mapping[str, Any]) -> "ConsumerConfig":
+        """Return the settings of the consumer that ``consumer`` creates."""
+        from millstream import ConsumerConfig
+
+        return ConsumerConfig.resolve({**self._request_limits(), **extra, **self.properties})
 
     def client_config(self) -> "ClientConfig":
         """Return the settings that every client has."""

@@ -1,20 +1,8 @@
 """Detects when a consumer has reached the end offsets that its partitions had at its start."""
 
 from collections.abc import Iterable, Mapping
-from typing import Protocol
 
 from millstream_server.cli.records.positions import PartitionId
-
-
-class Positioned(Protocol):
-    """The position of a record."""
-
-    @property
-    def topic(self) -> str: ...
-    @property
-    def partition(self) -> int: ...
-    @property
-    def offset(self) -> int: ...
 
 
 class EndOfLog:
@@ -34,28 +22,18 @@ class EndOfLog:
                 if starts.get(partition_id, end) < end
             }
 
-    def passed(self, records: Iterable[Positioned]) -> None:
-        """Update the progress with records that were read."""
-        if not self._open:
-            return
-        for record in records:
-            partition_id = (record.topic, record.partition)
-            if partition_id in self._open and record.offset + 1 >= self._ends[partition_id]:
-                self._open.discard(partition_id)
-
     @property
     def unfinished(self) -> frozenset[PartitionId]:
         """The partitions whose end has not been reached."""
         return frozenset(self._open or ())
 
     def moved_to(self, positions: Mapping[PartitionId, int]) -> None:
-        """Update the progress with the consumer's positions. Unlike records, positions also advance
-        over offsets that compaction or retention has removed."""
+        """Update the progress with the offset that is read next in each of these partitions."""
         if self._open:
             self._open -= {
                 partition_id
                 for partition_id, at in positions.items()
-                if at >= self._ends[partition_id]
+                if partition_id in self._open and at >= self._ends[partition_id]
             }
 
     def is_reached(self, owned: Iterable[PartitionId] | None = None) -> bool:

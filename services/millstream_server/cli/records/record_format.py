@@ -5,13 +5,15 @@ r"""The output format of records, as with ``-f`` of kcat and rpk.
     %o offset     %s as %v   %S as %V                                %d timestamp, ISO 8601
     %e leader epoch          %% a percent sign                       \n \t \r \\ \xHH
 
-The bytes of keys and values are written unchanged.
+The bytes of keys and values are written unchanged. Formats work on the columns of a whole batch,
+because running Python code for each record would take most of the time.
 """
 
 import base64
-from collections.abc import Callable, Sequence
-from typing import Protocol
+from collections.abc import Callable, Iterable, Sequence
+from typing import Any, Protocol
 
+from millstream_server.cli.records.record_columns import Headers, RecordColumns
 from millstream_server.runtime.text.time_formats import format_timestamp
 
 _ESCAPES = {"n": b"\n", "t": b"\t", "r": b"\r", "0": b"\0", "\\": b"\\", "e": b"\x1b"}
@@ -19,7 +21,7 @@ _HEX_DIGITS = 2
 
 
 class ReadRecord(Protocol):
-    """The parts of a record that a format uses."""
+    """The fields of a record."""
 
     @property
     def topic(self) -> str: ...
@@ -34,12 +36,16 @@ class ReadRecord(Protocol):
     @property
     def value(self) -> bytes | None: ...
     @property
-    def headers(self) -> Sequence[tuple[str, bytes | None]]: ...
+    def headers(self) -> Headers: ...
     @property
     def leader_epoch(self) -> int: ...
 
 
-Piece = Callable[[ReadRecord], bytes]
+# A conversion such as `%d`, and its argument for each record.
+Column = tuple[bytes, Sequence[Any]]
+# A part of the output for a batch: a column, or bytes that are the same for every record.
+Part = bytes | Column
+Piece = Callable[[RecordColumns], Part]
 
 
 class RecordFormat:
@@ -48,15 +54,86 @@ class RecordFormat:
     def __init__(self, text: str, null: bytes = b"") -> None:
         """``null`` is written for null keys and values. Raises ValueError for an unknown
         placeholder."""
-        self._pieces = _compile(text, null)
+        verbs = _verbs(null)
+        self._pieces = _compile(text, verbs)
+        self.uses_keys = verbs["k"] in self._pieces or verbs["K"] in self._pieces
+        self.uses_headers = verbs["h"] in self._pieces
 
-    def render(self, record: ReadRecord) -> bytes:
-        """Format a record."""
-        return b"".join([piece(record) for piece in self._pieces])
+    def render(self, batch: RecordColumns) -> bytes:
+        """Format the records of a batch."""
+        return _combine([piece(batch) for piece in self._pieces], len(batch.offsets))
 
 
-def _compile(text: str, null: bytes) -> list[Piece]:
-    verbs = _verbs(null)
+class JsonFormat:
+    """Formats each record as a line of JSON, with the content of ``record_object``."""
+
+    uses_keys = uses_headers = True
+
+    def __init__(self) -> None:
+        from msgspec import json
+
+        self._encode = json.Encoder().encode
+        self._add_spaces = json.format
+
+    def render(self, batch: RecordColumns) -> bytes:
+        """Format the records of a batch, in UTF-8."""
+        parts = [
+            b'{"topic": %b, "partition": %d, "offset": '
+            % (self._encode(batch.topic), batch.partition),
+            (b"%d", batch.offsets),
+            b', "timestampMs": ',
+            (b"%d", batch.timestamps_ms),
+            *self._field("key", batch.keys),
+            *self._field("value", batch.values),
+            self._headers(batch.headers or ()),
+            b', "leaderEpoch": %d}\n' % batch.leader_epoch,
+        ]
+        return _combine(parts, len(batch.offsets))
+
+    def _field(self, name: str, items: Sequence[bytes | None] | None) -> list[Part]:
+        start = b', "%b": ' % name.encode()
+        if items is None:
+            return [start + b"null"]
+        try:
+            texts = [None if item is None else item.decode() for item in items]
+        except UnicodeDecodeError:  # The name of the field differs between the records.
+            return [(b"%b", [self._fields(_json_bytes(name, item)) for item in items])]
+        return [start, (b"%b", list(map(self._encode, texts)))]
+
+    def _headers(self, column: Sequence[Headers]) -> Part:
+        if not any(column):
+            return b""
+        return b"%b", _each_distinct(lambda one: self._fields(_json_headers(one)), column)
+
+    def _fields(self, fields: dict[str, object]) -> bytes:
+        """Encode the fields for the middle of an object."""
+        return b", " + self._add_spaces(self._encode(fields), indent=0)[1:-1] if fields else b""
+
+
+def _combine(parts: Iterable[Part], count: int) -> bytes:
+    """Return the output for ``count`` records, each of which consists of these parts."""
+    template = end = b""
+    columns = []
+    for part in parts:
+        if isinstance(part, bytes):
+            end += part
+        else:
+            template += end.replace(b"%", b"%%") + part[0]
+            columns.append(part[1])
+            end = b""
+    if not columns:
+        return end * count
+    rows = columns[0] if template == b"%b" else map(template.__mod__, zip(*columns, strict=True))
+    return end.join([*rows, b""])
+
+
+def _each_distinct(render: Callable[[Any], bytes], items: Sequence[Any]) -> list[bytes]:
+    """Render the items of a column in which items often repeat."""
+    rendered = {item: render(item) for item in set(items)}
+    return list(map(rendered.__getitem__, items))
+
+
+def _compile(text: str, verbs: dict[str, Piece]) -> list[Piece]:
     pieces: list[Piece] = []
     literal = bytearray()
 
@@ -117,33 +194,45 @@ def _escape(text: str, at: int) -> tuple[bytes, int]:
 
 
 def _constant(value: bytes) -> Piece:
-    return lambda record: value
+    return lambda batch: value
 
 
 def _verbs(null: bytes) -> dict[str, Piece]:
-    def data(item: bytes | None) -> bytes:
-        return null if item is None else item
+    def data(items: Sequence[bytes | None] | None) -> Part:
+        if items is None:
+            return null
+        # `all` is much faster than a search for None, which compares every item.
+        return b"%b", items if all(items) else [null if item is None else item for item in items]
 
-    def length(item: bytes | None) -> bytes:
-        return b"-1" if item is None else b"%d" % len(item)
+    def length(items: Sequence[bytes | None] | None) -> Part:
+        if items is None:
+            return b"-1"
+        return b"%d", [-1 if item is None else len(item) for item in items]
 
-    def headers(record: ReadRecord) -> bytes:
-        return b",".join([name.encode() + b"=" + data(value) for name, value in record.headers])
+    def headers(of_record: Headers) -> bytes:
+        return b",".join(
+            [name.encode() + b"=" + (null if value is None else value) for name, value in of_record]
+        )
+
+    def date(timestamp_ms: int) -> bytes:
+        return format_timestamp(timestamp_ms).encode()
 
     return {
-        "t": lambda record: record.topic.encode(),
-        "p": lambda record: b"%d" % record.partition,
-        "o": lambda record: b"%d" % record.offset,
-        "k": lambda record: data(record.key),
-        "K": lambda record: length(record.key),
-        "v": lambda record: data(record.value),
-        "V": lambda record: length(record.value),
-        "s": lambda record: data(record.value),
-        "S": lambda record: length(record.value),
-        "h": headers,
-        "T": lambda record: b"%d" % record.timestamp_ms,
-        "d": lambda record: format_timestamp(record.timestamp_ms).encode(),
-        "e": lambda record: b"%d" % record.leader_epoch,
+        "t": lambda batch: batch.topic.encode(),
+        "p": lambda batch: b"%d" % batch.partition,
+        "o": lambda batch: (b"%d", batch.offsets),
+        "k": lambda batch: data(batch.keys),
+        "K": lambda batch: length(batch.keys),
+        "v": lambda batch: data(batch.values),
+        "V": lambda batch: length(batch.values),
+        "s": lambda batch: data(batch.values),
+        "S": lambda batch: length(batch.values),
+        "h": lambda batch: (
+            (b"%b", _each_distinct(headers, batch.headers)) if batch.headers else b""
+        ),
+        "T": lambda batch: (b"%d", batch.timestamps_ms),
+        "d": lambda batch: (b"%b", _each_distinct(date, batch.timestamps_ms)),
+        "e": lambda batch: b"%d" % batch.leader_epoch,
     }
 
 
@@ -159,11 +248,14 @@ def record_object(record: ReadRecord) -> dict[str, object]:
     out.update(_json_bytes("key", record.key))
     out.update(_json_bytes("value", record.value))
     if record.headers:
-        out["headers"] = [
-            {"name": name, **_json_bytes("value", value)} for name, value in record.headers
-        ]
+        out.update(_json_headers(record.headers))
     out["leaderEpoch"] = record.leader_epoch
     return out
+
+
+def _json_headers(headers: Headers) -> dict[str, object]:
+    found = [{"name": name, **_json_bytes("value", value)} for name, value in headers]
+    return {"headers": found} if found else {}
 
 
 def _json_bytes(name: str, data: bytes | None) -> dict[str, object]:

@@ -1,7 +1,6 @@
 """Lines of input as records, and the end of a log."""
 
 import json
-from typing import NamedTuple
 
 import pytest
 from hypothesis import given
@@ -106,17 +105,11 @@ def test_a_negative_timestamp_and_unknown_fields_are_dropped_with_a_note():
     assert "unknown fields: Key" in unknown
 
 
-class Read(NamedTuple):
-    topic: str
-    partition: int
-    offset: int
-
-
 def test_the_end_is_reached_when_every_partition_is():
     end = EndOfLog({("t", 0): 3, ("t", 1): 2}, {("t", 0): 0, ("t", 1): 0})
-    end.passed([Read("t", 0, 2)])
+    end.moved_to({("t", 0): 3, ("t", 1): 1, ("later", 0): 1})
     assert not end.is_reached()
-    end.passed([Read("t", 1, 0), Read("t", 1, 1)])
+    end.moved_to({("t", 1): 2})
     assert end.is_reached()
 
 
@@ -130,13 +123,13 @@ def test_a_partition_without_a_start_begins_at_its_end():
 
 def test_reading_without_end_never_reaches_it():
     end = EndOfLog(None, {("t", 0): 0})
-    end.passed([Read("t", 0, 0)])
+    end.moved_to({("t", 0): 1})
     assert not end.is_reached()
 
 
 def test_a_member_waits_only_for_its_own_partitions():
     end = EndOfLog({("t", 0): 1, ("t", 1): 1}, {("t", 0): 0, ("t", 1): 0})
     assert not end.is_reached([])
-    end.passed([Read("t", 0, 0)])
+    end.moved_to({("t", 0): 1})
     assert end.is_reached([("t", 0)])
     assert not end.is_reached([("t", 0), ("t", 1)])
