@@ -141,7 +141,7 @@ class Module:
         if field.array:
             lines = [
                 "room[0] -= size",
-                "if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:",
+                "if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:",
                 "    raise wire.count_error(size, room)",
                 *lines,
             ]
@@ -230,10 +230,9 @@ def _read_size(of_string, flexible):
 
 def _read_content(name, kind):
     content = {"string": 'str({}, "utf-8")', "bytes": "bytes({})", "records": "{}"}[kind]
-    too_long = " or size > wire.STRING_BYTES_MAX" if kind == "string" else ""
+    # ``Api.read_request`` detects a field that ends beyond the data.
     return [
-        f"if not 0 <= size <= len(data) - at{too_long}:",
-        "    raise wire.size_error(data, at, size)",
-        f"{name} = {content.format('data[at : at + size]')}",
-        "at += size",
+        "if size < 0 or size > wire.STRING_BYTES_MAX:" if kind == "string" else "if size < 0:",
+        "    raise wire.size_error(size)",
+        f"{name} = {content.format('data[at : (at := at + size)]')}",
     ]

@@ -4,13 +4,17 @@ There are no fetch sessions. Session id 0 in the response makes clients list all
 every request (KIP-227).
 """
 
-import asyncio
 from functools import partial
+
+from msgspec import Struct, field
 
 from millstream_protocol.errors import ServiceError
 from millstream_protocol.kafka_error_codes import ErrorCode
 from millstream_server.broker.fetch.nearest import nearest_replica
+from millstream_server.broker.replicas.context import BrokerContext
+from millstream_server.broker.replicas.reader import Reader
 from millstream_server.broker.replicas.replica import Replica
+from millstream_server.kafka.partitions.alarm import Alarm
 from millstream_server.kafka.partitions.early_answers import EarlyAnswers
 from millstream_server.kafka.partitions.leaders import Leaders, partition_code
 from millstream_server.kafka.partitions.reading import Reading, Wanted
@@ -22,50 +26,51 @@ _FIRST_WITH_TOPIC_IDS = 13
 _RESPONSE_BYTES_MAX = 8 * 1024 * 1024
 
 
-def begin_fetch(
-    leaders: Leaders, early: EarlyAnswers, request: fetch.FetchRequest, exchange: Exchange
-) -> None:
-    """Begin to serve a fetch. ``early`` belongs to its connection."""
-    if request.session_epoch > 0:
-        exchange.answer(fetch.FetchResponse(error_code=ErrorCode.FETCH_SESSION_ID_NOT_FOUND))
-    elif _is_coming(leaders, request):
-        exchange.go_on_with(_begin_later(leaders, early, request, exchange))
-    else:
-        _Fetch(leaders, early, request, exchange).begin()
+class Fetching:
+    """The Fetch requests of one connection. At most one of them is in progress."""
+
+    def __init__(self, leaders: Leaders) -> None:
+        self._leaders = leaders
+        context = leaders.context
+        alarm = Alarm(context.loop_time, context.call_later)
+        self._new_fetch = partial(_Fetch, leaders, context, leaders.reader, EarlyAnswers(), alarm)
+
+    def begin(self, request: fetch.FetchRequest, exchange: Exchange) -> None:
+        """Begin to serve a Fetch request. This is the handler of a ``DirectRoute``."""
+        if request.session_epoch > 0:
+            exchange.answer(fetch.FetchResponse(error_code=ErrorCode.FETCH_SESSION_ID_NOT_FOUND))
+        elif self._is_coming(request):
+            exchange.go_on_with(self._begin_later(request, exchange))
+        else:
+            self._new_fetch(request, exchange, fetch.FetchResponse()).begin()
+
+    async def _begin_later(self, request: fetch.FetchRequest, exchange: Exchange) -> None:
+        await self._leaders.wait_for_leadership(partial(self._is_coming, request))
+        self._new_fetch(request, exchange, fetch.FetchResponse()).begin()
+
+    def _is_coming(self, request: fetch.FetchRequest) -> bool:
+        for topic in request.topics:
+            topic_id = self._leaders.topic_id(topic.topic, topic.topic_id)
+            for asked in topic.partitions:
+                if self._leaders.is_coming(topic_id, asked.partition, asked.current_leader_epoch):
+                    return True
+        return False
 
 
-async def _begin_later(
-    leaders: Leaders, early: EarlyAnswers, request: fetch.FetchRequest, exchange: Exchange
-) -> None:
-    await leaders.wait_for_leadership(partial(_is_coming, leaders, request))
-    _Fetch(leaders, early, request, exchange).begin()
-
-
-def _is_coming(leaders: Leaders, request: fetch.FetchRequest) -> bool:
-    for topic in request.topics:
-        topic_id = leaders.topic_id(topic.topic, topic.topic_id)
-        for asked in topic.partitions:
-            if leaders.is_coming(topic_id, asked.partition, asked.current_leader_epoch):
-                return True
-    return False
-
-
-class _Fetch:
+class _Fetch(Struct, eq=False):
     """One request. While it waits, it listens to its replicas as a ``ClientListener``."""
 
-    def __init__(
-        self, leaders: Leaders, early: EarlyAnswers, request: fetch.FetchRequest, exchange: Exchange
-    ) -> None:
-        self._early = early
-        self._leaders = leaders
-        self._context = leaders.context
-        self._reader = leaders.reader
-        self._request = request
-        self._exchange = exchange
-        self._response = fetch.FetchResponse()
-        self._wanted: dict[Replica, Wanted] = {}
-        self._timer: asyncio.TimerHandle | None = None
-        self._deadline_s = 0.0
+    _leaders: Leaders
+    _context: BrokerContext
+    _reader: Reader
+    _early: EarlyAnswers
+    _alarm: Alarm
+    _request: fetch.FetchRequest
+    _exchange: Exchange
+    _response: fetch.FetchResponse
+    _wanted: dict[Replica, Wanted] = field(default_factory=dict)
+    # When the request expires; None unless it is waiting.
+    _deadline_s: float | None = None
 
     def begin(self) -> None:
         request = self._request
@@ -85,8 +90,8 @@ class _Fetch:
         for replica in self._wanted:
             replica.readers[self] = None
         wait_ms = min(request.max_wait_ms, self._context.config.fetch_wait_ms_max)
-        self._timer = self._context.call_later(wait_ms / 1000, self._expire)
         self._deadline_s = self._context.loop_time() + wait_ms / 1000
+        self._alarm.set(self._deadline_s, self._expire)
         self._exchange.on_abandoned = self._stop_waiting
         self._exchange.on_hurried = self._hurry
 
@@ -125,6 +130,8 @@ class _Fetch:
         missing = self._request.min_bytes
         for replica, one in self._wanted.items():
             if one.offset < self._reader.end_offset(replica):
+                if missing <= 1:
+                    return True
                 missing -= max(1, self._reader.readable_bytes(replica, one.offset))
                 if missing <= 0:
                     break
@@ -139,21 +146,21 @@ class _Fetch:
 
     def lost(self, error: ServiceError) -> None:
         """Fail the partitions that can no longer be read, and stop waiting."""
-        if self._timer is not None:
+        if self._deadline_s is not None:
             for replica in [one for one in self._wanted if self not in one.readers]:
                 self._fail(replica, error)
             self._wake()
 
     def _hurry(self) -> None:
         self._exchange.on_hurried = None
-        if self._timer is None:
+        if self._deadline_s is None:
             return
-        delay_s = self._early.take(self._context.loop_time(), self._deadline_s)
+        now_s = self._context.loop_time()
+        delay_s = self._early.take(now_s, self._deadline_s)
         if delay_s == 0:
             self._wake()
         elif delay_s is not None:
-            self._timer.cancel()
-            self._timer = self._context.call_later(delay_s, self._expire)
+            self._alarm.set(now_s + delay_s, self._expire)
 
     def _wake(self) -> None:
         if self._stop_waiting():  # Defer the read, because a replica is in the middle of an update.
@@ -170,10 +177,9 @@ class _Fetch:
         self._exchange.go_on_soon(self._read)
 
     def _stop_waiting(self) -> bool:
-        if self._timer is None:
+        if self._deadline_s is None:
             return False
-        self._timer.cancel()
-        self._timer = None
+        self._deadline_s = self._alarm.callback = None
         for replica in self._wanted:
             replica.readers.pop(self, None)
         return True

@@ -3,7 +3,8 @@
 from collections import deque
 from collections.abc import Iterable
 from functools import partial
-from typing import NamedTuple
+
+from msgspec import Struct
 
 from millstream_protocol.errors import ServiceError
 from millstream_server.broker.replicas.reader import KafkaBatches, Reader
@@ -14,7 +15,7 @@ from millstream_server.kafka.protocol.messages import fetch
 _AT_ONCE_BYTES = 128 * 1024
 
 
-class Wanted(NamedTuple):
+class Wanted(Struct):
     """A requested partition that this broker can serve, and its part of the response."""
 
     replica: Replica
@@ -28,7 +29,7 @@ class Reading:
 
     def __init__(self, reader: Reader, wanted: Iterable[Wanted], bytes_max: int) -> None:
         self._reader = reader
-        self._left = deque(one for one in wanted if one.offset < reader.end_offset(one.replica))
+        self._left = deque([one for one in wanted if one.offset < reader.end_offset(one.replica)])
         self._bytes_max = max(1, bytes_max)
         self._bytes = 0
         self.failed: list[tuple[Wanted, ServiceError]] = []

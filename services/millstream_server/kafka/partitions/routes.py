@@ -7,8 +7,7 @@ from typing import Any
 from millstream_server.broker.app import BrokerApp
 from millstream_server.kafka.partitions import without_broker
 from millstream_server.kafka.partitions.active_producers import describe_producers
-from millstream_server.kafka.partitions.early_answers import EarlyAnswers
-from millstream_server.kafka.partitions.fetching import begin_fetch
+from millstream_server.kafka.partitions.fetching import Fetching
 from millstream_server.kafka.partitions.leaders import Leaders
 from millstream_server.kafka.partitions.offsets import OffsetLookups
 from millstream_server.kafka.partitions.producing import Producing
@@ -54,7 +53,7 @@ def partition_routes(broker: BrokerApp | None) -> Sequence[DirectRoute]:
     lookups = OffsetLookups(leaders)
     return (
         _writing(lambda: Producing(broker.appender, leaders).begin),
-        _reading(lambda: partial(begin_fetch, leaders, EarlyAnswers())),
+        _reading(lambda: Fetching(leaders).begin),
         by_tasks(Route(list_offsets.API, lookups.of_times, Operation.DESCRIBE, _topics_by_name)),
         by_tasks(
             Route(offset_for_leader_epoch.API, lookups.of_epochs, Operation.DESCRIBE, _epoch_topics)

@@ -50,6 +50,9 @@ _URGENT_KEYS = frozenset(
 _LINGER_S = 1.0
 # Pieces that are smaller on average are cheaper to join than to send one by one.
 _PIECE_BYTES_MIN = 2048
+# A connection's requests count against the memory limits only if they are at least this large
+# together. Less is negligible, compared with the memory of the connection itself.
+_COUNTED_BYTES_MIN = 1024
 
 
 class Port(Protocol):
@@ -215,8 +218,9 @@ class Connection(asyncio.BufferedProtocol):
                 self.ask_for_turn()
             else:
                 self._hurry()
+        begun_bytes = 0 if self._current is None else self._current.request_bytes
         self._growing = not waiting and frames.held_bytes >= SMALL_READ_BYTES
-        if self.held_bytes or frames.held_bytes or self._current is not None:
+        if self.held_bytes or frames.held_bytes + begun_bytes >= _COUNTED_BYTES_MIN:
             self._count_held()
         if self._client_left:
             if not waiting:
@@ -276,7 +280,7 @@ class Connection(asyncio.BufferedProtocol):
         """See ``Carrier``."""
         if self._current is exchange:
             self._current = None
-        if self._waiting:
+        if self._waiting and not self._has_turn:
             self.ask_for_turn()
 
     # Responses
@@ -316,6 +320,8 @@ class Connection(asyncio.BufferedProtocol):
         requests = self._frames.held_bytes
         if self._current is not None:
             requests += self._current.request_bytes
+        if requests < _COUNTED_BYTES_MIN:
+            requests = 0
         held = requests + self._unsent_bytes
         port = self._port
         port.request_memory.note(self, requests, growing=self._growing)

@@ -30,6 +30,8 @@ _TIME_DELTA_MS_MAX = 1 << 62
 # Lengths below this take at most two bytes.
 _SHORT = 1 << 13
 _SHORT_VARINTS = [encode_varint(number << 1) for number in range(_SHORT)]
+# The numbers that take one byte, by that byte.
+_SIGNED = [(byte >> 1) ^ -(byte & 1) for byte in range(0x80)]
 _NULL = b"\x01"
 # The distance from a record to the next, looked up by the first byte of its length. A length that
 # is negative or too small for a record leads beyond any buffer.
@@ -268,6 +270,10 @@ def _varint(number: int) -> bytes:
 def _number(data: bytes, position: int) -> tuple[int, int]:
     """Decode a varint, and return it with the position after it. Raises IndexError and
     CorruptRecordsError."""
+    if (byte := data[position]) < 0x80:
+        return _SIGNED[byte], position + 1
+    if (high := data[position + 1]) < 0x80 and not byte & 1:
+        return (byte >> 1) + high * 64 - 64, position + 2
     number = shift = 0
     while (byte := data[position]) >= 0x80:
         number |= (byte & 0x7F) << shift

@@ -20,6 +20,7 @@ Response = TypeVar("Response")
 
 # The start of every request: API key, version, correlation id and length of the client id.
 REQUEST_HEAD = struct.Struct(">hhih")
+_CLIENT_ID_AT = REQUEST_HEAD.size
 _RESPONSE_HEAD = struct.Struct(">ii")
 # ApiVersions responses always have the old header, because the client does not know the supported
 # versions yet.
@@ -49,16 +50,17 @@ class Api(Struct, Generic[Request, Response], frozen=True):
         version = None
         try:
             _, version, _, size = REQUEST_HEAD.unpack_from(data)
-            at, client_id = REQUEST_HEAD.size, ""
-            if size != -1:
-                if not 0 <= size <= len(data) - at:
-                    raise size_error(data, at, size)
-                client_id = str(data[at : at + size], "utf-8", "replace")
-                at += size
+            at, client_id = _CLIENT_ID_AT, ""
+            if size > 0:
+                client_id = str(data[at : (at := at + size)], "utf-8", "replace")
+            elif size < -1:
+                raise size_error(size)
             if version >= self.first_flexible_version:
                 at = skip_tagged_fields(data, at, room) if data[at] else at + 1
-            # Ignore trailing bytes, as Kafka does. librdkafka sends some.
-            return client_id, self.readers[version](data, at, room)[0]
+            request, at = self.readers[version](data, at, room)
+            if at <= len(data):  # Ignore trailing bytes, as Kafka does. librdkafka sends some.
+                return client_id, request
+            reason = "it is truncated"
         except MalformedRequestError as error:
             reason = str(error)
         except (struct.error, IndexError):

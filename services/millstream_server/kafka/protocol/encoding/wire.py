@@ -2,7 +2,8 @@
 
 Older versions of a message have fixed-width lengths, and -1 for null. *Flexible* versions have
 *compact* lengths: a varint of the length plus one, and 0 for null. Readers take a position in the
-data, and return the position after the value that they read.
+data, and return the position after the value that they read. That position may lie beyond the
+data, so ``Api.read_request`` checks the last one.
 """
 
 from collections.abc import Sequence
@@ -56,11 +57,9 @@ def count_error(count: int, room: Room) -> MalformedRequestError:
     return MalformedRequestError(f"it has more than {limit} elements")
 
 
-def size_error(data: memoryview, at: int, size: int) -> MalformedRequestError:
-    """Return the error for a field that does not fit into the data, or for too long a string."""
-    if 0 <= size <= len(data) - at:
-        return MalformedRequestError(f"a string has {size} bytes")
-    return MalformedRequestError(f"a field has {size} bytes, and {len(data) - at} are left")
+def size_error(size: int) -> MalformedRequestError:
+    """Return the error for a field of negative size, or for a string that is too long."""
+    return MalformedRequestError(f"a {'field' if size < 0 else 'string'} has {size} bytes")
 
 
 def skip_tagged_fields(data: memoryview, at: int, room: Room) -> int:
@@ -72,8 +71,6 @@ def skip_tagged_fields(data: memoryview, at: int, room: Room) -> int:
     for _ in range(count):
         _, at = read_varint(data, at)
         size, at = read_varint(data, at)
-        if size > len(data) - at:
-            raise size_error(data, at, size)
         at += size
     return at
 

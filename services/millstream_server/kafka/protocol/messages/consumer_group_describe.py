@@ -70,7 +70,7 @@ def _read_consumer_group_describe_request_v0(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     group_ids = []
     for _ in range(size):
@@ -78,10 +78,9 @@ def _read_consumer_group_describe_request_v0(
         at += 1
         if size >= 0x7F:
             size, at = wire.read_long_length(data, at - 1)
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        one_of_group_ids = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        one_of_group_ids = str(data[at : (at := at + size)], "utf-8")
         group_ids.append(one_of_group_ids)
     [include_authorized_operations] = _LAYOUT_0.unpack_from(data, at)
     at += 1

@@ -55,7 +55,7 @@ def _read_topic_partitions_v0(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     partitions = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
@@ -70,18 +70,16 @@ def _read_consumer_group_heartbeat_request_v0(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-        raise wire.size_error(data, at, size)
-    group_id = str(data[at : at + size], "utf-8")
-    at += size
+    if size < 0 or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(size)
+    group_id = str(data[at : (at := at + size)], "utf-8")
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-        raise wire.size_error(data, at, size)
-    member_id = str(data[at : at + size], "utf-8")
-    at += size
+    if size < 0 or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(size)
+    member_id = str(data[at : (at := at + size)], "utf-8")
     [member_epoch] = _LAYOUT_0.unpack_from(data, at)
     at += 4
     size = data[at] - 1
@@ -89,10 +87,9 @@ def _read_consumer_group_heartbeat_request_v0(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        instance_id = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        instance_id = str(data[at : (at := at + size)], "utf-8")
     else:
         instance_id = None
     size = data[at] - 1
@@ -100,10 +97,9 @@ def _read_consumer_group_heartbeat_request_v0(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        rack_id = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        rack_id = str(data[at : (at := at + size)], "utf-8")
     else:
         rack_id = None
     [rebalance_timeout_ms] = _LAYOUT_0.unpack_from(data, at)
@@ -114,7 +110,7 @@ def _read_consumer_group_heartbeat_request_v0(
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
         room[0] -= size
-        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
             raise wire.count_error(size, room)
         subscribed_topic_names = []
         for _ in range(size):
@@ -122,10 +118,9 @@ def _read_consumer_group_heartbeat_request_v0(
             at += 1
             if size >= 0x7F:
                 size, at = wire.read_long_length(data, at - 1)
-            if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-                raise wire.size_error(data, at, size)
-            one_of_subscribed_topic_names = str(data[at : at + size], "utf-8")
-            at += size
+            if size < 0 or size > wire.STRING_BYTES_MAX:
+                raise wire.size_error(size)
+            one_of_subscribed_topic_names = str(data[at : (at := at + size)], "utf-8")
             subscribed_topic_names.append(one_of_subscribed_topic_names)
     else:
         subscribed_topic_names = None
@@ -134,10 +129,9 @@ def _read_consumer_group_heartbeat_request_v0(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        server_assignor = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        server_assignor = str(data[at : (at := at + size)], "utf-8")
     else:
         server_assignor = None
     size = data[at] - 1
@@ -146,7 +140,7 @@ def _read_consumer_group_heartbeat_request_v0(
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
         room[0] -= size
-        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
             raise wire.count_error(size, room)
         topic_partitions = []
         for _ in range(size):
@@ -176,18 +170,16 @@ def _read_consumer_group_heartbeat_request_v1(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-        raise wire.size_error(data, at, size)
-    group_id = str(data[at : at + size], "utf-8")
-    at += size
+    if size < 0 or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(size)
+    group_id = str(data[at : (at := at + size)], "utf-8")
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-        raise wire.size_error(data, at, size)
-    member_id = str(data[at : at + size], "utf-8")
-    at += size
+    if size < 0 or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(size)
+    member_id = str(data[at : (at := at + size)], "utf-8")
     [member_epoch] = _LAYOUT_0.unpack_from(data, at)
     at += 4
     size = data[at] - 1
@@ -195,10 +187,9 @@ def _read_consumer_group_heartbeat_request_v1(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        instance_id = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        instance_id = str(data[at : (at := at + size)], "utf-8")
     else:
         instance_id = None
     size = data[at] - 1
@@ -206,10 +197,9 @@ def _read_consumer_group_heartbeat_request_v1(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        rack_id = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        rack_id = str(data[at : (at := at + size)], "utf-8")
     else:
         rack_id = None
     [rebalance_timeout_ms] = _LAYOUT_0.unpack_from(data, at)
@@ -220,7 +210,7 @@ def _read_consumer_group_heartbeat_request_v1(
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
         room[0] -= size
-        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
             raise wire.count_error(size, room)
         subscribed_topic_names = []
         for _ in range(size):
@@ -228,10 +218,9 @@ def _read_consumer_group_heartbeat_request_v1(
             at += 1
             if size >= 0x7F:
                 size, at = wire.read_long_length(data, at - 1)
-            if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-                raise wire.size_error(data, at, size)
-            one_of_subscribed_topic_names = str(data[at : at + size], "utf-8")
-            at += size
+            if size < 0 or size > wire.STRING_BYTES_MAX:
+                raise wire.size_error(size)
+            one_of_subscribed_topic_names = str(data[at : (at := at + size)], "utf-8")
             subscribed_topic_names.append(one_of_subscribed_topic_names)
     else:
         subscribed_topic_names = None
@@ -240,10 +229,9 @@ def _read_consumer_group_heartbeat_request_v1(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        subscribed_topic_regex = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        subscribed_topic_regex = str(data[at : (at := at + size)], "utf-8")
     else:
         subscribed_topic_regex = None
     size = data[at] - 1
@@ -251,10 +239,9 @@ def _read_consumer_group_heartbeat_request_v1(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        server_assignor = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        server_assignor = str(data[at : (at := at + size)], "utf-8")
     else:
         server_assignor = None
     size = data[at] - 1
@@ -263,7 +250,7 @@ def _read_consumer_group_heartbeat_request_v1(
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
         room[0] -= size
-        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
             raise wire.count_error(size, room)
         topic_partitions = []
         for _ in range(size):

@@ -45,7 +45,7 @@ def _read_create_partitions_assignment_v0(
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     broker_ids = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
@@ -57,17 +57,16 @@ def _read_create_partitions_topic_v0(
 ) -> tuple[CreatePartitionsTopic, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-        raise wire.size_error(data, at, size)
-    name = str(data[at : at + size], "utf-8")
-    at += size
+    if size < 0 or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(size)
+    name = str(data[at : (at := at + size)], "utf-8")
     [count] = _LAYOUT_0.unpack_from(data, at)
     at += 4
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     if size != -1:
         room[0] -= size
-        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
             raise wire.count_error(size, room)
         assignments = []
         for _ in range(size):
@@ -84,7 +83,7 @@ def _read_create_partitions_request_v0(
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     topics = []
     for _ in range(size):
@@ -103,7 +102,7 @@ def _read_create_partitions_assignment_v2(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     broker_ids = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
@@ -118,10 +117,9 @@ def _read_create_partitions_topic_v2(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-        raise wire.size_error(data, at, size)
-    name = str(data[at : at + size], "utf-8")
-    at += size
+    if size < 0 or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(size)
+    name = str(data[at : (at := at + size)], "utf-8")
     [count] = _LAYOUT_0.unpack_from(data, at)
     at += 4
     size = data[at] - 1
@@ -130,7 +128,7 @@ def _read_create_partitions_topic_v2(
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
         room[0] -= size
-        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
             raise wire.count_error(size, room)
         assignments = []
         for _ in range(size):
@@ -150,7 +148,7 @@ def _read_create_partitions_request_v2(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     topics = []
     for _ in range(size):

@@ -71,7 +71,7 @@ def _read_creatable_replica_assignment_v2(
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     broker_ids = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
@@ -83,17 +83,15 @@ def _read_creatable_topic_config_v2(
 ) -> tuple[CreatableTopicConfig, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-        raise wire.size_error(data, at, size)
-    name = str(data[at : at + size], "utf-8")
-    at += size
+    if size < 0 or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(size)
+    name = str(data[at : (at := at + size)], "utf-8")
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
     if size != -1:
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        value = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        value = str(data[at : (at := at + size)], "utf-8")
     else:
         value = None
     return CreatableTopicConfig(name, value), at
@@ -104,16 +102,15 @@ def _read_creatable_topic_v2(
 ) -> tuple[CreatableTopic, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-        raise wire.size_error(data, at, size)
-    name = str(data[at : at + size], "utf-8")
-    at += size
+    if size < 0 or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(size)
+    name = str(data[at : (at := at + size)], "utf-8")
     [num_partitions, replication_factor] = _LAYOUT_0.unpack_from(data, at)
     at += 6
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     assignments = []
     for _ in range(size):
@@ -122,7 +119,7 @@ def _read_creatable_topic_v2(
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     configs = []
     for _ in range(size):
@@ -137,7 +134,7 @@ def _read_create_topics_request_v2(
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     topics = []
     for _ in range(size):
@@ -158,7 +155,7 @@ def _read_creatable_replica_assignment_v5(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     broker_ids = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
@@ -173,19 +170,17 @@ def _read_creatable_topic_config_v5(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-        raise wire.size_error(data, at, size)
-    name = str(data[at : at + size], "utf-8")
-    at += size
+    if size < 0 or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(size)
+    name = str(data[at : (at := at + size)], "utf-8")
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        value = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        value = str(data[at : (at := at + size)], "utf-8")
     else:
         value = None
     at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
@@ -199,10 +194,9 @@ def _read_creatable_topic_v5(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-        raise wire.size_error(data, at, size)
-    name = str(data[at : at + size], "utf-8")
-    at += size
+    if size < 0 or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(size)
+    name = str(data[at : (at := at + size)], "utf-8")
     [num_partitions, replication_factor] = _LAYOUT_0.unpack_from(data, at)
     at += 6
     size = data[at] - 1
@@ -210,7 +204,7 @@ def _read_creatable_topic_v5(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     assignments = []
     for _ in range(size):
@@ -221,7 +215,7 @@ def _read_creatable_topic_v5(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     configs = []
     for _ in range(size):
@@ -239,7 +233,7 @@ def _read_create_topics_request_v5(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     topics = []
     for _ in range(size):

@@ -58,10 +58,9 @@ def _read_delete_acls_filter_v1(
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
     if size != -1:
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        resource_name_filter = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        resource_name_filter = str(data[at : (at := at + size)], "utf-8")
     else:
         resource_name_filter = None
     [pattern_type_filter] = _LAYOUT_0.unpack_from(data, at)
@@ -69,19 +68,17 @@ def _read_delete_acls_filter_v1(
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
     if size != -1:
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        principal_filter = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        principal_filter = str(data[at : (at := at + size)], "utf-8")
     else:
         principal_filter = None
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
     if size != -1:
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        host_filter = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        host_filter = str(data[at : (at := at + size)], "utf-8")
     else:
         host_filter = None
     [operation, permission_type] = _LAYOUT_1.unpack_from(data, at)
@@ -103,7 +100,7 @@ def _read_delete_acls_request_v1(
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     filters = []
     for _ in range(size):
@@ -122,10 +119,9 @@ def _read_delete_acls_filter_v2(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        resource_name_filter = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        resource_name_filter = str(data[at : (at := at + size)], "utf-8")
     else:
         resource_name_filter = None
     [pattern_type_filter] = _LAYOUT_0.unpack_from(data, at)
@@ -135,10 +131,9 @@ def _read_delete_acls_filter_v2(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        principal_filter = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        principal_filter = str(data[at : (at := at + size)], "utf-8")
     else:
         principal_filter = None
     size = data[at] - 1
@@ -146,10 +141,9 @@ def _read_delete_acls_filter_v2(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        host_filter = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        host_filter = str(data[at : (at := at + size)], "utf-8")
     else:
         host_filter = None
     [operation, permission_type] = _LAYOUT_1.unpack_from(data, at)
@@ -174,7 +168,7 @@ def _read_delete_acls_request_v2(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     filters = []
     for _ in range(size):

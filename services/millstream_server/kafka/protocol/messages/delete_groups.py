@@ -31,16 +31,15 @@ def _read_delete_groups_request_v0(
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     groups_names = []
     for _ in range(size):
         [size] = wire.INT16.unpack_from(data, at)
         at += 2
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        one_of_groups_names = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        one_of_groups_names = str(data[at : (at := at + size)], "utf-8")
         groups_names.append(one_of_groups_names)
     return DeleteGroupsRequest(groups_names), at
 
@@ -53,7 +52,7 @@ def _read_delete_groups_request_v2(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     groups_names = []
     for _ in range(size):
@@ -61,10 +60,9 @@ def _read_delete_groups_request_v2(
         at += 1
         if size >= 0x7F:
             size, at = wire.read_long_length(data, at - 1)
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        one_of_groups_names = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        one_of_groups_names = str(data[at : (at := at + size)], "utf-8")
         groups_names.append(one_of_groups_names)
     at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
     return DeleteGroupsRequest(groups_names), at

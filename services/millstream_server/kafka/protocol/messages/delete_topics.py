@@ -42,16 +42,15 @@ def _read_delete_topics_request_v1(
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     topic_names = []
     for _ in range(size):
         [size] = wire.INT16.unpack_from(data, at)
         at += 2
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        one_of_topic_names = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        one_of_topic_names = str(data[at : (at := at + size)], "utf-8")
         topic_names.append(one_of_topic_names)
     [timeout_ms] = _LAYOUT_0.unpack_from(data, at)
     at += 4
@@ -66,7 +65,7 @@ def _read_delete_topics_request_v4(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     topic_names = []
     for _ in range(size):
@@ -74,10 +73,9 @@ def _read_delete_topics_request_v4(
         at += 1
         if size >= 0x7F:
             size, at = wire.read_long_length(data, at - 1)
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        one_of_topic_names = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        one_of_topic_names = str(data[at : (at := at + size)], "utf-8")
         topic_names.append(one_of_topic_names)
     [timeout_ms] = _LAYOUT_0.unpack_from(data, at)
     at += 4
@@ -93,10 +91,9 @@ def _read_delete_topic_state_v6(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        name = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        name = str(data[at : (at := at + size)], "utf-8")
     else:
         name = None
     [topic_id] = _LAYOUT_1.unpack_from(data, at)
@@ -113,7 +110,7 @@ def _read_delete_topics_request_v6(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     topics = []
     for _ in range(size):

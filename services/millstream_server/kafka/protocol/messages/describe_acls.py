@@ -51,10 +51,9 @@ def _read_describe_acls_request_v1(
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
     if size != -1:
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        resource_name_filter = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        resource_name_filter = str(data[at : (at := at + size)], "utf-8")
     else:
         resource_name_filter = None
     [pattern_type_filter] = _LAYOUT_0.unpack_from(data, at)
@@ -62,19 +61,17 @@ def _read_describe_acls_request_v1(
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
     if size != -1:
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        principal_filter = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        principal_filter = str(data[at : (at := at + size)], "utf-8")
     else:
         principal_filter = None
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
     if size != -1:
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        host_filter = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        host_filter = str(data[at : (at := at + size)], "utf-8")
     else:
         host_filter = None
     [operation, permission_type] = _LAYOUT_1.unpack_from(data, at)
@@ -100,10 +97,9 @@ def _read_describe_acls_request_v2(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        resource_name_filter = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        resource_name_filter = str(data[at : (at := at + size)], "utf-8")
     else:
         resource_name_filter = None
     [pattern_type_filter] = _LAYOUT_0.unpack_from(data, at)
@@ -113,10 +109,9 @@ def _read_describe_acls_request_v2(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        principal_filter = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        principal_filter = str(data[at : (at := at + size)], "utf-8")
     else:
         principal_filter = None
     size = data[at] - 1
@@ -124,10 +119,9 @@ def _read_describe_acls_request_v2(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        host_filter = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        host_filter = str(data[at : (at := at + size)], "utf-8")
     else:
         host_filter = None
     [operation, permission_type] = _LAYOUT_1.unpack_from(data, at)

@@ -64,24 +64,22 @@ def _read_describe_configs_resource_v1(
     at += 1
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-        raise wire.size_error(data, at, size)
-    resource_name = str(data[at : at + size], "utf-8")
-    at += size
+    if size < 0 or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(size)
+    resource_name = str(data[at : (at := at + size)], "utf-8")
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     if size != -1:
         room[0] -= size
-        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
             raise wire.count_error(size, room)
         configuration_keys = []
         for _ in range(size):
             [size] = wire.INT16.unpack_from(data, at)
             at += 2
-            if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-                raise wire.size_error(data, at, size)
-            one_of_configuration_keys = str(data[at : at + size], "utf-8")
-            at += size
+            if size < 0 or size > wire.STRING_BYTES_MAX:
+                raise wire.size_error(size)
+            one_of_configuration_keys = str(data[at : (at := at + size)], "utf-8")
             configuration_keys.append(one_of_configuration_keys)
     else:
         configuration_keys = None
@@ -94,7 +92,7 @@ def _read_describe_configs_request_v1(
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     resources = []
     for _ in range(size):
@@ -111,7 +109,7 @@ def _read_describe_configs_request_v3(
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     resources = []
     for _ in range(size):
@@ -131,17 +129,16 @@ def _read_describe_configs_resource_v4(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-        raise wire.size_error(data, at, size)
-    resource_name = str(data[at : at + size], "utf-8")
-    at += size
+    if size < 0 or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(size)
+    resource_name = str(data[at : (at := at + size)], "utf-8")
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
         room[0] -= size
-        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
             raise wire.count_error(size, room)
         configuration_keys = []
         for _ in range(size):
@@ -149,10 +146,9 @@ def _read_describe_configs_resource_v4(
             at += 1
             if size >= 0x7F:
                 size, at = wire.read_long_length(data, at - 1)
-            if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-                raise wire.size_error(data, at, size)
-            one_of_configuration_keys = str(data[at : at + size], "utf-8")
-            at += size
+            if size < 0 or size > wire.STRING_BYTES_MAX:
+                raise wire.size_error(size)
+            one_of_configuration_keys = str(data[at : (at := at + size)], "utf-8")
             configuration_keys.append(one_of_configuration_keys)
     else:
         configuration_keys = None
@@ -168,7 +164,7 @@ def _read_describe_configs_request_v4(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     resources = []
     for _ in range(size):

@@ -48,16 +48,15 @@ def _read_describe_groups_request_v0(
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     groups = []
     for _ in range(size):
         [size] = wire.INT16.unpack_from(data, at)
         at += 2
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        one_of_groups = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        one_of_groups = str(data[at : (at := at + size)], "utf-8")
         groups.append(one_of_groups)
     return DescribeGroupsRequest(groups, False), at
 
@@ -68,16 +67,15 @@ def _read_describe_groups_request_v3(
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     groups = []
     for _ in range(size):
         [size] = wire.INT16.unpack_from(data, at)
         at += 2
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        one_of_groups = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        one_of_groups = str(data[at : (at := at + size)], "utf-8")
         groups.append(one_of_groups)
     [include_authorized_operations] = _LAYOUT_0.unpack_from(data, at)
     at += 1
@@ -92,7 +90,7 @@ def _read_describe_groups_request_v5(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     groups = []
     for _ in range(size):
@@ -100,10 +98,9 @@ def _read_describe_groups_request_v5(
         at += 1
         if size >= 0x7F:
             size, at = wire.read_long_length(data, at - 1)
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        one_of_groups = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        one_of_groups = str(data[at : (at := at + size)], "utf-8")
         groups.append(one_of_groups)
     [include_authorized_operations] = _LAYOUT_0.unpack_from(data, at)
     at += 1

@@ -54,14 +54,13 @@ def _read_describable_log_dir_topic_v1(
 ) -> tuple[DescribableLogDirTopic, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-        raise wire.size_error(data, at, size)
-    topic = str(data[at : at + size], "utf-8")
-    at += size
+    if size < 0 or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(size)
+    topic = str(data[at : (at := at + size)], "utf-8")
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     partitions = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
@@ -75,7 +74,7 @@ def _read_describe_log_dirs_request_v1(
     at += 4
     if size != -1:
         room[0] -= size
-        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
             raise wire.count_error(size, room)
         topics = []
         for _ in range(size):
@@ -93,16 +92,15 @@ def _read_describable_log_dir_topic_v2(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-        raise wire.size_error(data, at, size)
-    topic = str(data[at : at + size], "utf-8")
-    at += size
+    if size < 0 or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(size)
+    topic = str(data[at : (at := at + size)], "utf-8")
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     partitions = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
@@ -119,7 +117,7 @@ def _read_describe_log_dirs_request_v2(
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
         room[0] -= size
-        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
             raise wire.count_error(size, room)
         topics = []
         for _ in range(size):

@@ -43,10 +43,9 @@ def _read_find_coordinator_request_v0(
 ) -> tuple[FindCoordinatorRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-        raise wire.size_error(data, at, size)
-    key = str(data[at : at + size], "utf-8")
-    at += size
+    if size < 0 or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(size)
+    key = str(data[at : (at := at + size)], "utf-8")
     return FindCoordinatorRequest(0, (), key), at
 
 
@@ -55,10 +54,9 @@ def _read_find_coordinator_request_v1(
 ) -> tuple[FindCoordinatorRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-        raise wire.size_error(data, at, size)
-    key = str(data[at : at + size], "utf-8")
-    at += size
+    if size < 0 or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(size)
+    key = str(data[at : (at := at + size)], "utf-8")
     [key_type] = _LAYOUT_0.unpack_from(data, at)
     at += 1
     return FindCoordinatorRequest(key_type, (), key), at
@@ -71,10 +69,9 @@ def _read_find_coordinator_request_v3(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-        raise wire.size_error(data, at, size)
-    key = str(data[at : at + size], "utf-8")
-    at += size
+    if size < 0 or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(size)
+    key = str(data[at : (at := at + size)], "utf-8")
     [key_type] = _LAYOUT_0.unpack_from(data, at)
     at += 1
     at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
@@ -91,7 +88,7 @@ def _read_find_coordinator_request_v4(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     coordinator_keys = []
     for _ in range(size):
@@ -99,10 +96,9 @@ def _read_find_coordinator_request_v4(
         at += 1
         if size >= 0x7F:
             size, at = wire.read_long_length(data, at - 1)
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        one_of_coordinator_keys = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        one_of_coordinator_keys = str(data[at : (at := at + size)], "utf-8")
         coordinator_keys.append(one_of_coordinator_keys)
     at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
     return FindCoordinatorRequest(key_type, coordinator_keys, ""), at

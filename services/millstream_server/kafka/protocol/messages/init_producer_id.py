@@ -31,10 +31,9 @@ def _read_init_producer_id_request_v0(
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
     if size != -1:
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        transactional_id = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        transactional_id = str(data[at : (at := at + size)], "utf-8")
     else:
         transactional_id = None
     [transaction_timeout_ms] = _LAYOUT_0.unpack_from(data, at)
@@ -50,10 +49,9 @@ def _read_init_producer_id_request_v2(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        transactional_id = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        transactional_id = str(data[at : (at := at + size)], "utf-8")
     else:
         transactional_id = None
     [transaction_timeout_ms] = _LAYOUT_0.unpack_from(data, at)
@@ -70,10 +68,9 @@ def _read_init_producer_id_request_v3(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        transactional_id = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        transactional_id = str(data[at : (at := at + size)], "utf-8")
     else:
         transactional_id = None
     [transaction_timeout_ms, producer_id, producer_epoch] = _LAYOUT_1.unpack_from(data, at)

@@ -50,7 +50,7 @@ def _read_list_groups_request_v4(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     states_filter = []
     for _ in range(size):
@@ -58,10 +58,9 @@ def _read_list_groups_request_v4(
         at += 1
         if size >= 0x7F:
             size, at = wire.read_long_length(data, at - 1)
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        one_of_states_filter = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        one_of_states_filter = str(data[at : (at := at + size)], "utf-8")
         states_filter.append(one_of_states_filter)
     at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
     return ListGroupsRequest(states_filter, ()), at
@@ -75,7 +74,7 @@ def _read_list_groups_request_v5(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     states_filter = []
     for _ in range(size):
@@ -83,17 +82,16 @@ def _read_list_groups_request_v5(
         at += 1
         if size >= 0x7F:
             size, at = wire.read_long_length(data, at - 1)
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        one_of_states_filter = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        one_of_states_filter = str(data[at : (at := at + size)], "utf-8")
         states_filter.append(one_of_states_filter)
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     types_filter = []
     for _ in range(size):
@@ -101,10 +99,9 @@ def _read_list_groups_request_v5(
         at += 1
         if size >= 0x7F:
             size, at = wire.read_long_length(data, at - 1)
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        one_of_types_filter = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        one_of_types_filter = str(data[at : (at := at + size)], "utf-8")
         types_filter.append(one_of_types_filter)
     at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
     return ListGroupsRequest(states_filter, types_filter), at

@@ -71,10 +71,9 @@ def _read_metadata_request_topic_v0(
 ) -> tuple[MetadataRequestTopic, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-        raise wire.size_error(data, at, size)
-    name = str(data[at : at + size], "utf-8")
-    at += size
+    if size < 0 or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(size)
+    name = str(data[at : (at := at + size)], "utf-8")
     return MetadataRequestTopic(wire.NO_UUID, name), at
 
 
@@ -84,7 +83,7 @@ def _read_metadata_request_v0(
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     topics = []
     for _ in range(size):
@@ -100,7 +99,7 @@ def _read_metadata_request_v1(
     at += 4
     if size != -1:
         room[0] -= size
-        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
             raise wire.count_error(size, room)
         topics = []
         for _ in range(size):
@@ -118,7 +117,7 @@ def _read_metadata_request_v4(
     at += 4
     if size != -1:
         room[0] -= size
-        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
             raise wire.count_error(size, room)
         topics = []
         for _ in range(size):
@@ -138,7 +137,7 @@ def _read_metadata_request_v8(
     at += 4
     if size != -1:
         room[0] -= size
-        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
             raise wire.count_error(size, room)
         topics = []
         for _ in range(size):
@@ -167,10 +166,9 @@ def _read_metadata_request_topic_v9(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-        raise wire.size_error(data, at, size)
-    name = str(data[at : at + size], "utf-8")
-    at += size
+    if size < 0 or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(size)
+    name = str(data[at : (at := at + size)], "utf-8")
     at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
     return MetadataRequestTopic(wire.NO_UUID, name), at
 
@@ -184,7 +182,7 @@ def _read_metadata_request_v9(
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
         room[0] -= size
-        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
             raise wire.count_error(size, room)
         topics = []
         for _ in range(size):
@@ -217,10 +215,9 @@ def _read_metadata_request_topic_v10(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        name = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        name = str(data[at : (at := at + size)], "utf-8")
     else:
         name = None
     at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
@@ -236,7 +233,7 @@ def _read_metadata_request_v10(
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
         room[0] -= size
-        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
             raise wire.count_error(size, room)
         topics = []
         for _ in range(size):
@@ -268,7 +265,7 @@ def _read_metadata_request_v11(
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
         room[0] -= size
-        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
             raise wire.count_error(size, room)
         topics = []
         for _ in range(size):

@@ -82,14 +82,13 @@ def _read_offset_fetch_request_topic_v1(
 ) -> tuple[OffsetFetchRequestTopic, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-        raise wire.size_error(data, at, size)
-    name = str(data[at : at + size], "utf-8")
-    at += size
+    if size < 0 or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(size)
+    name = str(data[at : (at := at + size)], "utf-8")
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     partition_indexes = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
@@ -101,14 +100,13 @@ def _read_offset_fetch_request_v1(
 ) -> tuple[OffsetFetchRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-        raise wire.size_error(data, at, size)
-    group_id = str(data[at : at + size], "utf-8")
-    at += size
+    if size < 0 or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(size)
+    group_id = str(data[at : (at := at + size)], "utf-8")
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     topics = []
     for _ in range(size):
@@ -122,15 +120,14 @@ def _read_offset_fetch_request_v2(
 ) -> tuple[OffsetFetchRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-        raise wire.size_error(data, at, size)
-    group_id = str(data[at : at + size], "utf-8")
-    at += size
+    if size < 0 or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(size)
+    group_id = str(data[at : (at := at + size)], "utf-8")
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     if size != -1:
         room[0] -= size
-        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
             raise wire.count_error(size, room)
         topics = []
         for _ in range(size):
@@ -148,16 +145,15 @@ def _read_offset_fetch_request_topic_v6(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-        raise wire.size_error(data, at, size)
-    name = str(data[at : at + size], "utf-8")
-    at += size
+    if size < 0 or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(size)
+    name = str(data[at : (at := at + size)], "utf-8")
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     partition_indexes = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
@@ -172,17 +168,16 @@ def _read_offset_fetch_request_v6(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-        raise wire.size_error(data, at, size)
-    group_id = str(data[at : at + size], "utf-8")
-    at += size
+    if size < 0 or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(size)
+    group_id = str(data[at : (at := at + size)], "utf-8")
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
         room[0] -= size
-        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
             raise wire.count_error(size, room)
         topics = []
         for _ in range(size):
@@ -201,17 +196,16 @@ def _read_offset_fetch_request_v7(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-        raise wire.size_error(data, at, size)
-    group_id = str(data[at : at + size], "utf-8")
-    at += size
+    if size < 0 or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(size)
+    group_id = str(data[at : (at := at + size)], "utf-8")
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
         room[0] -= size
-        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
             raise wire.count_error(size, room)
         topics = []
         for _ in range(size):
@@ -232,16 +226,15 @@ def _read_offset_fetch_request_topics_v8(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-        raise wire.size_error(data, at, size)
-    name = str(data[at : at + size], "utf-8")
-    at += size
+    if size < 0 or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(size)
+    name = str(data[at : (at := at + size)], "utf-8")
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     partition_indexes = struct.unpack_from(f">{size}i", data, at)
     at += 4 * size
@@ -256,17 +249,16 @@ def _read_offset_fetch_request_group_v8(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-        raise wire.size_error(data, at, size)
-    group_id = str(data[at : at + size], "utf-8")
-    at += size
+    if size < 0 or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(size)
+    group_id = str(data[at : (at := at + size)], "utf-8")
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
         room[0] -= size
-        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
             raise wire.count_error(size, room)
         topics = []
         for _ in range(size):
@@ -286,7 +278,7 @@ def _read_offset_fetch_request_v8(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     groups = []
     for _ in range(size):
@@ -305,19 +297,17 @@ def _read_offset_fetch_request_group_v9(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-        raise wire.size_error(data, at, size)
-    group_id = str(data[at : at + size], "utf-8")
-    at += size
+    if size < 0 or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(size)
+    group_id = str(data[at : (at := at + size)], "utf-8")
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        member_id = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        member_id = str(data[at : (at := at + size)], "utf-8")
     else:
         member_id = None
     [member_epoch] = _LAYOUT_1.unpack_from(data, at)
@@ -328,7 +318,7 @@ def _read_offset_fetch_request_group_v9(
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
         room[0] -= size
-        if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+        if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
             raise wire.count_error(size, room)
         topics = []
         for _ in range(size):
@@ -348,7 +338,7 @@ def _read_offset_fetch_request_v9(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     groups = []
     for _ in range(size):

@@ -81,10 +81,9 @@ def _read_partition_produce_data_v3(
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     if size != -1:
-        if not 0 <= size <= len(data) - at:
-            raise wire.size_error(data, at, size)
-        records = data[at : at + size]
-        at += size
+        if size < 0:
+            raise wire.size_error(size)
+        records = data[at : (at := at + size)]
     else:
         records = None
     return PartitionProduceData(index, records), at
@@ -95,14 +94,13 @@ def _read_topic_produce_data_v3(
 ) -> tuple[TopicProduceData, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-        raise wire.size_error(data, at, size)
-    name = str(data[at : at + size], "utf-8")
-    at += size
+    if size < 0 or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(size)
+    name = str(data[at : (at := at + size)], "utf-8")
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     partition_data = []
     for _ in range(size):
@@ -117,10 +115,9 @@ def _read_produce_request_v3(
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
     if size != -1:
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        transactional_id = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        transactional_id = str(data[at : (at := at + size)], "utf-8")
     else:
         transactional_id = None
     [acks, timeout_ms] = _LAYOUT_0.unpack_from(data, at)
@@ -128,7 +125,7 @@ def _read_produce_request_v3(
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     topic_data = []
     for _ in range(size):
@@ -147,10 +144,9 @@ def _read_partition_produce_data_v9(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        if not 0 <= size <= len(data) - at:
-            raise wire.size_error(data, at, size)
-        records = data[at : at + size]
-        at += size
+        if size < 0:
+            raise wire.size_error(size)
+        records = data[at : (at := at + size)]
     else:
         records = None
     at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
@@ -164,16 +160,15 @@ def _read_topic_produce_data_v9(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-        raise wire.size_error(data, at, size)
-    name = str(data[at : at + size], "utf-8")
-    at += size
+    if size < 0 or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(size)
+    name = str(data[at : (at := at + size)], "utf-8")
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     partition_data = []
     for _ in range(size):
@@ -191,10 +186,9 @@ def _read_produce_request_v9(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        transactional_id = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        transactional_id = str(data[at : (at := at + size)], "utf-8")
     else:
         transactional_id = None
     [acks, timeout_ms] = _LAYOUT_0.unpack_from(data, at)
@@ -204,7 +198,7 @@ def _read_produce_request_v9(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     topic_data = []
     for _ in range(size):
@@ -224,7 +218,7 @@ def _read_topic_produce_data_v13(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     partition_data = []
     for _ in range(size):
@@ -242,10 +236,9 @@ def _read_produce_request_v13(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        transactional_id = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        transactional_id = str(data[at : (at := at + size)], "utf-8")
     else:
         transactional_id = None
     [acks, timeout_ms] = _LAYOUT_0.unpack_from(data, at)
@@ -255,7 +248,7 @@ def _read_produce_request_v13(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     topic_data = []
     for _ in range(size):

@@ -24,10 +24,9 @@ def _read_sasl_handshake_request_v0(
 ) -> tuple[SaslHandshakeRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-        raise wire.size_error(data, at, size)
-    mechanism = str(data[at : at + size], "utf-8")
-    at += size
+    if size < 0 or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(size)
+    mechanism = str(data[at : (at := at + size)], "utf-8")
     return SaslHandshakeRequest(mechanism), at
 
 

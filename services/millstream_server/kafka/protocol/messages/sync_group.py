@@ -40,16 +40,14 @@ def _read_sync_group_request_assignment_v0(
 ) -> tuple[SyncGroupRequestAssignment, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-        raise wire.size_error(data, at, size)
-    member_id = str(data[at : at + size], "utf-8")
-    at += size
+    if size < 0 or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(size)
+    member_id = str(data[at : (at := at + size)], "utf-8")
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
-    if not 0 <= size <= len(data) - at:
-        raise wire.size_error(data, at, size)
-    assignment = bytes(data[at : at + size])
-    at += size
+    if size < 0:
+        raise wire.size_error(size)
+    assignment = bytes(data[at : (at := at + size)])
     return SyncGroupRequestAssignment(member_id, assignment), at
 
 
@@ -58,22 +56,20 @@ def _read_sync_group_request_v0(
 ) -> tuple[SyncGroupRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-        raise wire.size_error(data, at, size)
-    group_id = str(data[at : at + size], "utf-8")
-    at += size
+    if size < 0 or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(size)
+    group_id = str(data[at : (at := at + size)], "utf-8")
     [generation_id] = _LAYOUT_0.unpack_from(data, at)
     at += 4
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-        raise wire.size_error(data, at, size)
-    member_id = str(data[at : at + size], "utf-8")
-    at += size
+    if size < 0 or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(size)
+    member_id = str(data[at : (at := at + size)], "utf-8")
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     assignments = []
     for _ in range(size):
@@ -87,31 +83,28 @@ def _read_sync_group_request_v3(
 ) -> tuple[SyncGroupRequest, int]:
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-        raise wire.size_error(data, at, size)
-    group_id = str(data[at : at + size], "utf-8")
-    at += size
+    if size < 0 or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(size)
+    group_id = str(data[at : (at := at + size)], "utf-8")
     [generation_id] = _LAYOUT_0.unpack_from(data, at)
     at += 4
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
-    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-        raise wire.size_error(data, at, size)
-    member_id = str(data[at : at + size], "utf-8")
-    at += size
+    if size < 0 or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(size)
+    member_id = str(data[at : (at := at + size)], "utf-8")
     [size] = wire.INT16.unpack_from(data, at)
     at += 2
     if size != -1:
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        group_instance_id = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        group_instance_id = str(data[at : (at := at + size)], "utf-8")
     else:
         group_instance_id = None
     [size] = wire.INT32.unpack_from(data, at)
     at += 4
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     assignments = []
     for _ in range(size):
@@ -129,18 +122,16 @@ def _read_sync_group_request_assignment_v4(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-        raise wire.size_error(data, at, size)
-    member_id = str(data[at : at + size], "utf-8")
-    at += size
+    if size < 0 or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(size)
+    member_id = str(data[at : (at := at + size)], "utf-8")
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    if not 0 <= size <= len(data) - at:
-        raise wire.size_error(data, at, size)
-    assignment = bytes(data[at : at + size])
-    at += size
+    if size < 0:
+        raise wire.size_error(size)
+    assignment = bytes(data[at : (at := at + size)])
     at = wire.skip_tagged_fields(data, at, room) if data[at] else at + 1
     return SyncGroupRequestAssignment(member_id, assignment), at
 
@@ -152,29 +143,26 @@ def _read_sync_group_request_v4(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-        raise wire.size_error(data, at, size)
-    group_id = str(data[at : at + size], "utf-8")
-    at += size
+    if size < 0 or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(size)
+    group_id = str(data[at : (at := at + size)], "utf-8")
     [generation_id] = _LAYOUT_0.unpack_from(data, at)
     at += 4
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-        raise wire.size_error(data, at, size)
-    member_id = str(data[at : at + size], "utf-8")
-    at += size
+    if size < 0 or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(size)
+    member_id = str(data[at : (at := at + size)], "utf-8")
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        group_instance_id = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        group_instance_id = str(data[at : (at := at + size)], "utf-8")
     else:
         group_instance_id = None
     size = data[at] - 1
@@ -182,7 +170,7 @@ def _read_sync_group_request_v4(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     assignments = []
     for _ in range(size):
@@ -201,29 +189,26 @@ def _read_sync_group_request_v5(
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-        raise wire.size_error(data, at, size)
-    group_id = str(data[at : at + size], "utf-8")
-    at += size
+    if size < 0 or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(size)
+    group_id = str(data[at : (at := at + size)], "utf-8")
     [generation_id] = _LAYOUT_0.unpack_from(data, at)
     at += 4
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
-    if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-        raise wire.size_error(data, at, size)
-    member_id = str(data[at : at + size], "utf-8")
-    at += size
+    if size < 0 or size > wire.STRING_BYTES_MAX:
+        raise wire.size_error(size)
+    member_id = str(data[at : (at := at + size)], "utf-8")
     size = data[at] - 1
     at += 1
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        group_instance_id = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        group_instance_id = str(data[at : (at := at + size)], "utf-8")
     else:
         group_instance_id = None
     size = data[at] - 1
@@ -231,10 +216,9 @@ def _read_sync_group_request_v5(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        protocol_type = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        protocol_type = str(data[at : (at := at + size)], "utf-8")
     else:
         protocol_type = None
     size = data[at] - 1
@@ -242,10 +226,9 @@ def _read_sync_group_request_v5(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     if size != -1:
-        if not 0 <= size <= len(data) - at or size > wire.STRING_BYTES_MAX:
-            raise wire.size_error(data, at, size)
-        protocol_name = str(data[at : at + size], "utf-8")
-        at += size
+        if size < 0 or size > wire.STRING_BYTES_MAX:
+            raise wire.size_error(size)
+        protocol_name = str(data[at : (at := at + size)], "utf-8")
     else:
         protocol_name = None
     size = data[at] - 1
@@ -253,7 +236,7 @@ def _read_sync_group_request_v5(
     if size >= 0x7F:
         size, at = wire.read_long_length(data, at - 1)
     room[0] -= size
-    if room[0] < 0 or not 0 <= size <= wire.ELEMENTS_MAX:
+    if room[0] < 0 or size < 0 or size > wire.ELEMENTS_MAX:
         raise wire.count_error(size, room)
     assignments = []
     for _ in range(size):

@@ -302,7 +302,9 @@ async def test_without_memory_the_connection_that_holds_the_most_is_closed(open_
     port = open_port(held_bytes_max=10_000)
     greedy = await port.send(framed(bytes(20_000))[:9_990])
     await until(lambda: port.server.held_bytes > 9_980)
-    modest = await port.send(held(1))
+    assignment = SyncGroupRequestAssignment(member_id="m", assignment=bytes(2_000))
+    request = dataclasses.replace(_HELD, assignments=(assignment,))
+    modest = await port.send(framed(encoded_request(request, 1)))
     assert await closed(greedy)
     answer(*await port.begun(1))
     assert (await response(modest))[0] == 1
@@ -329,6 +331,19 @@ async def test_a_server_that_is_behind_leaves_requests_in_the_socket(open_port):
     await port.send(held(1) * 20_000)
     await port.begun(1)
     assert port.server.held_bytes < 40_000
+
+
+@pytest.mark.parametrize(("count", "reading"), [(1, True), (2, False)])
+async def test_a_server_that_is_behind_pauses_only_for_several_requests(open_port, count, reading):
+    budget = ManualBudget()
+    port = open_port(budget=budget)
+    await port.send(held(1))
+    [exchange] = await port.begun(1)
+    connection, data = exchange.connection, held(2) * count
+    budget.fall_behind()
+    connection.get_buffer(-1)[: len(data)] = data
+    connection.buffer_updated(len(data))
+    assert connection._transport.is_reading() == reading
 
 
 async def test_a_heartbeat_does_not_wait_for_busy_clients(open_port):
@@ -364,7 +379,7 @@ async def test_the_next_connection_of_a_closed_producer_begins_no_request_during
     await until(lambda: port.reasons)
     port.exchanges.pop().answer(produce.ProduceResponse())
     await reader.read()
-    await port.send(produced(1))
+    await port.send(produced(100))
     await until(lambda: port.server.held_bytes)
     await asyncio.sleep(0.05)
     assert not port.exchanges
