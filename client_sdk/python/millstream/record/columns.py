@@ -7,6 +7,7 @@ a column of little-endian numbers. This avoids a Protobuf object per record.
 from array import array
 from collections.abc import Callable, Iterable, Sequence
 from itertools import accumulate
+from operator import attrgetter
 from typing import Any, Literal, NamedTuple
 
 from google.protobuf.message import DecodeError
@@ -27,6 +28,10 @@ _HEADERS = record_pb2.Records.HEADERS_FIELD_NUMBER
 _OFFSET_DELTAS = record_pb2.Records.OFFSET_DELTAS_FIELD_NUMBER
 # The tag before each field: its number and the length-delimited wire type.
 _TAGS = [bytes((number << 3 | 2,)) for number in range(_OFFSET_DELTAS + 1)]
+_BYTE_FIELDS = attrgetter(
+    "key_ends", "keys", "null_keys", "value_ends", "values", "null_values",
+    "timestamp_deltas_ms", "offset_deltas",
+)  # fmt: skip
 
 
 class CorruptRecordsError(ValueError):
@@ -70,19 +75,20 @@ def _add_field(parts: list[bytes], number: int, data: bytes) -> None:
 def _add_column(parts: list[bytes], ends_number: int, items: Sequence[bytes | None]) -> None:
     """Add three consecutive fields: the items' end positions, the items, and the null indexes."""
     nulls: list[int] = []
+    present: Sequence[bytes] = items  # type: ignore[assignment]
     try:
-        data = b"".join(items)  # type: ignore[arg-type]
-        ends = accumulate(map(len, items))  # type: ignore[arg-type]
+        ends = [*accumulate(map(len, present))]
     except TypeError:
         nulls = [index for index, item in enumerate(items) if item is None]
         if len(nulls) == len(items):
             return
         present = [item or b"" for item in items]
-        data = b"".join(present)
-        ends = accumulate(map(len, present))
-    _add_field(parts, ends_number, array("I", ends).tobytes())
-    if data:
-        _add_field(parts, ends_number + 1, data)
+        ends = [*accumulate(map(len, present))]
+    parts += (_TAGS[ends_number], encode_varint(4 * len(ends)), array("I", ends).tobytes())
+    if ends and ends[-1]:
+        # The items are copied only once, when all parts are joined.
+        parts += (_TAGS[ends_number + 1], encode_varint(ends[-1]))
+        parts += present
     if nulls:
         _add_field(parts, ends_number + 2, array("I", nulls).tobytes())
 
@@ -121,26 +127,40 @@ def parse_records(payload: bytes, count: int) -> Any:
     This takes the same time for any number of records, so readers must check that the end positions
     ascend. Returns the raw message. Raises CorruptRecordsError.
     """
+    return _parse(payload, count)[0]
+
+
+def _parse(payload: bytes, count: int) -> tuple[Any, tuple[bytes, ...]]:
+    """Like ``parse_records``, but also return ``_BYTE_FIELDS``, since each access copies them."""
     try:
         records = RawRecords.FromString(payload)
-        if _misses_something(records, payload):
+        fields = _BYTE_FIELDS(records)
+        # If these fields with their tags and lengths fill the payload, it contains nothing else.
+        left = len(payload)
+        for size in map(len, filter(None, fields)):
+            left -= size + 1 + (size.bit_length() + 6) // 7
+        if left and _misses_something(records, payload):
             whole = record_pb2.Records.FromString(payload)
             records = RawRecords.FromString(whole.SerializeToString())
+            fields = _BYTE_FIELDS(records)
     except DecodeError:
         raise CorruptRecordsError("payload cannot be parsed") from None
     width = 4 * count
-    _check_ends("key", records.key_ends, records.keys, width)
-    _check_ends("value", records.value_ends, records.values, width)
-    for name in ("null_keys", "null_values"):
-        nulls = getattr(records, name)
-        if len(nulls) % 4 or len(nulls) > width:
-            raise CorruptRecordsError(f"{name} does not match a batch of {count} records")
-    for name in ("timestamp_deltas_ms", "offset_deltas"):
-        if len(getattr(records, name)) not in (0, width):
-            raise CorruptRecordsError(f"{name} does not have {count} entries")
-    if records.HasField("headers"):
+    key_ends, keys, null_keys, value_ends, values, null_values, timestamps, offsets = fields
+    if key_ends or keys:
+        _check_ends("key", key_ends, keys, width)
+    _check_ends("value", value_ends, values, width)
+    if null_keys or null_values:
+        for name, nulls in (("null_keys", null_keys), ("null_values", null_values)):
+            if len(nulls) % 4 or len(nulls) > width:
+                raise CorruptRecordsError(f"{name} does not match a batch of {count} records")
+    if timestamps or offsets:
+        for name, deltas in (("timestamp_deltas_ms", timestamps), ("offset_deltas", offsets)):
+            if len(deltas) not in (0, width):
+                raise CorruptRecordsError(f"{name} does not have {count} entries")
+    if left and records.HasField("headers"):
         _check_headers(records.headers, width)
-    return records
+    return records, fields
 
 
 def _misses_something(records: Any, payload: bytes) -> bool:
