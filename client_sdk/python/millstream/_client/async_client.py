@@ -23,6 +23,7 @@ from millstream._client.fork import fork_error, watch_forks
 from millstream._client.methods import DESCRIBE_TOPICS, Method, Q, R
 from millstream._client.reachability import Reachability
 from millstream._client.retry import Attempts, Backoff, Random
+from millstream._client.streaming import with_callbacks
 from millstream._client.topic_lookup import TopicLookup, unknown_topic
 from millstream._client.watch import OVERDUE_MS, MetadataWatch
 from millstream._errors import (
@@ -69,6 +70,8 @@ class AsyncClient:
         self.config = config
         self._open_channel = open_channel or self._open_own_channel
         self.clock = clock or SystemClock()
+        # Returns the monotonic time in milliseconds.
+        self.now_ms = self.clock.monotonic_ms
         self.random = random or system_random()
         self.cluster = ClusterCache()
         self._credentials = Credentials(config)
@@ -100,10 +103,6 @@ class AsyncClient:
         # A dictionary instead of a set, so that waiters are woken in arrival order.
         self._waiting: dict[asyncio.Future[None], None] = {}
         self._refusal: MillstreamError | None = ClientClosedError("the client is not started")
-
-    def now_ms(self) -> int:
-        """Return the monotonic time in milliseconds."""
-        return self.clock.monotonic_ms()
 
     async def start(self) -> None:
         """Connect to any broker and fetch the metadata.
@@ -174,8 +173,8 @@ class AsyncClient:
 
     def check_usable(self) -> None:
         """Like ``check_open``, but also raise InvalidRequestError on another event loop."""
-        self.check_open()
-        if asyncio.get_running_loop() is not self._loop:
+        if self._refusal is not None or asyncio.get_running_loop() is not self._loop:
+            self.check_open()
             raise InvalidRequestError(
                 "this client belongs to another event loop; create one client per loop (each "
                 "asyncio.run call starts a new loop), or use the blocking client, which works in "
@@ -219,7 +218,7 @@ class AsyncClient:
         multicallable = self.channel(address).stream_stream(
             path, request_serializer=serializer, response_deserializer=deserializer
         )
-        return multicallable()
+        return with_callbacks(multicallable())
 
     # ---- calls
 

@@ -231,7 +231,8 @@ class LoopThread:
         """
         job = _Job(coroutine, undo)
         try:
-            self._abandon_left()
+            if self._left:
+                self._abandon_left()
             self._waiting.add(job)
             if self._is_current:
                 raise InvalidRequestError(
@@ -285,8 +286,10 @@ class LoopThread:
 
     def call_soon(self, function: Callable[[], object]) -> None:
         """Schedule a function on the loop without waiting. Does nothing if the loop has stopped."""
-        with contextlib.suppress(MillstreamError):
+        try:
             self._call_soon(function)
+        except MillstreamError:
+            return
 
     def _call_soon(self, function: Callable[[], object]) -> None:
         if self.refusal is not None:
@@ -302,7 +305,8 @@ class LoopThread:
             self._loop.call_soon_threadsafe(function)
         except RuntimeError:  # the loop was closed just now
             raise _closed() from None
-        self._go_on()
+        if self._resting:
+            self._go_on()
 
     def _go_on(self) -> None:
         if self._resting:

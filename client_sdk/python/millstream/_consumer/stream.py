@@ -1,14 +1,13 @@
 """A bidirectional gRPC stream for asyncio, with a send queue and callbacks for messages."""
 
 import asyncio
-from collections import deque
 from collections.abc import Callable
 from typing import Any
 
 import grpc
-import grpc.aio
 
 from millstream._client.reachability import Reachability
+from millstream._client.streaming import RequestQueue, read_responses
 from millstream._errors import MillstreamError, UnavailableError
 
 # How long to wait for the server to close a stream after the client has half-closed it.
@@ -30,16 +29,14 @@ class Stream:
         self._address = address
         self._received = received
         self._broken = broken
-        self._waiting: deque[Any] = deque()
-        self._wake = asyncio.Event()
+        self._requests = RequestQueue()
         self._closing = False
         self._call: Any = None
         self._task = asyncio.create_task(self._run(open_call), name="millstream-stream")
 
     def send(self, message: Any) -> None:
-        """Queue a message for sending."""
-        self._waiting.append(message)
-        self._wake.set()
+        """Send a message after all earlier ones."""
+        self._requests.send(message)
 
     def close(self, *, flush: bool) -> None:
         """Close the stream. With ``flush``, send all queued messages first."""
@@ -47,7 +44,8 @@ class Stream:
             return
         self._closing = True
         if flush:
-            self._wake.set()
+            finishing = asyncio.create_task(self._finish())
+            self._task.add_done_callback(lambda _: finishing.cancel())
         else:
             self._task.cancel()
 
@@ -67,46 +65,24 @@ class Stream:
 
     async def _run(self, open_call: Callable[[], Any]) -> None:
         error: MillstreamError = UnavailableError("the stream was closed")
-        writer: asyncio.Task[None] | None = None
         try:
             self._call = open_call()
-            writer = asyncio.create_task(self._write())
-            await self._read()
+            await self._requests.connect(self._call)
+            await read_responses(self._call, self._received, self._reachability, self._address)
         except asyncio.CancelledError:
             if not self._closing:
                 raise  # the task itself was cancelled
         except (grpc.RpcError, MillstreamError) as failure:
             error = self._reachability.error(self._address, failure)
         finally:
-            if writer is not None:
-                writer.cancel()
             if self._call is not None:
                 self._call.cancel()
         if not self._closing:
             self._closing = True
             self._broken(error)
 
-    async def _read(self) -> None:
-        call = self._call
-        while True:
-            message = await call.read()
-            if message is grpc.aio.EOF:
-                return  # a clean close; on an error, `read` raises
-            self._reachability.answered(self._address)
-            self._received(message)
-
-    async def _write(self) -> None:
-        call = self._call
-        try:
-            while True:
-                while self._waiting:
-                    await call.write(self._waiting.popleft())
-                if self._closing:
-                    await call.done_writing()
-                    await asyncio.sleep(_CLOSE_TIMEOUT_S)
-                    call.cancel()
-                    return
-                self._wake.clear()
-                await self._wake.wait()
-        except (grpc.RpcError, asyncio.InvalidStateError):
-            pass  # the reader gets the error
+    async def _finish(self) -> None:
+        await self._requests.drained.wait()
+        await self._call.done_writing()
+        await asyncio.sleep(_CLOSE_TIMEOUT_S)
+        self._call.cancel()

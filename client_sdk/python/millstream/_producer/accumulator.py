@@ -7,6 +7,7 @@ receives the clock as an argument.
 
 from collections import deque
 from collections.abc import Callable
+from operator import attrgetter
 
 from millstream._client.clock import Clock
 from millstream._client.cluster import TopicInfo
@@ -19,6 +20,7 @@ from millstream._producer.partition_queue import PartitionQueue, TopicQueues
 
 # The maximum number of replaced intakes whose bytes are still counted individually.
 _FORMER_MAX = 16
+_GRANTED = attrgetter("granted")
 
 
 class Accumulator:
@@ -61,7 +63,7 @@ class Accumulator:
     @property
     def buffered(self) -> int:
         """Bytes that wait for acknowledgement, including everything granted to drafts."""
-        return sum(intake.granted for intake in tuple(self._intakes)) - self.returned
+        return self._config.buffer_memory - self.free_bytes()
 
     @property
     def returned(self) -> int:
@@ -70,7 +72,8 @@ class Accumulator:
 
     def free_bytes(self) -> int:
         """Return the number of unused bytes of buffer.memory."""
-        return self._config.buffer_memory - self.buffered
+        granted: int = sum(map(_GRANTED, tuple(self._intakes)))
+        return self._config.buffer_memory - granted + self.returned
 
     def release(self, batch: Batch) -> None:
         """Return the bytes of a batch to buffer.memory. Any thread may call this."""
@@ -97,6 +100,8 @@ class Accumulator:
         while self._freed:
             self._returned += self._freed[0]
             self._closed -= self._freed.popleft()
+        if len(self._intakes) == 1:
+            return
         # Read these before checking the conditions, because a thread may append at any moment.
         current = self.intake
         granted = current.granted
@@ -166,7 +171,7 @@ class Accumulator:
         """Remove a queue from ``active``, unless it has batches."""
         if queue.idle:
             self.active.pop(queue, None)
-            if not queue.idle:  # another thread has just added a batch
+            if queue.drafts:  # another thread has just added a batch
                 self.active[queue] = None
 
     def add_topic(self, info: TopicInfo) -> TopicQueues:

@@ -282,6 +282,7 @@ class AsyncProducer(UnsupportedProducerNames):
 
     def _done(self, batch: Batch) -> None:
         self._accumulator.release(batch)
-        self._dispatcher.memory_freed()
+        if self._dispatcher.memory_waiters:
+            self._dispatcher.memory_freed()
         if batch.callbacks:
             DueCallbacks(batch).run()

@@ -6,7 +6,7 @@ index). This module does no I/O, and receives the time as an argument.
 
 import enum
 from array import array
-from bisect import bisect_right
+from bisect import bisect_left
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import NamedTuple, TypeVar
@@ -31,6 +31,9 @@ class Durability(enum.IntEnum):
     LEADER_DISK = 2
     REPLICATED_MEMORY = 3
     REPLICATED_DISK = 4
+
+
+_UNSPECIFIED = Durability.UNSPECIFIED
 
 
 class RecordMetadata(NamedTuple):
@@ -141,10 +144,13 @@ class Draft:
         self.callback = callback
 
 
-def _columns(runs: list[tuple[int, T]], count: int) -> tuple[list[int], list[T]]:
-    """Return the runs that begin before index ``count``, as two columns."""
-    known = [run for run in runs if run[0] < count]
-    return [start for start, _ in known], [item for _, item in known]
+def spans(runs: Sequence[tuple[int, T]], count: int) -> list[tuple[int, int, T]]:
+    """Return the runs of ``count`` records as (first index, end index, value)."""
+    found = []
+    for begin, item in reversed(runs):
+        found.append((begin, count, item))
+        count = begin
+    return found[::-1]
 
 
 class Batch:
@@ -159,7 +165,6 @@ class Batch:
         "base_sequence",
         "before_restore",
         "bytes",
-        "callback_starts",
         "callbacks",
         "count",
         "created_ms",
@@ -178,8 +183,7 @@ class Batch:
         "parts",
         "payload",
         "seen",
-        "timestamp_starts",
-        "timestamps_ms",
+        "timestamps",
         "topic",
         "values",
         "waiters",
@@ -194,16 +198,13 @@ class Batch:
         self.draft: Draft | None = None
         # Set when the batch is closed. The columns are kept until the batch is encoded.
         self.count = 0
-        self.values: list[bytes | None] = []
-        self.keys: list[bytes | None] = []
+        self.values: Sequence[bytes | None] = ()
+        self.keys: Sequence[bytes | None] = ()
         # Headers by record index, for the records that have any.
-        self.headers: dict[int, RecordHeaders] = {}
-        # Record timestamps as runs: timestamps_ms[i] holds from index timestamp_starts[i] on.
-        self.timestamp_starts: list[int] = []
-        self.timestamps_ms: list[int] = []
-        # Callbacks as runs, in the same form. None means no callback.
-        self.callback_starts: list[int] = []
-        self.callbacks: list[DeliveryCallback | None] = []
+        self.headers: dict[int, RecordHeaders] | None = None
+        # Runs of timestamps and callbacks, as in the draft. None means no callback.
+        self.timestamps: Sequence[tuple[int, int]] = ()
+        self.callbacks: Sequence[tuple[int, DeliveryCallback | None]] = ()
         # Bytes of buffer.memory that the batch takes.
         self.bytes = 0
         # Set when encoded.
@@ -234,11 +235,11 @@ class Batch:
         self.seen = False
         self.base_offset: int | None = None
         self.append_timestamp_ms: int | None = None
-        self.durability = Durability.UNSPECIFIED
+        self.durability = _UNSPECIFIED
         # Each is called once, when the batch is done.
         self.waiters: list[Callable[[Batch], object]] = []
         # The batches that this one was split into, each with the index of its first record here.
-        self.parts: list[tuple[int, Batch]] = []
+        self.parts: Sequence[tuple[int, Batch]] = ()
 
     def __del__(self) -> None:
         # The attribute is missing if an exception such as Ctrl-C interrupted the constructor.
@@ -265,8 +266,9 @@ class Batch:
         # Copy them, because an interrupted append may continue to write to the draft.
         self.values, self.keys = draft.values[:count], draft.keys[:count]
         self.headers = draft.headers
-        self.timestamp_starts, self.timestamps_ms = _columns(draft.timestamps, count)
-        self.callback_starts, self.callbacks = _columns(draft.callbacks, count)
+        self.timestamps = draft.timestamps[: bisect_left(draft.timestamps, (count,))]
+        if draft.callbacks:
+            self.callbacks = draft.callbacks[: bisect_left(draft.callbacks, (count,))]
         self.count = count
         self.draft = None
         return free_bytes
@@ -276,31 +278,27 @@ class Batch:
         if self.encoded:
             return
         count = self.count
-        keys = None if self.keys.count(None) == count else self.keys
+        keys = None if not any(self.keys) and self.keys.count(None) == count else self.keys
         headers = None
         if self.headers:
             headers = [self.headers.get(index, _NO_HEADERS) for index in range(count)]
-        payload = encode_records(self.values, keys, self._timestamp_deltas(count), headers)
-        self.payload = compress(codec, payload)
+        deltas = self._timestamp_deltas(count) if len(self.timestamps) > 1 else None
+        payload = encode_records(self.values, keys, deltas, headers)
+        self.payload = compress(codec, payload) if codec else payload
         self.attributes = codec
         self.encoded = True
-        self.values, self.keys, self.headers = [], [], {}
+        self.values, self.keys, self.headers = (), (), None
 
     def drop(self) -> None:
         """Free the memory of the records: they will not be sent again."""
         self.payload = b""
-        self.values, self.keys, self.headers = [], [], {}
+        self.values, self.keys, self.headers = (), (), None
 
-    def _timestamp_deltas(self, count: int) -> "Sequence[int] | None":
-        if len(self.timestamps_ms) == 1:
-            return None
-        base = self.timestamps_ms[0]
+    def _timestamp_deltas(self, count: int) -> Sequence[int]:
+        base = self.timestamps[0][1]
         deltas = array("i")
-        ends = [*self.timestamp_starts[1:], count]
-        for start, end, timestamp in zip(
-            self.timestamp_starts, ends, self.timestamps_ms, strict=True
-        ):
-            deltas.extend(array("i", (timestamp - base,)) * (end - start))
+        for begin, end, timestamp in spans(self.timestamps, count):
+            deltas.extend(array("i", (timestamp - base,)) * (end - begin))
         return deltas
 
     def split(self) -> "tuple[Batch, Batch]":
@@ -315,17 +313,15 @@ class Batch:
         halves = []
         for begin, end in ((0, middle), (middle, self.count)):
             half = Batch(self.topic, self.partition, self.created_ms)
-            first = bisect_right(self.timestamp_starts, begin) - 1
-            last = bisect_right(self.timestamp_starts, end - 1)
-            half.timestamp_starts = [
-                max(0, start - begin) for start in self.timestamp_starts[first:last]
+            half.timestamps = [
+                (max(0, start - begin), timestamp)
+                for start, until, timestamp in spans(self.timestamps, self.count)
+                if min(until, end) > max(start, begin)
             ]
-            half.timestamps_ms = self.timestamps_ms[first:last]
             keys = columns.keys[begin:end] if columns.keys else None
             headers = columns.headers[begin:end] if columns.headers else None
-            payload = encode_records(
-                values[begin:end], keys, half._timestamp_deltas(end - begin), headers
-            )
+            deltas = half._timestamp_deltas(end - begin) if len(half.timestamps) > 1 else None
+            payload = encode_records(values[begin:end], keys, deltas, headers)
             half.payload = compress(self.attributes, payload)
             half.attributes = self.attributes
             half.count = end - begin
@@ -368,8 +364,10 @@ class Batch:
         self.durability = durability
         self.done = True
         while self.waiters:
-            with suppress(RuntimeError):  # the event loop that waits is closed
+            try:
                 self.waiters.pop()(self)
+            except RuntimeError:  # the event loop that waits is closed
+                continue
 
     def add_waiter(self, waiter: "Callable[[Batch], object]") -> None:
         """Call ``waiter(batch)`` when the batch is done, or immediately if it is already done.
@@ -389,7 +387,7 @@ class Batch:
         """Timestamp of a record as consumers will see it."""
         if self.append_timestamp_ms is not None:
             return self.append_timestamp_ms
-        return self.timestamps_ms[bisect_right(self.timestamp_starts, index) - 1]
+        return self.timestamps[bisect_left(self.timestamps, (index + 1,)) - 1][1]
 
     def metadata(self, index: int) -> RecordMetadata:
         """Return a record's metadata. The offset is None unless the delivery succeeded."""
@@ -397,9 +395,8 @@ class Batch:
             if index >= start:
                 return part.metadata(index - start)
         offset = None if self.base_offset is None else self.base_offset + index
-        return RecordMetadata(
-            self.topic, self.partition, offset, self.timestamp_ms(index), self.durability
-        )
+        fields = self.topic, self.partition, offset, self.timestamp_ms(index), self.durability
+        return tuple.__new__(RecordMetadata, fields)
 
     def error_of(self, index: int) -> MillstreamError | None:
         """Return a record's delivery error, or None if it has not failed."""

@@ -1,14 +1,16 @@
 """A produce request, and its batches that have no response yet."""
 
 from dataclasses import dataclass
+from operator import itemgetter
 
 from millstream._producer.batch import Batch
 from millstream._producer.partition_queue import PartitionQueue
-from millstream._producer.wire import ProduceEntry, encode_produce_request
+from millstream._producer.wire import encode_produce_request
 from millstream.record import build_batch
 
 # After this epoch a new producer id is used.
 PRODUCER_EPOCH_MAX = 32_767
+_TIMESTAMP = itemgetter(1)
 
 
 @dataclass(slots=True)
@@ -53,14 +55,12 @@ class ProduceCall:
             data = build_batch(
                 batch.payload,
                 record_count=batch.count,
-                base_timestamp_ms=batch.timestamps_ms[0],
-                max_timestamp_ms=max(batch.timestamps_ms),
+                base_timestamp_ms=batch.timestamps[0][1],
+                max_timestamp_ms=max(map(_TIMESTAMP, batch.timestamps)),
                 attributes=batch.attributes,
                 producer_id=producer_id,
                 producer_epoch=epoch,
                 base_sequence=batch.base_sequence if producer_id else 0,
             )
-            entries.append(
-                ProduceEntry(queue.topic.info.topic_id, queue.number, queue.leader_epoch, data)
-            )
+            entries.append((queue.topic.info.topic_id, queue.number, queue.leader_epoch, data))
         return encode_produce_request(self.correlation_id, acks, timeout_ms, entries)

@@ -8,22 +8,17 @@ from typing import Any
 
 from millstream._errors import MillstreamError
 from millstream._loggers import get_logger
-from millstream._producer.batch import Batch, RecordMetadata
+from millstream._producer.batch import Batch, RecordMetadata, spans
 
 _log = get_logger("millstream")
 
 
 def _timestamps(batch: Batch, begin: int, end: int) -> Iterable[int]:
-    if batch.append_timestamp_ms is not None or len(batch.timestamps_ms) == 1:
+    if batch.append_timestamp_ms is not None or len(batch.timestamps) == 1:
         return repeat(batch.timestamp_ms(begin), end - begin)
     return chain.from_iterable(
         repeat(timestamp, min(until, end) - max(start, begin))
-        for start, until, timestamp in zip(
-            batch.timestamp_starts,
-            [*batch.timestamp_starts[1:], batch.count],
-            batch.timestamps_ms,
-            strict=True,
-        )
+        for start, until, timestamp in spans(batch.timestamps, batch.count)
         if min(until, end) > max(start, begin)
     )
 
@@ -57,8 +52,7 @@ class DueCallbacks:
         # The callbacks' first arguments, whose count is the number of callbacks that remain.
         self._errors: list[Iterator[MillstreamError | None]] = []
         calls = []
-        ends = [*batch.callback_starts[1:], batch.count]
-        for begin, end, callback in zip(batch.callback_starts, ends, batch.callbacks, strict=True):
+        for begin, end, callback in spans(batch.callbacks, batch.count):
             if callback is None or begin >= end:
                 continue
             indexes = range(begin, end)
@@ -69,7 +63,8 @@ class DueCallbacks:
                 places = map(batch.metadata, indexes)
             else:
                 errors = repeat(batch.error, end - begin)
-                places = _metadata(batch, begin, end)
+                alone = end - begin == 1
+                places = map(batch.metadata, indexes) if alone else _metadata(batch, begin, end)
             self._errors.append(errors)
             calls.append(map(callback, errors, places))
         self._calls = chain.from_iterable(calls)

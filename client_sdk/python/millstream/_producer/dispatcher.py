@@ -6,6 +6,7 @@ side waits for the other.
 
 import asyncio
 from collections.abc import Callable
+from operator import methodcaller
 
 from millstream._client import methods
 from millstream._client.async_client import AsyncClient
@@ -51,10 +52,15 @@ class Dispatcher:
         # Lookups, by name, of the topics that have pending records after a restore.
         self._confirming: dict[str, asyncio.Task[None]] = {}
         # True while ``send_due`` is about to run.
-        self.scheduled = False
+        self._scheduled = False
+        # Set by another thread before it schedules ``send_if_woken``.
+        self.woken = False
         self._wake_timer: asyncio.TimerHandle | None = None
+        self._wake_at_ms = 0
         self._tick_timer: asyncio.TimerHandle | None = None
         self._memory_freed = asyncio.Event()
+        # The number of calls that wait for buffer.memory, and so for ``memory_freed``.
+        self.memory_waiters = 0
         self.closed = False
         watch_forks(self)
 
@@ -144,11 +150,15 @@ class Dispatcher:
         self.schedule()
         self._memory_freed.clear()
         self._accumulator.count_freed()
-        if self._accumulator.returned == returned:
-            try:
+        # Count this call first, because another thread may release bytes at any moment.
+        self.memory_waiters += 1
+        try:
+            if self._accumulator.returned == returned:
                 await asyncio.wait_for(self._memory_freed.wait(), max(0, left_ms) / 1000)
-            except TimeoutError:
-                raise self._core.buffer_full() from None
+        except TimeoutError:
+            raise self._core.buffer_full() from None
+        finally:
+            self.memory_waiters -= 1
         self.check()
 
     async def flush(self, timeout: float | None) -> None:
@@ -184,32 +194,45 @@ class Dispatcher:
 
     def schedule(self) -> None:
         """Send the batches that are due in the next event loop iteration."""
-        if not self.scheduled:
-            self.scheduled = True
+        if not self._scheduled:
+            self._scheduled = True
             self.loop.call_soon(self.send_due)
+
+    def send_if_woken(self) -> None:
+        """Call ``send_due`` once for all wake-ups that other threads have scheduled so far."""
+        if self.woken:
+            self.woken = False
+            self.send_due()
 
     def send_due(self) -> None:
         """Send the batches that are due, and set timers for the others."""
-        self.scheduled = False
+        self._scheduled = False
         sender = self._sender
         now_ms = self._client.now_ms()
         calls = sender.collect(now_ms)
-        wake_at_ms, active = sender.wake_at_ms, bool(self._accumulator.active)
-        needs_producer_id = sender.needs_producer_id
+        if self._tick_timer is None and self._accumulator.active:
+            self._tick_timer = self.loop.call_later(self._core.timeout_check_ms / 1000, self._tick)
         for call in calls:
-            self._stream(call.node_id).put(call)
-        if needs_producer_id and self._allocating is None:
+            (self._streams.get(call.node_id) or self._open_stream(call.node_id)).put(call)
+        if not calls and sender.needs_producer_id and self._allocating is None:
             self._allocating = asyncio.create_task(self._allocate())
         if self._client.cluster.restores:
             self._confirm_topics()
+        if sender.wake_at_ms is not None:
+            self._wake_by(sender.wake_at_ms, now_ms)
+
+    def _wake_by(self, moment_ms: int, now_ms: int) -> None:
+        """Call ``send_due`` at this time or earlier. An earlier timer is cheaper than a new one."""
         if self._wake_timer is not None:
+            if self._wake_at_ms <= moment_ms:
+                return
             self._wake_timer.cancel()
-            self._wake_timer = None
-        if wake_at_ms is not None:
-            delay_s = max(0, wake_at_ms - now_ms) / 1000
-            self._wake_timer = self.loop.call_later(delay_s, self.schedule)
-        if self._tick_timer is None and active:
-            self._tick_timer = self.loop.call_later(self._core.timeout_check_ms / 1000, self._tick)
+        self._wake_at_ms = moment_ms
+        self._wake_timer = self.loop.call_later(max(0, moment_ms - now_ms) / 1000, self._wake)
+
+    def _wake(self) -> None:
+        self._wake_timer = None
+        self.send_due()
 
     def _tick(self) -> None:
         self._tick_timer = None
@@ -236,28 +259,27 @@ class Dispatcher:
             if stream is not None:
                 stream.end(kind(reason))
 
-    def _stream(self, node_id: int) -> ProduceStream:
-        stream = self._streams.get(node_id)
-        if stream is None:
-            core = self._core
-            stream = self._streams[node_id] = ProduceStream(
-                self._client,
-                self._client.cluster.nodes[node_id].address,
-                encode=lambda call: call.encode(core.acks, core.wait_ms, core.codec),
-                on_written=self._written,
-                on_response=self._on_response,
-                on_broken=lambda stream, error: self._on_broken(node_id, stream, error),
-            )
+    def _open_stream(self, node_id: int) -> ProduceStream:
+        core = self._core
+        stream = self._streams[node_id] = ProduceStream(
+            self._client,
+            self._client.cluster.nodes[node_id].address,
+            encode=methodcaller("encode", core.acks, core.wait_ms, core.codec),
+            on_written=self._written if core.config.acks == 0 else None,
+            on_response=self._on_response,
+            on_broken=lambda stream, error: self._on_broken(node_id, stream, error),
+        )
         return stream
 
     def _written(self, call: ProduceCall) -> None:
-        if self._core.config.acks == 0:
-            self._sender.on_written(call)
+        self._sender.on_written(call)
+        if self._accumulator.active:
             self.schedule()
 
     def _on_response(self, response: ProduceResponse) -> None:
         self._sender.on_response(response, self._client.now_ms())
-        self.schedule()
+        if self._accumulator.active:
+            self.schedule()
 
     def _on_broken(self, node_id: int, stream: ProduceStream, error: MillstreamError) -> None:
         if self._streams.get(node_id) is stream:

@@ -109,36 +109,40 @@ _CLOSED.end()
 class TopicLanes:
     """The lanes of one topic."""
 
-    __slots__ = ("_lanes", "by_key", "queues", "sticky")
+    __slots__ = ("_last_sticky", "_random", "by_key", "by_number", "queues", "sticky")
 
     def __init__(self, queues: TopicQueues, random: Random) -> None:
         self.queues = queues
-        self._lanes: dict[int, Lane] = {}
+        self._random = random
+        self.by_number: dict[int, Lane] = {}
         # The lanes of recently used keys.
         self.by_key: dict[bytes, Lane] = {}
-        # Records without a key go here until the batch is full or sent.
-        self.sticky = self.lane(0)
-        self.choose_sticky(random)
+        # Records without a key go here until the batch is full or sent. It is chosen when needed.
+        self.sticky: Lane | None = None
+        self._last_sticky = 0
 
     def lane(self, partition: int) -> Lane:
         """The lane of a partition. Raises UnknownPartitionError."""
-        lane = self._lanes.get(partition)
+        lane = self.by_number.get(partition)
         if lane is None:
             partitions = self.queues.partitions
             if not 0 <= partition < len(partitions):
                 raise UnknownPartitionError(
                     f"{self.queues.name} has partitions 0 to {len(partitions) - 1}, not {partition}"
                 )
-            lane = self._lanes[partition] = Lane(partitions[partition])
+            lane = self.by_number[partition] = Lane(partitions[partition])
         return lane
 
-    def choose_sticky(self, random: Random) -> None:
+    def choose_sticky(self) -> Lane:
         """Choose another partition for records without a key, one with a leader if possible."""
-        queues, before = self.queues, self.sticky.queue.number
-        led = [p.partition for p in queues.info.partitions if p.leader_id is not None]
-        numbers = led or range(len(queues.partitions))
-        others = [n for n in numbers if n != before] or list(numbers)
-        self.sticky = self.lane(others[int(random.uniform(0, len(others))) % len(others)])
+        partitions = self.queues.info.partitions
+        led = [p.partition for p in partitions if p.leader_id is not None]
+        others = led or list(range(len(partitions)))
+        if len(others) > 1 and self._last_sticky in others:
+            others.remove(self._last_sticky)
+        self._last_sticky = others[int(self._random.uniform(0, len(others))) % len(others)]
+        self.sticky = lane = self.lane(self._last_sticky)
+        return lane
 
 
 class Intake:
@@ -203,12 +207,18 @@ class Intake:
             lanes = self._topics.get(topic) or self._find(topic)
             if lanes is None:
                 return None
-            if type(value) is bytes and type(key) is bytes and partition is None:
-                lane = lanes.by_key.get(key) or self._lane_of_key(lanes, key)
+            if type(value) is bytes and type(key) is bytes:
                 size = len(value) + len(key) + RECORD_OVERHEAD_BYTES
+            elif key is None and type(value) is bytes:
+                size = len(value) + RECORD_OVERHEAD_BYTES
             else:
                 value, key, size = sized(value, key)
-                lane = self._lane(lanes, key, partition)
+            if partition is not None:
+                lane = lanes.by_number.get(partition) or lanes.lane(partition)
+            elif key is None:
+                lane = lanes.sticky or lanes.choose_sticky()
+            else:
+                lane = lanes.by_key.get(key) or self._lane_of_key(lanes, key)
             draft = lane.draft
             free_bytes = draft.free_bytes - size
             now_s = self._wall_s()
@@ -270,15 +280,15 @@ class Intake:
             pairs = as_headers(headers)
             overhead += headers_overhead(pairs)
             size += headers_bytes(pairs)
-        self._check_size(size - overhead)
+        if size - overhead > self._record_bytes_max:
+            raise self._too_large(size - overhead)
         if timestamp_ms is not None:
             check_timestamp(timestamp_ms)
         while True:
             now_s = self._wall_s()
             stamp_ms = int(now_s * 1000) if timestamp_ms is None else timestamp_ms
-            while self._is_full(lanes, lane, size, stamp_ms):
-                if partition is None and key is None:
-                    lane = lanes.sticky
+            while self._is_full(lanes, lane, size, stamp_ms) and partition is None and key is None:
+                lane = lanes.sticky or lanes.choose_sticky()
             draft = self._room(lane, size)
             if draft is None:
                 return None
@@ -354,10 +364,11 @@ class Intake:
         ends = list(accumulate(sizes))
         done, total = 0, len(ends)
         while done < total:
-            target = lane or lanes.sticky
+            target = lane or lanes.sticky or lanes.choose_sticky()
             before = ends[done - 1] if done else 0
             size = sizes[done]
-            self._check_size(size - RECORD_OVERHEAD_BYTES)
+            if size - RECORD_OVERHEAD_BYTES > self._record_bytes_max:
+                raise self._too_large(size - RECORD_OVERHEAD_BYTES)
             now_s = self._wall_s()
             if self._is_full(lanes, target, size, int(now_s * 1000)):
                 continue
@@ -393,7 +404,10 @@ class Intake:
         end = len(values)
         for position in range(start, end):
             value, key = values[position], keys[position]
-            lane = lanes.sticky if key is None else by_key.get(key) or self._lane_of_key(lanes, key)
+            if key is None:
+                lane = lanes.sticky or lanes.choose_sticky()
+            else:
+                lane = by_key.get(key) or self._lane_of_key(lanes, key)
             size = RECORD_OVERHEAD_BYTES + (len(value) if value else 0) + (len(key) if key else 0)
             draft = lane.draft
             free_bytes = draft.free_bytes - size
@@ -421,29 +435,21 @@ class Intake:
             self._topics.pop(topic, None)  # the topic was deleted just now
         return None
 
-    def _lane(self, lanes: TopicLanes, key: bytes | None, partition: int | None) -> Lane:
-        if partition is not None:
-            return lanes.lane(partition)
-        if key is None:
-            return lanes.sticky
-        return lanes.by_key.get(key) or self._lane_of_key(lanes, key)
-
     def _lane_of_key(self, lanes: TopicLanes, key: bytes) -> Lane:
         """Choose the partition of a key, and cache it."""
         partition_of = partitioner_of(self._config.partitioner, lanes.queues.info)
         number = partition_of(key, len(lanes.queues.partitions))
         if number is None:
-            return lanes.sticky
+            return lanes.sticky or lanes.choose_sticky()
         if len(lanes.by_key) >= _CACHED_KEYS_MAX:
             lanes.by_key.clear()
         lane = lanes.by_key[key] = lanes.lane(number)
         return lane
 
-    def _check_size(self, size: int) -> None:
-        if size > self._record_bytes_max:
-            raise RecordTooLargeError(
-                f"a record of {size} bytes exceeds max.request.size={self._record_bytes_max}"
-            )
+    def _too_large(self, size: int) -> RecordTooLargeError:
+        return RecordTooLargeError(
+            f"a record of {size} bytes exceeds max.request.size={self._record_bytes_max}"
+        )
 
     def _is_full(self, lanes: TopicLanes, lane: Lane, size: int, timestamp_ms: int) -> bool:
         """Return True if a record with this size or timestamp no longer fits into the lane's draft.
@@ -464,7 +470,7 @@ class Intake:
             self._memory.draft_full()
         lane.draft = _CLOSED
         if lanes.sticky is lane:
-            lanes.choose_sticky(self._random)
+            lanes.sticky = None
         return True
 
     def _room(self, lane: Lane, size: int, wanted: int = 0) -> Draft | None:

@@ -51,6 +51,8 @@ class PartitionQueue:
         sent earlier, so it must not be added to an earlier batch.
         """
         self.drafts.append(batch)
+        if len(self.drafts) == 1:
+            return
         is_earlier = False
         for place in count(1):
             try:

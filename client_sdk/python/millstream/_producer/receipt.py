@@ -178,7 +178,7 @@ class AsyncReceipt(_Place):
     def __await__(self) -> Generator[Any, None, RecordMetadata]:
         """Wait until the record is delivered. Cancelling the wait does not cancel the delivery."""
         if not self.batch.done:
-            yield from settled(self.batch).__await__()
+            yield from settled(self.batch)
         return self.batch.result_of(self.place)
 
 
@@ -246,7 +246,7 @@ class AsyncReceipts(_ManyPlaces):
         """Wait for all records. Raises the error of the first record that failed."""
         for batch, _, _ in self.runs:
             if not batch.done:
-                yield from settled(batch).__await__()
+                yield from settled(batch)
         return self._results()
 
 
@@ -289,27 +289,32 @@ def unsettled(text: str, batches: Sequence[Batch]) -> TimedOutError:
     return TimedOutError(f"{text}; the last attempt failed with {last}", details=last.details)
 
 
-def settled(batch: Batch) -> "asyncio.Future[None]":
-    """Return a future of the running event loop that completes when the batch is done."""
-    loop = asyncio.get_running_loop()
-    future: asyncio.Future[None] = loop.create_future()
-    waits_in = get_ident()
+class _Settled(asyncio.Future[None]):
+    """A future that a batch completes, from any thread."""
 
-    def finish() -> None:
-        if not future.done():
-            future.set_result(None)
+    __slots__ = ("batch", "thread")
+    batch: Batch
+    thread: int
 
-    def settle(_: Batch) -> None:
-        if get_ident() == waits_in:
-            finish()
+    def settle(self, _: Batch) -> None:
+        if get_ident() == self.thread:
+            self._finish()
         else:
             with suppress(RuntimeError):  # The event loop is closed, so no task is waiting.
-                loop.call_soon_threadsafe(finish)
+                self.get_loop().call_soon_threadsafe(self._finish)
 
-    def forget(_: object) -> None:
-        if future.cancelled():
-            batch.drop_waiter(settle)
+    def _finish(self) -> None:
+        if not self.done():
+            self.set_result(None)
 
-    batch.add_waiter(settle)
-    future.add_done_callback(forget)
+    def cancel(self, msg: Any = None) -> bool:
+        self.batch.drop_waiter(self.settle)
+        return super().cancel(msg)
+
+
+def settled(batch: Batch) -> "asyncio.Future[None]":
+    """Return a future of the running event loop that completes when the batch is done."""
+    future = _Settled()
+    future.batch, future.thread = batch, get_ident()
+    batch.add_waiter(future.settle)
     return future

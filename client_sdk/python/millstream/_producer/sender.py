@@ -22,6 +22,7 @@ thread-safe.
 """
 
 from collections.abc import Callable
+from itertools import chain
 
 from millstream._client.cluster import ClusterCache, ClusterChange
 from millstream._client.config import ProducerConfig
@@ -48,6 +49,8 @@ _REQUEST_BYTES_TARGET = 256 * 1024
 _SEQUENCES_MAX = 10_000
 _OK = errors_pb2.ERROR_REASON_UNSPECIFIED
 _DUPLICATE = errors_pb2.ERROR_REASON_DUPLICATE_SEQUENCE
+# A newer broker may report other numbers.
+_DURABILITIES = {durability.value: durability for durability in Durability}
 
 
 class Sender:
@@ -65,6 +68,10 @@ class Sender:
         self._cluster = cluster
         self._random = random
         self._in_flight_max = config.max_in_flight_requests_per_connection
+        # How long a batch waits for more records while an earlier one is in flight. As in Nagle's
+        # algorithm (RFC 896), this keeps many small batches from queuing up on a busy machine. The
+        # wait is limited, because a round trip takes too long on a slow network.
+        self._linger_in_flight_ms = max(config.linger_ms, config.linger_in_flight_ms)
         self._last_correlation_id = 0
         # Requests in flight by correlation id, oldest first.
         self._calls: dict[int, ProduceCall] = {}
@@ -88,7 +95,7 @@ class Sender:
     @property
     def needs_producer_id(self) -> bool:
         """True if records wait for a producer id to be allocated."""
-        waiting = self._config.idempotent and self.identity.producer_id == 0
+        waiting = self.identity.producer_id == 0 and self._config.idempotent
         return waiting and bool(self._accumulator.active) and self.fatal is None
 
     def collect(self, now_ms: int) -> list[ProduceCall]:
@@ -96,14 +103,15 @@ class Sender:
         self.wake_at_ms = None
         if self.new_epoch_due:
             self._begin_epoch()
-        if self.needs_producer_id or self.fatal is not None:
+        if self.fatal is not None or (self.identity.producer_id == 0 and self._config.idempotent):
             return []
         calls: dict[int, list[ProduceCall]] = {}
         self._accumulator.count_freed()
         for queue in list(self._accumulator.active):
             self._collect_queue(queue, now_ms, calls)
-            self._accumulator.drop_idle(queue)
-        return [call for of_node in calls.values() for call in of_node]
+            if not queue.in_flight:
+                self._accumulator.drop_idle(queue)
+        return list(chain.from_iterable(calls.values()))
 
     def _collect_queue(
         self, queue: PartitionQueue, now_ms: int, calls: dict[int, list[ProduceCall]]
@@ -132,34 +140,24 @@ class Sender:
                 if not batch.needs_new_epoch:
                     at = self._put(queue, batch, leader_id, now_ms, of_node, at)
         while not self.new_epoch_due and len(queue.in_flight) < self._in_flight_max:
-            taken = self._next_batch(queue, now_ms)
-            if taken is None:
+            if not queue.sealed and not (queue.drafts and self._seal_if_due(queue, now_ms)):
                 return
+            taken = queue.sealed.popleft()
             self._assign_sequence(queue, taken)
             queue.in_flight.append(taken)
             at = self._put(queue, taken, leader_id, now_ms, of_node, at)
 
-    def _next_batch(self, queue: PartitionQueue, now_ms: int) -> Batch | None:
-        if not queue.sealed and queue.drafts:
-            first = queue.drafts[0]
-            if len(queue.drafts) == 1 and not (first.draft and first.draft.full):
-                due_ms = first.created_ms + self._linger_ms(queue)
-                if now_ms < due_ms and not self.flushing:
-                    self._wake_at(int(due_ms) + 1)
-                    return None
-            self._accumulator.close_drafts(queue, 1)
-        return queue.sealed.popleft() if queue.sealed else None
-
-    def _linger_ms(self, queue: PartitionQueue) -> float:
-        """Return how long a batch waits for more records.
-
-        As in Nagle's algorithm (RFC 896), a batch waits while an earlier one is in flight, because
-        many small batches would queue up on a busy machine. The wait is limited, because a round
-        trip takes too long on a slow network.
-        """
-        if not queue.in_flight:
-            return self._config.linger_ms
-        return max(self._config.linger_ms, self._config.linger_in_flight_ms)
+    def _seal_if_due(self, queue: PartitionQueue, now_ms: int) -> bool:
+        """Close the first draft, or return False if it still waits for more records."""
+        first = queue.drafts[0]
+        if len(queue.drafts) == 1 and not (first.draft and first.draft.full):
+            linger_ms = self._linger_in_flight_ms if queue.in_flight else self._config.linger_ms
+            due_ms = first.created_ms + linger_ms
+            if now_ms < due_ms and not self.flushing:
+                self._wake_at(int(due_ms) + 1)
+                return False
+        self._accumulator.close_drafts(queue, 1)
+        return True
 
     def _assign_sequence(self, queue: PartitionQueue, batch: Batch) -> None:
         """Give the batch its sequence; a new producer id or epoch starts every partition at 0."""
@@ -208,7 +206,8 @@ class Sender:
 
     def on_written(self, call: ProduceCall) -> None:
         """Complete a request with acks=0 once it is sent, because it receives no response."""
-        self._calls.pop(call.correlation_id, None)
+        if self._calls.pop(call.correlation_id, None) is None:  # its stream broke meanwhile
+            return
         for queue, batch in call.waiting.values():
             self._answered(queue, batch)
             self._finish(queue, batch)
@@ -255,10 +254,7 @@ class Sender:
     ) -> None:
         offset = result.base_offset if result.HasField("base_offset") else None
         appended_ms = result.append_timestamp_ms if queue.topic.info.log_append_time else None
-        try:
-            durability = Durability(result.durability)
-        except ValueError:  # from a newer broker
-            durability = Durability.UNSPECIFIED
+        durability = _DURABILITIES.get(result.durability) or Durability.UNSPECIFIED
         self._finish(queue, batch, None, offset, appended_ms, durability)
 
     def _finish(

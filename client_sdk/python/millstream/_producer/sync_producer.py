@@ -236,12 +236,14 @@ class Producer(UnsupportedProducerNames):
             left = deadline - Real.monotonic()
             if left <= 0:
                 break
-            with suppress(Empty):
+            try:
                 self._news.get(timeout=left)
-                woken = True
+            except Empty:
+                continue
+            woken = True
         if woken and self._dispatcher.closed:
             self._news.put(None)  # Wake the next thread that is polling.
-        return self._run_callbacks()
+        return self._run_callbacks() if self._due else 0
 
     def flush(self, timeout: float | None = None) -> Flushed:
         """Send all buffered records immediately, wait for them, and call all pending callbacks.
@@ -289,12 +291,15 @@ class Producer(UnsupportedProducerNames):
     def _run_callbacks(self) -> int:
         """Call all pending callbacks in this thread, and return how many were called."""
         count = 0
-        while waiting := [due for due in tuple(self._due) if not _is_called(due)]:
+        while self._due:
+            waiting = [due for due in tuple(self._due) if not (due.running and _is_called(due))]
+            if not waiting:
+                break
             count += sum(map(self._call, waiting))
         return count
 
     def _call(self, due: DueCallbacks) -> int:
-        if _is_called(due):
+        if due.running and _is_called(due):
             return 0
         due.running = get_ident()
         try:
@@ -302,15 +307,20 @@ class Producer(UnsupportedProducerNames):
         finally:
             due.running = 0
         self._accumulator.release(due.batch)  # Do this first, in case an interrupt arrives.
-        with suppress(ValueError, Empty):
+        if self._dispatcher.memory_waiters:
+            self._thread.call_soon(self._dispatcher.memory_freed)
+        try:
             self._due.remove(due)
-            self._news.get_nowait()
-        self._thread.call_soon(self._dispatcher.memory_freed)
+            if not self._news.empty():
+                self._news.get_nowait()
+        except (ValueError, Empty):  # Another thread was faster.
+            pass
         return count
 
     def _wake(self) -> None:
         """Wake the dispatcher to send a batch. This runs in the thread that appends."""
-        self._thread.call_soon(self._dispatcher.schedule)
+        self._dispatcher.woken = True
+        self._thread.call_soon(self._dispatcher.send_if_woken)
 
     def _done(self, batch: Batch) -> None:
         """Handle a batch that was acknowledged or has failed. This runs on the loop thread."""
@@ -319,16 +329,17 @@ class Producer(UnsupportedProducerNames):
             self._news.put(None)
         else:
             self._accumulator.release(batch)
-            self._dispatcher.memory_freed()
+            if self._dispatcher.memory_waiters:
+                self._dispatcher.memory_freed()
 
 
 def _is_called(due: DueCallbacks) -> bool:
-    """Return True if these callbacks are running in another thread or further up this stack.
+    """Return True if callbacks that are marked as running run in another thread or up this stack.
 
     The latter happens when a callback polls. A marker left by an interrupted call is ignored.
     """
     if due.running != get_ident():
-        return due.running != 0
+        return True
     return is_running(_CALL, sys._getframe(2))
 
 

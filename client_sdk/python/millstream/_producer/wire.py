@@ -3,7 +3,7 @@
 ``ProduceRequest`` in ``broker_service.proto`` defines the format; a test compares both encodings.
 """
 
-from typing import NamedTuple
+from functools import lru_cache
 
 from millstream.record.wire import encode_varint
 
@@ -12,32 +12,34 @@ _CORRELATION_ID, _ACKS, _TIMEOUT_MS, _PARTITIONS = b"\x08", b"\x10", b"\x18", b"
 # ProducePartition: topic_id, partition, leader_epoch, batches.
 _TOPIC_ID, _PARTITION, _LEADER_EPOCH, _BATCHES = b"\x0a", b"\x10", b"\x18", b"\x7a"
 
-
-class ProduceEntry(NamedTuple):
-    """One batch for one partition."""
-
-    topic_id: bytes
-    partition: int
-    leader_epoch: int
-    batch: bytes
+# One batch for one partition: topic id, partition, leader epoch, batch.
+ProduceEntry = tuple[bytes, int, int, bytes]
 
 
 def encode_produce_request(
     correlation_id: int, acks: int, timeout_ms: int, entries: list[ProduceEntry]
 ) -> bytes:
     """The serialised request."""
-    out = [
-        _CORRELATION_ID, encode_varint(correlation_id), _ACKS, encode_varint(acks),
-        _TIMEOUT_MS, encode_varint(timeout_ms),
-    ]  # fmt: skip
-    for entry in entries:
-        head = b"".join(
-            (
-                _TOPIC_ID, encode_varint(len(entry.topic_id)), entry.topic_id,
-                _PARTITION, encode_varint(entry.partition),
-                _LEADER_EPOCH, encode_varint(entry.leader_epoch),
-                _BATCHES, encode_varint(len(entry.batch)),
-            )
-        )  # fmt: skip
-        out += (_PARTITIONS, encode_varint(len(head) + len(entry.batch)), head, entry.batch)
+    out = [_CORRELATION_ID, encode_varint(correlation_id), _settings(acks, timeout_ms)]
+    for topic_id, partition, leader_epoch, batch in entries:
+        head = _partition_head(topic_id, partition, leader_epoch) + encode_varint(len(batch))
+        out += (_PARTITIONS, encode_varint(len(head) + len(batch)), head, batch)
     return b"".join(out)
+
+
+@lru_cache(maxsize=64)
+def _settings(acks: int, timeout_ms: int) -> bytes:
+    return _ACKS + encode_varint(acks) + _TIMEOUT_MS + encode_varint(timeout_ms)
+
+
+@lru_cache(maxsize=4096)
+def _partition_head(topic_id: bytes, partition: int, leader_epoch: int) -> bytes:
+    """Encode a ``ProducePartition`` up to the length of its batch."""
+    return b"".join(
+        (
+            _TOPIC_ID, encode_varint(len(topic_id)), topic_id,
+            _PARTITION, encode_varint(partition),
+            _LEADER_EPOCH, encode_varint(leader_epoch),
+            _BATCHES,
+        )
+    )  # fmt: skip
