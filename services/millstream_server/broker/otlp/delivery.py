@@ -80,7 +80,8 @@ class Delivery:
         """Publish the records that were added. Raises ServiceError UNAVAILABLE."""
         portion, self._portion = self._portion, {}
         self._portion_records = self._portion_bytes = 0
-        await results_of([self._publish(*place, records) for place, records in portion.items()])
+        calls = [self._publish(*place, records) for place, records in portion.items()]
+        await (calls[0] if len(calls) == 1 else results_of(calls))
 
     def reject(self, count: int, error: ServiceError) -> None:
         """Count records that can never be stored."""

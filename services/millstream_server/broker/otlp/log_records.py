@@ -8,10 +8,11 @@ OpenTelemetry's semantic conventions for resources and exceptions.
 import json
 import math
 from base64 import b64encode
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from functools import lru_cache
 
+import msgspec
 from opentelemetry.proto.common.v1.common_pb2 import AnyValue, InstrumentationScope, KeyValue
 from opentelemetry.proto.logs.v1.logs_pb2 import LogRecord
 from opentelemetry.proto.resource.v1.resource_pb2 import Resource
@@ -32,9 +33,12 @@ def headers_and_origin(resource: Resource) -> tuple[dict[str, bytes | None], dic
 
 def fields_of(scope: InstrumentationScope) -> dict[str, object]:
     """Return the fields that a scope adds to each of its lines."""
-    return _given(
-        logger=scope.name, scope_version=scope.version, scope_attributes=_object(scope.attributes)
-    )
+    fields = {
+        "logger": scope.name,
+        "scope_version": scope.version,
+        "scope_attributes": _object(scope.attributes),
+    }
+    return {name: value for name, value in fields.items() if value}
 
 
 def line_of(
@@ -49,13 +53,19 @@ def line_of(
     """
     time_ns = record.time_unix_nano or record.observed_time_unix_nano
     attributes, level = _object(record.attributes), _level(record)
-    first = _given(time=_time(time_ns), level=level, logger=scope_fields.get("logger"))
+    first: dict[str, object] = {"time": _time(time_ns)} if time_ns else {}
+    if level:
+        first["level"] = level
+    if "logger" in scope_fields:
+        first["logger"] = scope_fields["logger"]
     first["message"] = _plain(record.body)
-    last = {**_details(record, attributes, level), **scope_fields}
+    last = _details(record, attributes, level)
+    last.update(scope_fields)
     derived = {**_origin(attributes), **origin, **_exception(attributes)} if attributes else origin
-    line = _encode({**first, **derived, **last}).encode()
+    # This is several times as fast as ``json``. Formatting adds a space after each separator.
+    line = msgspec.json.format(msgspec.json.encode({**first, **derived, **last}), indent=0)
     if len(line) > bytes_max:
-        line = _encode(first | last).encode()
+        line = msgspec.json.format(msgspec.json.encode(first | last), indent=0)
     return line, time_ns // 1_000_000 or None
 
 
@@ -88,21 +98,24 @@ def _text(value: object) -> str:
 
 
 def _details(record: LogRecord, attributes: dict[str, object], level: str) -> dict[str, object]:
-    return _given(
-        attributes=attributes,
-        severity_text=record.severity_text != level and record.severity_text,
-        severity_number=record.severity_number,
-        event_name=record.event_name,
-        trace_id=record.trace_id.hex(),
-        span_id=record.span_id.hex(),
-        trace_flags=record.flags,
-        observed_time=_time(record.observed_time_unix_nano),
-        dropped_attributes_count=record.dropped_attributes_count,
-    )
-
-
-def _given(**fields: object) -> dict[str, object]:
-    return {name: value for name, value in fields.items() if value}
+    details: dict[str, object] = {"attributes": attributes} if attributes else {}
+    if (text := record.severity_text) and text != level:
+        details["severity_text"] = text
+    if number := record.severity_number:
+        details["severity_number"] = number
+    if event_name := record.event_name:
+        details["event_name"] = event_name
+    if trace_id := record.trace_id:
+        details["trace_id"] = trace_id.hex()
+    if span_id := record.span_id:
+        details["span_id"] = span_id.hex()
+    if flags := record.flags:
+        details["trace_flags"] = flags
+    if observed_ns := record.observed_time_unix_nano:
+        details["observed_time"] = _time(observed_ns)
+    if dropped := record.dropped_attributes_count:
+        details["dropped_attributes_count"] = dropped
+    return details
 
 
 def _level(record: LogRecord) -> str:
@@ -111,8 +124,6 @@ def _level(record: LogRecord) -> str:
 
 
 def _time(time_ns: int) -> str:
-    if not time_ns:
-        return ""
     seconds, rest_ns = divmod(time_ns, 1_000_000_000)
     return f"{_second(seconds)}.{rest_ns:09}Z"
 
@@ -122,15 +133,17 @@ def _second(seconds: int) -> str:
     return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%S}"
 
 
-def _object(pairs: Iterable[KeyValue]) -> dict[str, object]:
-    # Iterating over an empty repeated field takes much longer than testing it.
-    return {one.key: _plain(one.value) for one in pairs} if pairs else {}
+def _object(pairs: Sequence[KeyValue]) -> dict[str, object]:
+    # A repeated field is slow to iterate over, so it is copied to a list.
+    return {one.key: _plain(one.value) for one in pairs[:]} if pairs else {}
 
 
 def _plain(value: AnyValue) -> object:
     """Convert a value to a JSON type. Bytes and non-finite numbers become strings, as in Protobuf's
     JSON mapping."""
     match kind := value.WhichOneof("value"):
+        case "string_value":
+            return value.string_value
         case "array_value":
             return [_plain(one) for one in value.array_value.values]
         case "kvlist_value":
@@ -139,7 +152,7 @@ def _plain(value: AnyValue) -> object:
             return b64encode(value.bytes_value).decode()
         case "double_value" if not math.isfinite(value.double_value):
             return _encode(value.double_value)
-        case "string_value" | "bool_value" | "int_value" | "double_value":
+        case "bool_value" | "int_value" | "double_value":
             return getattr(value, kind)
     return None
 

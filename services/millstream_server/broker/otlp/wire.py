@@ -14,21 +14,30 @@ def delimited_tag(number: int) -> int:
     return number << 3 | _LENGTH_DELIMITED
 
 
-def fields(data: memoryview) -> Iterator[tuple[int, int, int]]:
-    """Yield each field's tag and the start and end positions of its value. Raises ValueError."""
-    at, size = 0, len(data)
+def fields(
+    data: memoryview, at: int = 0, size: int | None = None
+) -> Iterator[tuple[int, int, int]]:
+    """Yield the tag of each field in ``data[at:size]``, and the start and end positions of its
+    value in ``data``. Raises ValueError."""
+    if size is None:
+        size = len(data)
     while at < size:
         tag = data[at]
         if tag < 0x80:
             at += 1
         else:
-            tag, at = _varint(data, at)
+            tag, at = _varint(data, at, size)
         wire_type = tag & 7
         if wire_type == _LENGTH_DELIMITED:
-            length, at = _varint(data, at)
+            if at < size and (length := data[at]) < 0x80:
+                at += 1
+            elif at + 1 < size and (high := data[at + 1]) < 0x80:
+                length, at = length - 0x80 + (high << 7), at + 2
+            else:
+                length, at = _varint(data, at, size)
             end = at + length
         elif wire_type == _VARINT:
-            end = _varint(data, at)[1]
+            end = _varint(data, at, size)[1]
         elif wire_type in (_FIXED_64, _FIXED_32):
             end = at + (8 if wire_type == _FIXED_64 else 4)
         else:
@@ -41,11 +50,10 @@ def fields(data: memoryview) -> Iterator[tuple[int, int, int]]:
         at = end
 
 
-def _varint(data: memoryview, at: int) -> tuple[int, int]:
+def _varint(data: memoryview, at: int, size: int) -> tuple[int, int]:
     """Return a varint and the position after it. Padded varints are accepted, because some encoders
     pad lengths."""
     value = shift = 0
-    size = len(data)
     while at < size and shift < 64:
         byte = data[at]
         value |= (byte & 0x7F) << shift

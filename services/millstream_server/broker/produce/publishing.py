@@ -5,13 +5,14 @@ Records for a partition that another broker leads are forwarded to that broker, 
 
 import asyncio
 from collections.abc import Collection, Coroutine, Sequence
+from functools import partial
 from random import Random
 from typing import Any, TypeVar
 from zlib import crc32
 
 from millstream.record import build_batch, encode_records
 from millstream.record.batch import SEQUENCE_MODULUS
-from millstream.record.columns import TIMESTAMP_DELTA_MS_MAX
+from millstream.record.columns import TIMESTAMP_DELTA_MS_MAX, RecordHeaders
 from millstream.transport.client_tasks import start_subtask
 from millstream.v1 import broker_service_pb2 as pb
 from millstream_metadata.image import TopicState
@@ -27,6 +28,7 @@ from millstream_server.runtime.rpc.forwarding import forward
 from millstream_server.runtime.system.interfaces import Clock
 
 _DELTA_MS_MIN = -(1 << 31)
+_ACKS = frozenset(pb.Acks.values())
 _Result = TypeVar("_Result")
 
 
@@ -38,19 +40,9 @@ def key_of(record: pb.PublishRecord) -> bytes | None:
     return record.key if kind == "key" else record.key_text.encode()
 
 
-def value_of(record: pb.PublishRecord) -> bytes | None:
-    """Return the value of a record as bytes, or None if it is null."""
-    kind = record.WhichOneof("value_form")
-    if kind is None:
-        return None
-    return record.value if kind == "value" else record.value_text.encode()
-
-
 async def results_of(calls: Sequence[Coroutine[Any, Any, _Result]]) -> list[_Result]:
     """Run calls concurrently, within the client's share of the time budget. If any fail, the error
     of the first is raised after all have finished."""
-    if len(calls) == 1:
-        return [await calls[0]]
     tasks = [start_subtask(call) for call in calls]
     await asyncio.gather(*tasks, return_exceptions=True)
     return [task.result() for task in tasks]
@@ -78,31 +70,38 @@ class Publishing:
     async def publish(self, request: pb.PublishRequest, caller: Caller) -> pb.PublishResponse:
         """Append the records. Raises ServiceError with the reason of the first record
         that failed."""
-        size = request.ByteSize()
+        size, records = request.ByteSize(), request.records
         self._check(request, size)
         self._appender.check_open()
-        if not request.forwarded:
-            numbers = [request.partition] if request.HasField("partition") else ()
-            await self._routing.catch_up([(request.topic, numbers)])
-        topic = await self._find_or_create(request.topic, caller)
+        topic = self._routing.image.topic(request.topic)
+        if topic is None or topic.internal or request.partition >= len(topic.partitions):
+            if not request.forwarded:
+                await self._routing.catch_up([(request.topic, [request.partition])])
+            topic = await self._find_or_create(request.topic, caller)
         groups = self._partition(request, topic)
         self._appender.budget.take(size, self._config.throttle_retry_ms)
         try:
+            if len(groups) == 1:
+                [number] = groups
+                return await self._publish_to(topic, number, records[:], request, caller)
             responses = await results_of(
                 [
-                    self._publish_in_time(topic, number, indexes, request, caller)
+                    self._publish_to(topic, number, [records[i] for i in indexes], request, caller)
                     for number, indexes in groups.items()
                 ]
             )
         finally:
             self._appender.budget.give_back(size)
-        return _merge(len(request.records), groups.values(), responses)
+        return _merge(len(records), groups.values(), responses)
 
     async def writable_topic(self, name: str, caller: Caller) -> TopicState:
         """Return the topic that a `Publish` would write to. Raises ServiceError, with UNKNOWN_TOPIC
         only if the controller has confirmed that the topic does not exist."""
-        if self._routing.image.topic(name) is None:
+        topic = self._routing.image.topic(name)
+        if topic is None:
             await self._routing.refresh()
+        elif not topic.internal:
+            return topic
         return await self._find_or_create(name, caller)
 
     def partition_for(self, topic: TopicState, key: bytes | None) -> int:
@@ -136,7 +135,7 @@ class Publishing:
         check_conditions(request)
         if not request.records:
             raise ServiceError(Reason.INVALID_REQUEST, "records: at least one record is required")
-        if request.acks not in pb.Acks.values():
+        if request.acks not in _ACKS:
             raise ServiceError(Reason.INVALID_REQUEST, f"acks: unknown value {request.acks}")
         if request.base_sequence >= SEQUENCE_MODULUS:
             raise ServiceError(Reason.INVALID_REQUEST, "base_sequence: out of range")
@@ -149,10 +148,8 @@ class Publishing:
             raise ServiceError(
                 Reason.INVALID_REQUEST, "partition: required for an idempotent producer"
             )
-        for record in request.records:
-            if record.HasField("timestamp_ms") and not (
-                0 <= record.timestamp_ms <= TIMESTAMP_MS_MAX
-            ):
+        for record in request.records[:]:  # A list is much faster to iterate over.
+            if not 0 <= record.timestamp_ms <= TIMESTAMP_MS_MAX:
                 raise ServiceError(Reason.INVALID_REQUEST, "records.timestamp_ms: out of range")
 
     def _partition(self, request: pb.PublishRequest, topic: TopicState) -> dict[int, list[int]]:
@@ -162,17 +159,17 @@ class Publishing:
             return {request.partition: list(range(len(request.records)))}
         keyless = self.partition_for(topic, None)
         groups: dict[int, list[int]] = {}
-        for index, record in enumerate(request.records):
+        for index, record in enumerate(request.records[:]):
             key = key_of(record)
             number = self.partition_for(topic, key) if key else keyless
             groups.setdefault(number, []).append(index)
         return groups
 
-    async def _publish_in_time(
+    async def _publish_to(
         self,
         topic: TopicState,
         number: int,
-        indexes: Sequence[int],
+        records: Sequence[pb.PublishRecord],
         request: pb.PublishRequest,
         caller: Caller,
     ) -> pb.PublishResponse:
@@ -181,26 +178,26 @@ class Publishing:
         end_ms = self._clock.monotonic_ms() + self._config.leader_wait_ms
         while True:
             try:
-                newest = self._routing.image.topics.get(topic.topic_id, topic)
-                return await self._publish_to(newest, number, indexes, request, caller)
+                topic = self._routing.image.topics.get(topic.topic_id, topic)
+                leader = self._routing.remote_leader(topic, number, request.forwarded)
+                if leader is None:
+                    return await self._append(topic, number, records, request)
+                return await self._forward(leader, topic, number, records, request, caller)
             except ServiceError as error:
                 late = self._clock.monotonic_ms() > end_ms
                 if request.forwarded or late or not not_ready(error):
                     raise
             await asyncio.sleep(READY_POLL_S)
 
-    async def _publish_to(
+    async def _forward(
         self,
+        leader: int,
         topic: TopicState,
         number: int,
-        indexes: Sequence[int],
+        records: Sequence[pb.PublishRecord],
         request: pb.PublishRequest,
         caller: Caller,
     ) -> pb.PublishResponse:
-        records = [request.records[index] for index in indexes]
-        leader = self._routing.remote_leader(topic, number, request.forwarded)
-        if leader is None:
-            return await self._append(topic, number, records, request)
         forwarded = pb.PublishRequest(
             topic=topic.name,
             partition=number,
@@ -227,48 +224,39 @@ class Publishing:
         times = [
             record.timestamp_ms if record.HasField("timestamp_ms") else now_ms for record in records
         ]
-        batches = _build_batches(records, times, request)
-        append = await self._append_batches(topic.topic_id, number, batches, request)
-        return pb.PublishResponse(
-            records=[
-                pb.PublishedRecord(
-                    partition=number,
-                    offset=None if append.base_offset is None else append.base_offset + index,
-                    timestamp_ms=append.append_timestamp_ms if append.log_append_time else time,
-                )
-                for index, time in enumerate(times)
-            ],
-            durability=append.durability,
-        )
-
-    async def _append_batches(
-        self, topic_id: bytes, number: int, batches: list[bytes], request: pb.PublishRequest
-    ) -> Append:
         loop = asyncio.get_running_loop()
         # The future does not hold the append, since that would create a reference cycle per call.
         future: asyncio.Future[None] = loop.create_future()
-
-        def done(append: Append, error: ServiceError | None) -> None:
-            if future.done():  # the caller was cancelled
-                return
-            if error is not None:
-                future.set_exception(error)
-            else:
-                future.set_result(None)
-
         append = Append(
-            topic_id,
+            topic.topic_id,
             number,
-            batches,
+            _build_batches(records, times, request),
             # A unary call needs a response, so acks=0 is treated as acks=1.
             acks=pb.ACKS_LEADER if request.acks == pb.ACKS_NONE else request.acks,
             timeout_ms=request.timeout_ms,
             received_at_s=loop.time(),
-            done=done,
+            done=partial(_settle, future),
         )
         self._appender.submit(append)
         await future
-        return append
+        response = pb.PublishResponse(durability=append.durability)
+        add, base_offset = response.records.add, append.base_offset
+        for index, time in enumerate(times):
+            add(
+                partition=number,
+                offset=None if base_offset is None else base_offset + index,
+                timestamp_ms=append.append_timestamp_ms if append.log_append_time else time,
+            )
+        return response
+
+
+def _settle(future: asyncio.Future[None], _: Append, error: ServiceError | None) -> None:
+    if future.done():  # the caller was cancelled
+        return
+    if error is not None:
+        future.set_exception(error)
+    else:
+        future.set_result(None)
 
 
 def _build_batches(
@@ -292,30 +280,39 @@ def _build(
     request: pb.PublishRequest,
     begin: int,
 ) -> bytes:
-    keys = [key_of(record) for record in records]
-    headers = [
-        [
-            (header.name, header.value if header.HasField("value") else None)
-            for header in record.headers
-        ]
-        for record in records
-    ]
-    base = times[0]
+    keys, values = [], []
+    headers: list[RecordHeaders] = []
+    for record in records:
+        keys.append(key_of(record))
+        kind = record.WhichOneof("value_form")
+        values.append(
+            record.value if kind == "value" else record.value_text.encode() if kind else None
+        )
+        if own := record.headers:
+            headers.append(
+                [
+                    (one.name, one.value or (b"" if one.HasField("value") else None))
+                    for one in own[:]
+                ]
+            )
+        else:
+            headers.append(())
+    base, count = times[0], len(records)
     payload = encode_records(
-        [value_of(record) for record in records],
-        None if all(key is None for key in keys) else keys,
-        None if all(time == base for time in times) else [time - base for time in times],
+        values,
+        None if keys.count(None) == count else keys,
+        None if times.count(base) == count else [time - base for time in times],
         headers if any(headers) else None,
     )
-    sequence = (request.base_sequence + begin) % SEQUENCE_MODULUS if request.producer_id else 0
+    producer_id = request.producer_id
     return build_batch(
         payload,
-        record_count=len(records),
+        record_count=count,
         base_timestamp_ms=base,
         max_timestamp_ms=max(times),
-        producer_id=request.producer_id,
+        producer_id=producer_id,
         producer_epoch=request.producer_epoch,
-        base_sequence=sequence,
+        base_sequence=(request.base_sequence + begin) % SEQUENCE_MODULUS if producer_id else 0,
     )
 
 

@@ -1,0 +1,114 @@
+"""Finds the resources, scopes and log records of an encoded export, and checks its structure and
+its limits before anything is stored. Does no I/O."""
+
+from array import array
+from collections.abc import Generator, Iterator
+from itertools import cycle
+
+from msgspec import Struct
+
+from millstream_protocol.errors import Reason, ServiceError
+from millstream_server.broker.otlp.wire import delimited_tag, fields
+from millstream_server.runtime.rpc.otlp import EXPORT_RECORDS_MAX
+
+# Every record repeats its resource and its scope, so a small export could otherwise fill a disk.
+_REPEATED_BYTES_MAX = 1_000_000_000
+# Field 1 of the request lists its `ResourceLogs`. In `ResourceLogs` and `ScopeLogs`, field 1 is the
+# resource or the scope, and field 2 lists the `ScopeLogs` or the log records.
+_FIRST, _SECOND = delimited_tag(1), delimited_tag(2)
+# A step of the scan covers this many fields, which takes about a tenth of a millisecond.
+_STEP = (False,) * 127 + (True,)
+
+
+class Scope(Struct, gc=False):
+    """A `ScopeLogs` that has records."""
+
+    # The encoded resource. All scopes of one `ResourceLogs` have the same object.
+    resource: memoryview
+    encoded: memoryview
+    # The indexes of its records in ``Layout.begins`` and ``Layout.ends``.
+    records: range
+
+
+class Layout:
+    """The parts of one export. They are kept in arrays, because there may be millions of them."""
+
+    __slots__ = ("_resource_ends", "_resources", "_scope_ends", "_scopes", "begins", "ends")
+
+    def __init__(self) -> None:
+        #: Where each log record begins and ends in the request.
+        self.begins, self.ends = array("I"), array("I")
+        # The encoded resources and scopes that have records, one after another. They are copied,
+        # because Protobuf merges a message that is sent in several parts.
+        self._resources, self._scopes = bytearray(), bytearray()
+        # Two numbers for each of them: its end in those bytes, and the index after its last record.
+        self._resource_ends, self._scope_ends = array("I"), array("I")
+
+    def scan(self, request: memoryview) -> Iterator[None]:
+        """Fill the layout, and yield after each short step. Raises ValueError if the request is
+        malformed, and ServiceError if it is too large."""
+        step_ends, resources, repeated_bytes = cycle(_STEP), self._resources, 0
+        for tag, begin, end in fields(request):
+            if next(step_ends):
+                yield
+            if tag != _FIRST:
+                continue
+            start, first = len(resources), len(self.begins)
+            for inner_tag, at, stop in fields(request, begin, end):
+                if next(step_ends):
+                    yield
+                if inner_tag == _FIRST:
+                    resources += request[at:stop]
+                elif inner_tag == _SECOND:
+                    repeated_bytes += yield from self._scan_scope(request, at, stop, step_ends)
+            if count := len(self.begins) - first:
+                self._resource_ends.extend((len(resources), len(self.begins)))
+                repeated_bytes += count * (len(resources) - start)
+            else:  # a resource without records must not create a topic
+                del resources[start:]
+            if repeated_bytes > _REPEATED_BYTES_MAX:
+                raise _too_large()
+
+    def _scan_scope(
+        self, request: memoryview, at: int, size: int, step_ends: Iterator[bool]
+    ) -> Generator[None, None, int]:
+        """Scan a `ScopeLogs`, and return the bytes of its scope, counted once per record."""
+        scopes, begins = self._scopes, self.begins
+        start, first = len(scopes), len(begins)
+        for tag, begin, end in fields(request, at, size):
+            if next(step_ends):
+                yield
+            if tag == _FIRST:
+                scopes += request[begin:end]
+            elif tag == _SECOND:
+                begins.append(begin)
+                self.ends.append(end)
+        if len(begins) > EXPORT_RECORDS_MAX:
+            raise _too_large()
+        if count := len(begins) - first:
+            self._scope_ends.extend((len(scopes), len(begins)))
+        else:
+            del scopes[start:]
+        return count * (len(scopes) - start)
+
+    def scopes(self) -> Iterator[Scope]:
+        """Yield the scopes that ``scan`` found, in their order."""
+        resources, scopes = memoryview(self._resources), memoryview(self._scopes)
+        resource_ends, scope_ends = iter(self._resource_ends), iter(self._scope_ends)
+        resource_at = scope_at = first = 0
+        for resource_end in resource_ends:
+            resource, resource_stop = resources[resource_at:resource_end], next(resource_ends)
+            while first < resource_stop:
+                scope_end, stop = next(scope_ends), next(scope_ends)
+                yield Scope(resource, scopes[scope_at:scope_end], range(first, stop))
+                scope_at, first = scope_end, stop
+            resource_at = resource_end
+
+
+def _too_large() -> ServiceError:
+    return ServiceError(
+        Reason.REQUEST_TOO_LARGE,
+        f"an export may have at most {EXPORT_RECORDS_MAX} records, and at most "
+        f"{_REPEATED_BYTES_MAX} bytes of resources and scopes, counted once per record: send "
+        "smaller batches",
+    )
